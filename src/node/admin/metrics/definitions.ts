@@ -147,6 +147,7 @@ const STREAMS: readonly MetricDefinition[] = [
   ),
   coreCounter("pico_thinning_passes_total", "Completed passes that thinned a queue's source", ({ thinning }) => thinning.passCount),
   coreCounter("pico_thinning_failures_total", "Failed attempts to thin a queue's source", ({ thinning }) => thinning.failureCount),
+  coreCounter("pico_thinning_discarded_total", "Thinning passes discarded as outdated", ({ thinning }) => thinning.discardedCount),
   coreCounter("pico_thinning_removed_records_total", "Finished jobs removed by thinning", ({ thinning }) => thinning.removedRecords),
   coreCounter("pico_thinning_read_bytes_total", "Bytes of records that thinning has read", ({ thinning }) => thinning.bytesRead),
   coreCounter("pico_thinning_written_bytes_total", "Bytes of data objects written by thinning", ({ thinning }) => thinning.bytesWritten),

@@ -16,9 +16,9 @@ import { cleanableEndOf } from "../../../metadata/apply/cleaning.ts";
 import { isThinnable } from "../../../metadata/apply/thinning.ts";
 import type { Command, ObjectSummary, Thinning } from "../../../metadata/commands/command.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { intactFromOf, recordsMaxBelow, thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
+import { intactFromOf, recordCountBelow, recordsMaxBelow } from "../../../metadata/state/thinned-base.ts";
 import type { StreamIdAllocator } from "../service/id-allocator.ts";
-import { type Extent, isWorthThinning, isWorthWeighing, type Weighing } from "./thinning-rules.ts";
+import { type Extent, isWorthThinning, isWorthWeighing, retryPauseMsOf, type Weighing } from "./thinning-rules.ts";
 
 /** No request is accepted while this many wait for their passes, or while their offsets take this much memory. */
 const ACCEPTED_MAX = 256;
@@ -46,6 +46,7 @@ export interface ThinnerDeps extends BaseWriterDeps {
 export interface ThinningStats {
   readonly passCount: number;
   readonly failureCount: number;
+  readonly discardedCount: number;
   readonly removedRecords: number;
   readonly bytesRead: number;
   readonly bytesWritten: number;
@@ -65,7 +66,10 @@ export class Thinner {
   /** By stream id. A request stays here until its pass has ended. */
   readonly #accepted = new Map<number, Accepted>();
   readonly #weighings = new LruMap<number, Weighing>(WEIGHINGS_MAX);
+  /** The streams whose last passes were not applied: how many in a row, and the monotonic time at which the next may start. */
+  readonly #backoffs = new LruMap<number, { readonly count: number; readonly untilMs: number }>(WEIGHINGS_MAX);
   #failureCount = 0;
+  #discardedCount = 0;
 
   constructor(
     private readonly deps: ThinnerDeps,
@@ -75,7 +79,7 @@ export class Thinner {
   }
 
   get stats(): ThinningStats {
-    return { ...this.#writer.totals, failureCount: this.#failureCount };
+    return { ...this.#writer.totals, failureCount: this.#failureCount, discardedCount: this.#discardedCount };
   }
 
   get hasWork(): boolean {
@@ -99,12 +103,12 @@ export class Thinner {
     try {
       const due: Weighed[] = [];
       for (const plan of accepted) {
-        const weighed = await this.#weigh(plan).catch((error: unknown) => this.#noteFailure(plan.entry, error));
+        const weighed = await this.#weigh(plan).catch((error: unknown) => this.#noteFailedPass(plan, error));
         if (weighed !== null) due.push(weighed);
       }
       if (due.length === 0) return;
       await this.#thin(due).catch((error: unknown) => {
-        for (const { entry } of due) this.#noteFailure(entry, error);
+        for (const plan of due) this.#noteFailedPass(plan, error);
       });
     } finally {
       for (const { entry } of accepted) this.#accepted.delete(entry.streamId);
@@ -133,6 +137,9 @@ export class Thinner {
     const isUnchanged = last?.end === end && last.keptCount === keptCount;
     const hasFinishedJobs = recordsMaxBelow(entry, end) > countKept(kept, startOffset, end - 1) + 1;
     if (isUnchanged || !hasFinishedJobs) return end === kept.end ? "done" : "later";
+
+    const backoff = this.#backoffs.get(streamId);
+    if (backoff !== undefined && clock.monotonicMs() < backoff.untilMs) return "later";
 
     const sizeBytes = await this.#sizeBelow(entry, endOffset);
     const isDue = last === undefined || isWorthWeighing(last, sizeBytes, countKept(kept, startOffset, last.end), clock.monotonicMs());
@@ -170,18 +177,25 @@ export class Thinner {
     const { clock, metadata, engine, ids } = this.deps;
     await ids.whenStocked(clock);
     const jobs = due.map((plan) => ({ ...plan, baseId: ids.take() }));
+    const queueErrors = new Map<number, unknown>();
     const errors = await this.#writer.write(jobs, this.stopping, {
       async pass(job, deps) {
         const { entry, endOffset } = job;
         const recordCount = await copyKeptRecords(deps, job, deps.emit);
-        const countBefore = endOffset - entry.startOffset - thinnedCountIn(entry, entry.startOffset, endOffset);
+        const countBefore = recordCountBelow(entry, endOffset);
         return { recordCount, removedRecords: Math.max(0, countBefore - recordCount) };
       },
-      commandOf: (bases, objects) => this.#commandOf(bases, objects),
+      commandOf: (bases, objects) => this.#commandOf(bases, objects, queueErrors),
     });
-    for (const { entry, baseId, extent } of jobs) {
-      if (errors.has(entry.streamId)) this.#noteFailure(entry, errors.get(entry.streamId));
-      if (metadata.view.streamOfBase(baseId) === null) continue;
+    for (const job of jobs) {
+      const { entry, baseId, extent, queueId } = job;
+      if (metadata.view.streamOfBase(baseId) === null) {
+        const error = errors.get(entry.streamId) ?? queueErrors.get(queueId);
+        if (error === undefined) this.#noteDiscardedPass(job);
+        else this.#noteFailedPass(job, error);
+        continue;
+      }
+      this.#backoffs.delete(entry.streamId);
       const sizeBytes = await engine.sizes.sizeFrom(baseId, entry.startOffset, entry.name);
       this.#weighings.set(entry.streamId, { ...extent, sizeBytes, keptShare: 1, atMs: clock.monotonicMs() });
     }
@@ -189,16 +203,17 @@ export class Thinner {
 
   /**
    * During a pass, a group may have been created or moved back, or the queue's `trim` turned off. The command log shows none of that, so
-   * the queues are asked once more.
+   * the queues are asked once more. `queueErrors` gets the errors of those that cannot be asked, by their ids.
    */
   async #commandOf(
     bases: readonly WrittenBase<Weighed, { readonly recordCount: number }>[],
     objects: () => readonly ObjectSummary[],
+    queueErrors: Map<number, unknown>,
   ): Promise<Command | null> {
     const thinnings: Thinning[] = [];
     for (const [queueId, ofQueue] of Map.groupBy(bases, ({ job }) => job.queueId)) {
       const ends = await this.deps.askThinningEnds(queueId).catch((error: unknown) => {
-        for (const { job } of ofQueue) this.#noteFailure(job.entry, error);
+        queueErrors.set(queueId, error);
         return null;
       });
       for (const { job, result } of ofQueue) {
@@ -210,6 +225,22 @@ export class Thinner {
       }
     }
     return thinnings.length === 0 ? null : { type: "thin_streams", thinnings, objects: objects() };
+  }
+
+  #noteDiscardedPass(plan: Accepted): void {
+    this.#backOff(plan);
+    this.#discardedCount += 1;
+    this.deps.log.info("discarded a thinning pass, because the source or its readers changed meanwhile", { stream: plan.entry.name });
+  }
+
+  #noteFailedPass(plan: Accepted, error: unknown): null {
+    this.#backOff(plan);
+    return this.#noteFailure(plan.entry, error);
+  }
+
+  #backOff({ entry, extent }: Accepted): void {
+    const count = (this.#backoffs.get(entry.streamId)?.count ?? 0) + 1;
+    this.#backoffs.set(entry.streamId, { count, untilMs: this.deps.clock.monotonicMs() + retryPauseMsOf(extent.sizeBytes, count) });
   }
 
   /** A corrupt stream is no reason to stop the node. But after a failed fsync, only a new process can find out what the disk holds. */

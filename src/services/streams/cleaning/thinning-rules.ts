@@ -15,6 +15,7 @@ const REMOVED_BYTES_MIN = MIB;
 const MARGIN = 0.25;
 /** Estimates miss a few large jobs among many small ones. So any change is weighed after this long for each MiB of the stream. */
 const WAIT_MS_PER_MIB = 60_000;
+const RETRY_PAUSE_MS = { first: 120_000, max: 3_600_000 };
 
 /** What is known about the records below `end` without reading them. */
 export interface Extent {
@@ -42,4 +43,9 @@ export function isWorthWeighing(last: Weighing, sizeBytes: number, stillKeptCoun
   // This assumes that all new records are finished jobs.
   const keptBytes = (last.sizeBytes * last.keptShare * stillKeptCount) / Math.max(1, last.keptCount);
   return sizeBytes - 2 * keptBytes >= MARGIN * last.sizeBytes;
+}
+
+/** The pause after `count` passes in a row have failed or been discarded. A small stream is cheap to try again, so its pause stays short. */
+export function retryPauseMsOf(sizeBytes: number, count: number): number {
+  return Math.min((sizeBytes / MIB) * WAIT_MS_PER_MIB, RETRY_PAUSE_MS.first * 2 ** (count - 1), RETRY_PAUSE_MS.max);
 }

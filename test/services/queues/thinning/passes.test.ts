@@ -125,6 +125,20 @@ test("a failed pass is logged and counted, changes nothing, and is repeated", as
   await nextPass(queue);
 });
 
+test("a discarded pass is counted, and a large one is not repeated at once", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue } = await startWithSleeper(cluster);
+  for (let count = 0; count < 4; count++) await runJobs(queue, 1, crypto.getRandomValues(new Uint8Array(600_000)).toBase64());
+  const ends = spyOn(queue.node.core.queues, "thinningEnds").mockResolvedValue(new Map());
+  await upload(queue);
+  await advanceUntil(cluster.clock, () => ends.mock.calls.length > 0, { ...PASS_WAIT, what: "a pass has written its base" });
+  await cluster.clock.advance(100_000);
+  expect(ends).toHaveBeenCalledTimes(1);
+  expect(statsOf(queue)).toMatchObject({ passCount: 0, discardedCount: 1, failureCount: 0 });
+  ends.mockRestore();
+  await nextPass(queue);
+});
+
 test("an idle queue asks less and less often while it waits for an upload, and then gets its pass", async () => {
   await using cluster = new PayloadCluster();
   const { queue } = await startWithSleeper(cluster);
