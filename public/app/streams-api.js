@@ -36,6 +36,7 @@ export async function headOfStream(name, segment, signal) {
     startOffset: Number(headers.get("pico-start-seq") ?? 0),
     nextOffset: Number(headers.get("pico-next-seq") ?? 0),
     isClosed: headers.get("pico-closed") === "true",
+    isThinned: headers.has("pico-thinned-seq"),
     isCompact: headers.get("pico-compact") === "true",
     hasSchema: headers.has("pico-value-format"),
     ttlSeconds: headers.get("pico-ttl"),

@@ -98,7 +98,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     setText(
       status,
       newer > 0
-        ? `${range}; ${hasGaps || stream.head.isCompact ? "up to " : ""}${formatNumberOf(newer, "newer record")}`
+        ? `${range}; ${hasGaps || stream.head.isCompact || stream.head.isThinned ? "up to " : ""}${formatNumberOf(newer, "newer record")}`
         : `${range}, the end`,
     );
     pager.show({ start, next: page.next, startOffset, nextOffset });

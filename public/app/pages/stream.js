@@ -275,10 +275,16 @@ function childLinks(name, { nextSegments }) {
   );
 }
 
+/** Only the catalog knows how many records thinning has left. */
+function recordCountOf(head, totals) {
+  if (head.isThinned && typeof totals?.records === "number") return formatCount(totals.records);
+  return formatRecordCount(head.nextOffset - head.startOffset, head.isCompact || head.isThinned || totals?.compacted);
+}
+
 /** `totals` is null for a segment. */
 function statTiles(head, inspection, totals) {
   const rows = [
-    ["Records", head === null ? NO_VALUE : formatRecordCount(head.nextOffset - head.startOffset, head.isCompact || totals?.compacted)],
+    ["Records", head === null ? NO_VALUE : recordCountOf(head, totals)],
     ...(totals === null ? [] : [["Size", formatBytes(totals.bytes)]]),
     ["First offset", head === null ? NO_VALUE : formatCount(head.startOffset)],
     ["Next offset", head === null ? NO_VALUE : formatCount(head.nextOffset)],

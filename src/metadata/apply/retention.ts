@@ -10,6 +10,7 @@ import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, sameRetention, withRetention } from "../commands/retention.ts";
 import { retentionInForce } from "../commands/stream-options.ts";
+import { recordCountBelow } from "../state/thinned-base.ts";
 import type { ApplyContext } from "./context.ts";
 import { isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 
@@ -31,5 +32,5 @@ export function applyRetentionTrim(context: ApplyContext, command: CommandOf<"tr
   const isDue = olderThanMs === null ? retention.bytes !== null : retention.ms !== null && olderThanMs <= context.atMs - retention.ms;
   if (!isDue) return rejected("not_due");
   if (startOffset > entry.startOffset) context.state.putStream({ ...entry, startOffset });
-  return done({ trimmedCount: Math.max(0, startOffset - entry.startOffset) });
+  return done({ trimmedCount: recordCountBelow(entry, startOffset) });
 }

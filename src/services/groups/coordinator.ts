@@ -15,6 +15,7 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
+import { thinnedToOf } from "../../metadata/state/thinned-base.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import { unitName, unitsOf } from "../cluster/units.ts";
@@ -69,6 +70,7 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
 
 export class Coordinator extends BaseCoordinator<GroupRecord> {
   #timer: Timer | null = null;
+  #hasLoggedThinnedRewind = false;
   /** As of the last `reconcile`. */
   #isMixed = false;
   /** Resolves at the next change of the membership, or when the coordinator ends. */
@@ -318,7 +320,25 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const deleted = deletedOffsets.filter((streamId) => this.offsets.stored.has(streamId));
     if (deleted.length > 0) requireFeature(view, "offsetDeletion");
     this.offsets.checkCapacity(offsets);
+    this.#logThinnedRewind(offsets);
     this.#storeOffsets({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }) }, isByMember);
+  }
+
+  /** Below a trim point, a consumer gets an error. Nothing tells it of the gaps that thinning has left. */
+  #logThinnedRewind(offsets: OffsetChanges["offsets"]): void {
+    if (this.#hasLoggedThinnedRewind) return;
+    const { view, log } = this.deps;
+    for (const [streamId, position] of offsets) {
+      if (position >= (this.offsets.byStreamId.get(streamId)?.position ?? 0)) continue;
+      const entry = liveEntry(view, streamId);
+      if (entry === null) continue;
+      const thinnedTo = thinnedToOf(entry) ?? 0;
+      if (position >= thinnedTo) continue;
+      this.#hasLoggedThinnedRewind = true;
+      const fields = { stream: this.log.name, unit: unitName(view, entry), position, thinnedTo };
+      log.warn("a group was moved back to jobs that a queue has thinned, and will skip them; read them from a backup", fields);
+      return;
+    }
   }
 
   /** Call it within `respond`. The limits are checked now, because the commit must not fail. */

@@ -105,3 +105,17 @@ test("a load that finds the marker wakes the remaining sleepers", async () => {
   await appendRecord(queue, { config: { ...config, isWakingAll: true } });
   expect(await (await queue.restart()).describe()).toMatchObject({ ready: COUNT, delayed: 0 });
 });
+
+test.each<[string, number, (queue: JobRequests) => Promise<unknown>]>([
+  ["purge", 0, (queue) => queue.call("POST", "/purge")],
+  ["trim", COUNT, ({ node }) => node.trim("/jobs", COUNT)],
+  ["delete", COUNT, ({ node }) => node.delete("/jobs")],
+])("a %s ends the sleepers in several records", async (_, lost, remove) => {
+  await using cluster = new PayloadCluster();
+  const queue = await (await storeSleepers(cluster)).restart();
+  await remove(queue);
+  await queue.describe();
+  const ranges = (await openLog(queue)).records.flatMap(({ settled = [] }) => settled);
+  expect(ranges.map(({ count }) => count)).toEqual([SLEEPERS_PER_RECORD_MAX, 1000]);
+  expect(await (await queue.restart()).describe()).toMatchObject({ delayed: 0, ready: 0, lost });
+});

@@ -5,6 +5,7 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
   return {
     segmentIdOf: () => segmentId,
     startOffsetOf: () => 0,
+    thinnedCountIn: () => 0,
     retentionMsOf: () => null,
     createdAtMsOf: () => 0,
     followedJobs: () => [],

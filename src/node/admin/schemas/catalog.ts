@@ -14,7 +14,10 @@ export const CatalogStream = t.Object({
   closed: t.Boolean({ description: "Whether it is closed for appends" }),
   ttlSeconds: Nullable(U64("Sliding TTL in seconds"), "without one"),
   expiresAtMs: Nullable(t.Integer({ description: "Fixed expiry time, in ms since 1970" }), "without one"),
-  records: Nullable(Count("Durable records that are not trimmed"), "if an owner or the object store did not respond in time"),
+  records: Nullable(
+    Count("Durable records that are not trimmed or thinned; an estimate after a trim into a thinned part"),
+    "if an owner or the object store did not respond in time",
+  ),
   compacted: t.Optional(t.Literal(true, { description: "Present once it has been compacted. `records` then includes the removed ones" })),
   bytes: Nullable(Count("Stored size of those records, after compression and without payloads"), "if it was not found in time"),
   lastWriteAtMs: Nullable(Timestamp("Time of the last record"), "if it has had none, or if `records` is null"),

@@ -3,6 +3,7 @@ import type { Static } from "@sinclair/typebox";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { recordCountBelow } from "../../../metadata/state/thinned-base.ts";
 import { type CatalogPosition, type CatalogRequest, isStream, scanCatalog } from "../../../services/streams/listing/catalog.ts";
 import type { NamedEntry } from "../../../services/streams/listing/list.ts";
 import type { TailSummary } from "../../../services/streams/service/peek.ts";
@@ -87,7 +88,7 @@ function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: 
     expiresAtMs,
     ...sumTails(parts, tails),
     bytes: sumSizes(parts, tails),
-    ...(parts.some(({ base }) => base !== undefined) && { compacted: true as const }),
+    ...(parts.some(({ base, thinned }) => base !== undefined && thinned === undefined) && { compacted: true as const }),
   };
   if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
   const kind = entry.scaling === null ? "partitioned" : "elastic";
@@ -97,10 +98,10 @@ function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: 
 function sumTails(parts: readonly StreamEntry[], tails: Tails): Pick<Static<typeof CatalogStream>, "records" | "lastWriteAtMs"> {
   let records = 0;
   let lastWriteAtMs = 0;
-  for (const { streamId, startOffset } of parts) {
-    const tail = tails.get(streamId);
+  for (const part of parts) {
+    const tail = tails.get(part.streamId);
     if (tail === undefined) return { records: null, lastWriteAtMs: null };
-    records += Math.max(0, tail.nextOffset - startOffset);
+    records += recordCountBelow(part, tail.nextOffset);
     lastWriteAtMs = Math.max(lastWriteAtMs, tail.lastTimestampMs ?? 0);
   }
   return { records, lastWriteAtMs: lastWriteAtMs === 0 ? null : lastWriteAtMs };

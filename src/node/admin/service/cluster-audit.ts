@@ -4,6 +4,7 @@ import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { supports } from "../../../metadata/commands/features.ts";
+import { recordCountBelow } from "../../../metadata/state/thinned-base.ts";
 import { AuditLog, type TargetSize, UNMEASURED } from "../../../services/audit/audit-log.ts";
 import type { RecentAct } from "../../../services/audit/recent-acts.ts";
 import { streamsOf } from "../../../services/cluster/units.ts";
@@ -73,7 +74,7 @@ export class ClusterAudit {
     const hasOtherName = queue !== null && streamName !== defaultSource(name);
     const known = { isTopic: first.segment !== undefined, ...(hasOtherName && { source: streamName }) };
     if (tails === null || tails.size < entries.length) return { records: null, ...known };
-    const counts = entries.map(({ streamId, startOffset }) => Math.max(0, (tails.get(streamId)?.nextOffset ?? 0) - startOffset));
+    const counts = entries.map((entry) => recordCountBelow(entry, tails.get(entry.streamId)?.nextOffset ?? 0));
     return { records: counts.reduce((sum, count) => sum + count, 0), ...known };
   }
 }

@@ -1,7 +1,6 @@
 /** Discards a queue's messages. It does not read the backlog of the source, so the history gets ranges of offsets. */
 
-import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
-import { jobOfEntry, jobOfMessage, takenJobs } from "../endings/ending-job.ts";
+import { inParts, jobOfEntry, jobOfMessage, takenJobs } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
 import { isCreatedThroughSqs } from "../endings/sqs-queue.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
@@ -45,10 +44,9 @@ export async function purgeMessages(context: QueueContext, intake: Intake, reque
       reporting.push(entry);
       return false;
     });
-    count += endJobs(state, jobs, "purged", nowMs(), sentFromMs);
+    for (const part of inParts(state, jobs, context.write)) count += endJobs(state, part, "purged", nowMs(), sentFromMs);
     if (kind === "letters" || tail <= position) continue;
-    const offsetCount = endUnread(state, { streamId, from: position, to: tail }, "purged", nowMs(), sentFromMs);
-    count += Math.max(0, offsetCount - thinnedCountIn(context.view.streamById(streamId), position, tail));
+    count += endUnread(state, { streamId, from: position, to: tail }, "purged", nowMs(), sentFromMs);
     state.moveCursor(streamId, tail);
   }
   // In SQS a purge frees every message group, so the holds of earlier cancels end too.

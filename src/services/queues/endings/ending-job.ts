@@ -8,6 +8,7 @@ import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
 import type { SentMessage } from "../queue-service.ts";
 import { offsetsOf } from "../state/delayed-blocks.ts";
+import { SLEEPERS_PER_RECORD_MAX } from "../state/entries.ts";
 import type { Entry, Position } from "../state/entry.ts";
 import { digestOf, type PartialOrigin } from "../state/message-ids.ts";
 import type { QueueState } from "../state/state.ts";
@@ -79,6 +80,25 @@ export function* takenJobs(
     for (const offset of offsetsOf(block)) {
       if (isWanted(offset, null)) yield jobAtPosition(state, { streamId, offset });
     }
+  }
+}
+
+/**
+ * Splits jobs into parts whose ends fit one record, and calls `write` between them. The caller must end all jobs of a part before it takes
+ * the next. A crash may leave only the first parts ended.
+ */
+export function* inParts({ entries }: QueueState, jobs: Iterator<EndingJob>, write: () => void): Generator<Iterable<EndingJob>> {
+  let next = jobs.next();
+  function* part(): Generator<EndingJob> {
+    const changedCountMax = entries.changedCount + SLEEPERS_PER_RECORD_MAX;
+    while (next.done !== true && entries.changedCount < changedCountMax) {
+      yield next.value;
+      next = jobs.next();
+    }
+  }
+  while (next.done !== true) {
+    if (entries.changedCount >= SLEEPERS_PER_RECORD_MAX) write();
+    yield part();
   }
 }
 

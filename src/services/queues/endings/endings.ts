@@ -191,7 +191,8 @@ class Exit {
     const { state } = this;
     if (from >= to) return 0;
     const isBounded = Number.isFinite(to);
-    const count = isBounded ? state.marks.countLeft(streamId, from, to) : 0;
+    const offsetCount = isBounded ? state.marks.countLeft(streamId, from, to) : 0;
+    const count = Math.max(0, offsetCount - state.lookups.thinnedCountIn(streamId, from, to));
     this.#count(ending, count);
     state.stepEnds.end(null);
     // The references of redriven jobs are only in their unread letters, so such jobs get neither an outcome nor a notice.

@@ -1,17 +1,18 @@
-/** Ends the jobs whose records a trim or a delete has removed. Pure. */
+/** Ends the jobs whose records a trim or a delete has removed. `write` stores the changes so far, if they fill a record. */
 import { formatRef } from "../../../wire/jobs.ts";
 import { endOf } from "../state/cursors.ts";
+import { SLEEPERS_PER_RECORD_MAX } from "../state/entries.ts";
 import type { QueueState } from "../state/state.ts";
-import { takenJobs } from "./ending-job.ts";
+import { inParts, takenJobs } from "./ending-job.ts";
 import { endUnread, endWithoutRecords } from "./endings.ts";
 
 /**
  * Ends the jobs below the new trim point as lost. A leased job is left alone, because its worker has the record and can still finish it.
  * That job is lost only if its worker does not acknowledge it.
  */
-export function followTrim(state: QueueState, streamId: number, startOffset: number, nowMs: number): void {
+export function followTrim(state: QueueState, streamId: number, startOffset: number, nowMs: number, write: () => void): void {
   const jobs = takenJobs(state, streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased");
-  endWithoutRecords(state, jobs, "lost", nowMs);
+  for (const part of inParts(state, jobs, write)) endWithoutRecords(state, part, "lost", nowMs);
   const cursor = state.cursors.get(streamId);
   if (cursor === undefined || cursor.position >= startOffset) return;
   endUnread(state, { streamId, from: cursor.position, to: Math.min(startOffset, endOf(cursor)) }, "lost", nowMs);
@@ -22,12 +23,12 @@ export function followTrim(state: QueueState, streamId: number, startOffset: num
  * Ends all jobs of a deleted stream as lost, and forgets the stream. The jobs that the queue had not read are counted only for a redrive,
  * whose cursor says where they end. A source's tail is gone with the source.
  */
-export function followDelete(state: QueueState, streamId: number, nowMs: number): void {
+export function followDelete(state: QueueState, streamId: number, nowMs: number, write: () => void): void {
   const cursor = state.cursors.get(streamId);
-  if (cursor?.kind === "source") locateOutputs(state, streamId);
+  if (cursor?.kind === "source") locateOutputs(state, streamId, write);
   for (const entry of state.entries.of(streamId)) state.entries.holdKey(entry, nowMs);
   const jobs = takenJobs(state, streamId, () => true);
-  endWithoutRecords(state, jobs, "lost", nowMs);
+  for (const part of inParts(state, jobs, write)) endWithoutRecords(state, part, "lost", nowMs);
   if (cursor !== undefined) endUnread(state, { streamId, from: cursor.position, to: endOf(cursor) }, "lost", nowMs);
   state.drop(streamId);
 }
@@ -36,7 +37,7 @@ export function followDelete(state: QueueState, streamId: number, nowMs: number)
  * Prepares the search for the results that the jobs of a deleted stream may have stored. The name of an output stream has the job's
  * segment, which the queue forgets together with the deleted stream. So this notes the segment in each entry that has an output stream.
  */
-function locateOutputs(state: QueueState, streamId: number): void {
+function locateOutputs(state: QueueState, streamId: number, write: () => void): void {
   const entries = [...state.entries.of(streamId)].filter(({ result }) => result === "unknown");
   if (entries.length === 0) return;
   // If the stream was deleted before the queue was loaded, the view no longer has its segment. A topic numbers its segments in the order
@@ -47,5 +48,6 @@ function locateOutputs(state: QueueState, streamId: number): void {
     const sentTo = { segmentId, offset: entry.offset };
     if (withOutput.has(formatRef("", { ...sentTo, timestampMs: entry.sentAtMs }))) state.entries.changeTraits(entry, { sentTo });
     else entry.result = "none";
+    if (state.entries.changedCount >= SLEEPERS_PER_RECORD_MAX) write();
   }
 }

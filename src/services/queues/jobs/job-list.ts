@@ -82,11 +82,16 @@ export async function listJobs(context: QueueContext, wanted: ListedState, pageC
       // The candidates are the offsets that the queue holds in memory, followed by the backlog from `start` on. A letter that was redriven
       // by itself has an entry in the middle of that backlog. It is filtered out here, or `from` would skip the records before it.
       const offsets = Array.from(takenOffsets(state, wanted, streamId, from).take(count)).filter((each) => each < start || start >= tail);
-      for (let offset = start; offset < tail && offsets.length < count; offset++) offsets.push(offset);
-      if (offsets.length === 0) break;
+      // Most offsets of a base may have no record, so only a read can name the candidates there.
+      const isSparse = start < Math.min(tail, context.view.streamById(streamId)?.base?.endOffset ?? 0);
+      if (!isSparse) {
+        for (let offset = start; offset < tail && offsets.length < count; offset++) offsets.push(offset);
+        if (offsets.length === 0) break;
+      }
       const isFull = (): boolean => messages.length >= limit || sizeBytes >= PAGE_BYTES || misses >= MISSES_MAX;
       if (isFull()) return { messages, next: `${streamId}-${from}` };
-      for (const [offset, record] of await readRecords(context, streamId, offsets)) {
+      const reading = offsets.length > 0 ? readRecords(context, streamId, offsets) : readAcrossGaps(context, streamId, start, tail, count);
+      for (const [offset, record] of await reading) {
         if (isFull()) break;
         const job = jobAt(context, { streamId, offset, record });
         if (job?.state === wanted && !context.isUnlisted(streamId, job.record)) messages.push(job);
@@ -119,6 +124,22 @@ export async function readRecords(context: QueueContext, streamId: number, offse
     if (record instanceof PicoError) throw record;
     read.set(position.offset, record === "missing" ? null : record);
   }
+  return read;
+}
+
+/** Reads up to `count` records in `[from, to)`. If the read ends in a gap, its last offset maps to null, so that the caller moves on. */
+async function readAcrossGaps(
+  { cluster }: QueueContext,
+  streamId: number,
+  from: number,
+  to: number,
+  count: number,
+): Promise<Map<number, StoredRecord | null>> {
+  const { records, next } = await cluster.readRange(streamId, from, Math.min(to, from + count));
+  const read = new Map<number, StoredRecord | null>();
+  for (const record of records) if (record.offset < to) read.set(record.offset, record);
+  const lastOffset = Math.min(next, to) - 1;
+  if (!read.has(lastOffset)) read.set(lastOffset, null);
   return read;
 }
 

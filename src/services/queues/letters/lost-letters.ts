@@ -11,6 +11,7 @@
 import { isPicoError } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { intactFromOf } from "../../../metadata/state/thinned-base.ts";
 import type { TailOptions } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { breakSince, CLOCK_MARGIN_MS, isRestoreOrAcceptedLoss } from "../../coordination/history-break.ts";
@@ -76,15 +77,32 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   }
   if (storedBatch >= state.totals.lastBatch && recent.gaps.length === 0) return [];
 
-  // If a job has been trimmed from the source and its letter is missing, the user has usually deleted the stream of letters, and nothing is
+  // If a job has been removed from the source and its letter is missing, the user has usually deleted the stream of letters, and nothing is
   // lost. But if that stream is still the same one, the letter was in a lost part of a WAL.
   const isSameStream = ledger.appendedTo(streams[0]?.streamId ?? 0) > 0;
-  return deathsIn(await readRecords()).filter((entry) => {
+  const isLost = async (entry: Entry): Promise<boolean> => {
     const { streamId, offset, batchNumber } = entry;
     if (state.entries.find(streamId, offset) !== undefined) return false;
     if (batchNumber <= storedBatch) return isInGap(state, entry, recent);
-    return offset >= (view.streamById(streamId)?.startOffset ?? 0) || (isSameStream && batchNumber > recentFromMs);
-  });
+    return (isSameStream && batchNumber > recentFromMs) || !(await isRemoved(deps, entry));
+  };
+  const lost: Entry[] = [];
+  for (const entry of deathsIn(await readRecords())) if (await isLost(entry)) lost.push(entry);
+  return lost;
+}
+
+/** Whether a trim or thinning has removed the job's record. A sleeper that died after the last pass still has its record in the base. */
+async function isRemoved({ metadata, cluster }: RestoreCheckDeps, { streamId, offset }: Entry): Promise<boolean> {
+  const source = metadata.view.streamById(streamId);
+  if (source === null || offset >= intactFromOf(source)) return false;
+  if (offset < source.startOffset) return true;
+  try {
+    const { records } = await cluster.readRange(streamId, offset, offset + 1);
+    return records[0]?.offset !== offset;
+  } catch (error) {
+    if (isPicoError(error) && isFutileToAwait(metadata.view, source, error)) return false;
+    throw error;
+  }
 }
 
 async function readRecentLetters(

@@ -11,7 +11,7 @@ import { digestOf } from "../state/message-ids.ts";
 import type { QueueContext } from "./context.ts";
 
 const PAGE_RECORDS = 1000;
-/** The index reaches at most this far beyond each stream's cursor. */
+/** The index reaches about this many records beyond each stream's cursor. */
 const INDEXED_RECORDS_MAX = 1_000_000;
 /** One search reads at most this much. The next search extends the index from there. */
 const SEARCH_BYTES_MAX = 256 * MIB;
@@ -19,8 +19,10 @@ const SEARCH_BYTES_MAX = 256 * MIB;
 interface Page {
   readonly from: number;
   readonly next: number;
+  /** The records' offsets, or null if the page has no gaps. */
+  readonly offsets: Float64Array | null;
   /**
-   * Two hashes for each offset from `from` on: that of the record's id, and that of its unique name. 0 means that it has none. The copy of
+   * Two hashes for each record: that of the record's id, and that of its unique name. 0 means that it has none. The copy of
    * a moved job has no unique name, so its second hash is that of its first reference.
    */
   readonly hashes: Uint32Array;
@@ -44,10 +46,13 @@ export class BacklogIndex {
     await this.#reading;
     const wanted = new Set(digests.map(hashOf));
     const offsets = new Set<number>();
-    for (const { from, hashes } of this.#pages.get(streamId) ?? []) {
+    for (const page of this.#pages.get(streamId) ?? []) {
+      const { from, hashes } = page;
       for (let at = 0; at < hashes.length; at++) {
         const hash = hashes[at] ?? 0;
-        if (hash !== 0 && wanted.has(hash)) offsets.add(from + Math.floor(at / 2));
+        if (hash === 0 || !wanted.has(hash)) continue;
+        const index = Math.floor(at / 2);
+        offsets.add(page.offsets?.[index] ?? from + index);
       }
     }
     return [...offsets];
@@ -71,14 +76,16 @@ export class BacklogIndex {
   async #readUpTo(streamId: number, tail: number, untilMs: number): Promise<void> {
     const { state, cluster, clock } = this.context;
     const position = state.cursors.get(streamId)?.position ?? tail;
-    const end = Math.min(tail, position + INDEXED_RECORDS_MAX);
-    for (let sizeBytes = 0; sizeBytes < SEARCH_BYTES_MAX; ) {
+    const ahead = (this.#pages.get(streamId) ?? []).filter(({ from }) => from >= position);
+    let indexedCount = ahead.reduce((sum, { hashes }) => sum + hashes.length / 2, 0);
+    for (let sizeBytes = 0; sizeBytes < SEARCH_BYTES_MAX && indexedCount < INDEXED_RECORDS_MAX; ) {
       const last = this.#pages.get(streamId)?.at(-1);
       const from = Math.max(position, last?.next ?? 0);
-      if (from >= end || (last?.lastTimestampMs ?? 0) > untilMs) return;
-      const { records, next } = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
+      if (from >= tail || (last?.lastTimestampMs ?? 0) > untilMs) return;
+      const { records, next } = await cluster.readRange(streamId, from, Math.min(tail, from + PAGE_RECORDS));
       const pages = this.#pages.get(streamId) ?? [];
-      pages.push(toPage(this.context.queue, records, from, Math.min(next, from + PAGE_RECORDS)));
+      pages.push(toPage(this.context.queue, records, from, Math.min(next, tail)));
+      indexedCount += records.length;
       this.#pages.set(streamId, pages);
       for (const record of records) sizeBytes += sizeOf(record);
       // Reads from the cache never wait for I/O, so the loop would block other requests.
@@ -88,18 +95,20 @@ export class BacklogIndex {
 }
 
 function toPage(queue: string, records: readonly StoredRecord[], from: number, next: number): Page {
-  const hashes = new Uint32Array(2 * (next - from));
+  const included = records.filter(({ offset }) => offset < next);
+  const offsets = included.length === next - from ? null : Float64Array.from(included, ({ offset }) => offset);
+  const hashes = new Uint32Array(2 * included.length);
   let lastTimestampMs = 0;
-  for (const record of records.filter(({ offset }) => offset < next)) {
+  for (const [index, record] of included.entries()) {
     const id = messageIdOf(record);
     const name = uniqueNameOf(record);
     const first = firstOriginOf(queue, record);
-    if (id !== null) hashes[2 * (record.offset - from)] = hashOf(digestOf(id));
-    if (name !== null) hashes[2 * (record.offset - from) + 1] = hashOf(digestOf(name));
-    else if (first !== null) hashes[2 * (record.offset - from) + 1] = hashOf(formatRef("", first));
+    if (id !== null) hashes[2 * index] = hashOf(digestOf(id));
+    if (name !== null) hashes[2 * index + 1] = hashOf(digestOf(name));
+    else if (first !== null) hashes[2 * index + 1] = hashOf(formatRef("", first));
     lastTimestampMs = record.timestampMs;
   }
-  return { from, next, hashes, lastTimestampMs };
+  return { from, next, offsets, hashes, lastTimestampMs };
 }
 
 function hashOf(digest: string): number {
