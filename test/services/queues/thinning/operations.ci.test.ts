@@ -72,6 +72,8 @@ beforeAll(async () => {
     if (queue === "jobs") for (const flags of MIRRORS) await mirror.succeed("copy", "/jobs", "--from", server.url, ...flags);
     await server.append(`/${queue}`, ...Array(FINISHED).fill("finished"));
     await post(queue, "messages", { body: "last", delayMs: SLEEP_MS });
+    // This makes the queue read the last job. A pass that ended before that job would keep one more record.
+    await server.json("GET", `/_sys/queues/${queue}`);
   }
   await backUp(earlierArchive);
   await server.json("PATCH", "/_sys/queues/former", { trim: true });
