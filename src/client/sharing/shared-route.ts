@@ -14,6 +14,7 @@ import {
   MANY_APPENDS_VERSION,
   writeAppendEntry,
 } from "../../wire/many-streams.ts";
+import { printWarning } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { parseJson } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
@@ -33,8 +34,8 @@ export class SharedRoute {
   readonly #transport: Transport;
   readonly #address: string;
   #isUsable = false;
-  /** True if a `fetch` or a proxy adds credentials. It may choose them for each caller or path, so that no two appends may share them. */
-  #getsCredentials = false;
+  /** True once something on the way has shown that appends must not travel together. */
+  #isUnsafe = false;
   #probeAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(transport: Transport, address: string) {
@@ -44,12 +45,12 @@ export class SharedRoute {
 
   /** True from a successful probe until a request fails in a way that the next one might too. */
   get isUsable(): boolean {
-    return this.#isUsable && !this.#getsCredentials && !this.#transport.awaitsToken;
+    return this.#isUsable && !this.#isUnsafe && !this.#transport.awaitsToken;
   }
 
   /** Starts a probe if one is due. */
   probe(): void {
-    if (this.#isUsable || this.#transport.seams.clock.monotonicMs() < this.#probeAtMs) return;
+    if (this.#isUsable || this.#isUnsafe || this.#transport.seams.clock.monotonicMs() < this.#probeAtMs) return;
     this.#probeAtMs = Number.POSITIVE_INFINITY;
     this.#request([]).then(
       () => {
@@ -72,8 +73,7 @@ export class SharedRoute {
       if (isRefusal(error) && !mayBeOldToken) this.#suspend(PROBE_AFTER_REFUSAL_MS);
       else if (error.isOutcomeUnknown || mayBeOldToken) this.#suspend(0);
       if (!error.isOutcomeUnknown || (await this.#isRuleOfProxy(error))) return null;
-      // A firewall that refuses only some bodies would otherwise fail the appends beside them every minute.
-      if (CONTENT_STATUSES.includes(error.status)) this.#suspend(Number.POSITIVE_INFINITY);
+      if (CONTENT_STATUSES.includes(error.status)) this.#giveUp(error);
       // The next attempt is an ordinary request, which may pass where this one did not.
       throw error.with({}, { isRetryable: true });
     }
@@ -86,6 +86,14 @@ export class SharedRoute {
       () => false,
       (error: unknown) => isStreamError(error) && error.status === status,
     );
+  }
+
+  /** A firewall that refuses only some bodies would otherwise fail the appends beside them every minute. */
+  #giveUp({ status }: StreamError): void {
+    if (this.#isUnsafe) return;
+    this.#isUnsafe = true;
+    const problem = `a proxy at ${this.#address} has refused a request with several appends (status ${status}), so this client now sends each alone`;
+    printWarning(`${problem}; pass shareAppends: false to PicoClient if the proxy filters bodies`);
   }
 
   #suspend(durationMs: number): void {
@@ -107,7 +115,8 @@ export class SharedRoute {
       timeoutMs: appends.length === 0 ? Math.min(PROBE_TIMEOUT_MS, timeoutMs) : timeoutMs,
       signal,
     });
-    this.#getsCredentials ||= headers.has(CREDENTIALS_HEADER) && !this.#transport.hasToken;
+    // A `fetch` or a proxy that adds credentials may choose them for each caller or path.
+    this.#isUnsafe ||= headers.has(CREDENTIALS_HEADER) && !this.#transport.hasToken;
     const outcomes = readOutcomes(body);
     if (outcomes?.length === appends.length) return outcomes;
     const message = `the response to POST ${MANY_APPENDS_PATH} does not have the outcomes of ${appends.length} appends`;

@@ -1,5 +1,5 @@
 /** Shared requests that are refused or lost. No append may be stored twice, or be reported as stored or not stored without proof. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { AUTH } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { failureOf, SharingClient, textsOf } from "./sharing-client.ts";
@@ -73,12 +73,14 @@ test.each([
   for (const stream of [plain, produced]) expect(await textsOf(stream)).toEqual(["first", "a"]);
 });
 
-test("a firewall that passes probes and refuses a body ends sharing", async () => {
+test("a firewall that passes probes and refuses a body ends sharing, with a warning", async () => {
+  using warn = spyOn(console, "warn").mockImplementation(() => {});
   const sharing = await SharingClient.probed(node.pico);
   const streams = await sharing.newStreams(2);
   sharing.intercept = (send, { kind }) => (kind === "probe" ? send() : gatewayPage(403)());
   await Promise.allSettled(streams.map((stream) => stream.append("a")));
   expect(sharing.takeKinds()).toEqual(["shared 2", "probe"]);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("shareAppends: false")]]);
   await sharing.clock.advance(3_600_000);
   expect(await sharing.appendToEach(streams)).toEqual(["ordinary", "ordinary"]);
 });
