@@ -112,3 +112,13 @@ test("many tiny records are decoded in steps, and only as many are taken as in o
   expect([...appendEntrySteps(encodeAppendEntries(entries), null)].length).toBeGreaterThan(10);
   expect(recordCounts(entries)).toEqual([...Array(100).fill(100), ...Array(100).fill(null)]);
 }, 60_000);
+
+test.each([
+  [{ close: true }, [1]],
+  [{ producer: { id: "p", epoch: 5, seq: 6 } }, [2, 1, 0x70, 5, 6]],
+  [{ expectedTail: 300 }, [4, 0xac, 2]],
+])("the terms %j have their documented flag and bytes", (terms, bytes) => {
+  const versionAndPath = [1, 2, 0x2f, 0x61];
+  const emptyBatch = [5, 1, 0, 0, 0, 0];
+  expect([...encodeAppendEntries([{ ...entryOf(0), ...terms }])]).toEqual([...versionAndPath, ...bytes, ...emptyBatch]);
+});
