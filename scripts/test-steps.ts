@@ -26,9 +26,9 @@ export const build: Step = check("build", ["./compile.sh"], 5);
 const quick: Stage = [
   { ...firstTierTests("queues", ["test/services/queues"], 200, 8), runsSources: true },
   { ...firstTierTests("other services", ["test/services", "!test/services/queues"], 700, 8), runsSources: true },
+  firstTierTests("client and command line", ["test/client", "test/cli"], 1000, 8),
   program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
   firstTierTests("Kafka and SQS", ["test/api", "!test/api/http"], 300, 8),
-  firstTierTests("client and command line", ["test/client", "test/cli"], 1000, 8),
   firstTierTests("HTTP protocols", ["test/api/http", "test/wire"], 300, 8),
   firstTierTests("node", ["test/node"], 300, 8),
   firstTierTests("engine", ["test/engine"], 700, 8),
