@@ -124,7 +124,7 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
   return { offsets, thinning, holds, purgedReaders: [...purgedReaders], unreachableIds };
 }
 
-/** Returns how far these queues would have the stream thinned, or null if there is no reason or no way to thin it. */
+/** Returns how far these queues would have the stream thinned, or null if thinning is not needed or not possible. */
 export function thinningPointOf(view: View, entry: StreamEntry, reaches: readonly Reach[]): ThinningPoint | null {
   const hasSettledJobs = ({ cursor, unsettledCount }: Reach): boolean => recordsMaxBelow(entry, cursor) > unsettledCount;
   if (!reaches.some(({ hasSleeper }) => hasSleeper) || !reaches.every(hasSettledJobs) || !canThin(view, entry)) return null;

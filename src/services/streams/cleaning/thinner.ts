@@ -243,7 +243,7 @@ export class Thinner {
     this.#backoffs.set(entry.streamId, { count, untilMs: this.deps.clock.monotonicMs() + retryPauseMsOf(extent.sizeBytes, count) });
   }
 
-  /** A corrupt stream is no reason to stop the node. But after a failed fsync, only a new process can find out what the disk holds. */
+  /** A corrupt stream must not stop the node. But after a failed fsync, only a new process can find out what the disk holds. */
   #noteFailure(entry: StreamEntry, error: unknown): null {
     if (!isPicoError(error) || error.code === "durability") throw error;
     if (this.stopping.aborted || this.#writer.isOutdated(entry)) return null;
