@@ -20,9 +20,12 @@ export function sourceOfQueue({ settings }: StreamEntry): string {
   return settings.contentType.slice(TYPE_PREFIX.length);
 }
 
-/** Whether the queue of this hidden stream has schedules. Nodes load such a queue without a request, so that it sends its jobs on time. */
-export function hasSchedules(entry: StreamEntry | null): boolean {
-  return entry?.settings.options?.hasSchedules === true;
+/** The stored name is that of one reason for the mark, and older nodes read it too. */
+export const MUST_RUN_OPTION = "hasSchedules";
+
+/** Whether the queue of this hidden stream has work that no request starts, such as schedules. Nodes load such a queue by themselves. */
+export function mustRun(entry: StreamEntry | null): boolean {
+  return entry?.settings.options?.[MUST_RUN_OPTION] === true;
 }
 
 /** A stream has an option of this name for each queue that has appended dead letters to it. */

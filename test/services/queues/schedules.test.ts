@@ -1,7 +1,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import { hasSchedules } from "../../../src/services/queues/directory.ts";
+import { mustRun } from "../../../src/services/queues/directory.ts";
 import { latestTick, type Timing, tickAfter, ticksPerSecond, toTiming } from "../../../src/services/queues/schedule-timing.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, entryOf, NodeGroup } from "../ownership/node-group.ts";
@@ -82,7 +82,7 @@ test("only a new timing moves the next tick, and a queue is no longer loaded eag
   expect(await put(node, { everyMs: 6000 })).toBe(firstMs + 3000);
   expect(await settled(node.queues.deleteSchedule("jobs", "tick"))).toBe(true);
   await nodes.clock.advance(11_000);
-  expect([await ticksOf(node, firstMs), hasSchedules(entryOf(node, "queue jobs"))]).toEqual([[], false]);
+  expect([await ticksOf(node, firstMs), mustRun(entryOf(node, "queue jobs"))]).toEqual([[], false]);
 });
 
 test.each([

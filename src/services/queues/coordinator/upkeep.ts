@@ -3,7 +3,6 @@ import type { DeadLetters } from "../letters/dead-letters.ts";
 import { adviceForMoreRoom, isNearSleepersMax } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import type { Scheduler } from "../schedules/scheduler.ts";
 import type { TickAppender } from "../schedules/tick-appender.ts";
 import type { StepCleaner } from "../steps/step-cleaner.ts";
 import { mayNeedTrim, type Trimmer, type TrimmerDeps } from "../trimming/trimmer.ts";
@@ -18,7 +17,6 @@ interface UpkeepParts {
   readonly intake: Intake;
   readonly receivers: Receivers;
   readonly deadLetters: DeadLetters;
-  readonly scheduler: Scheduler;
   readonly ticks: TickAppender;
   readonly stepCleaner: StepCleaner;
   readonly trimmer: Trimmer;
@@ -47,7 +45,7 @@ export class Upkeep {
     return (
       !state.isEmpty ||
       state.stepEnds.isTracking ||
-      !this.parts.scheduler.isUnused ||
+      !this.context.runMark.isUnused ||
       mayNeedTrim(this.context) ||
       this.parts.trimmer.mustStayLoaded
     );
@@ -70,14 +68,14 @@ export class Upkeep {
 
   run(): void {
     const { records, ended, inBackground } = this.context;
-    const { intake, deadLetters, scheduler, stepCleaner, endIfIdle } = this.parts;
+    const { intake, deadLetters, stepCleaner, endIfIdle } = this.parts;
     const wasBusy = this.#isBusy;
     intake.followView();
     endIfIdle(wasBusy);
     if (ended.aborted) return;
     records.clear();
     intake.duplicates.index.prune();
-    inBackground(scheduler.keepUp());
+    inBackground(this.context.runMark.keepUp());
     inBackground(stepCleaner.keepUp());
     deadLetters.mark.setInBackground();
     this.#logForgottenIds();

@@ -13,7 +13,7 @@ import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../../metadata/state/entries.ts";
 import { type Payer, tokenIdOfAccount } from "../../auth/account.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import { hasSchedules } from "../directory.ts";
+import { mustRun } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
 import type { ScheduleCost } from "../state/record.ts";
 
@@ -55,7 +55,7 @@ export class ScheduleLimits {
     const { metadata } = this.deps;
     await refreshView(metadata);
     const queues = metadata.view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
-    const others = queues.filter((entry) => entry.streamId !== queueId && hasSchedules(entry));
+    const others = queues.filter((entry) => entry.streamId !== queueId && mustRun(entry));
     return mapConcurrently(others, CONCURRENT_CALLS_MAX, async ({ streamId }) => {
       try {
         return (await this.ratesOfQueue(streamId, [accounts]))?.result ?? {};

@@ -8,18 +8,16 @@
 
 import { RECORD_HEADERS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
-import { invalidBody, PicoError, unavailable } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
-import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import type { Payer } from "../../auth/account.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { hasSchedules } from "../directory.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
 import { tickAfter, ticksPerSecond } from "../schedule-timing.ts";
@@ -33,13 +31,13 @@ const TOTAL_BYTES_MAX = 16 * MIB;
 const RESERVED_HEADERS: readonly string[] = [...Object.values(TICK_HEADERS), ...Object.values(MESSAGE_HEADERS)];
 
 export class Scheduler {
-  #markingCount = 0;
-
   constructor(
     private readonly context: QueueContext,
     private readonly metadata: Metadata,
     private readonly limits: ScheduleLimits,
-  ) {}
+  ) {
+    context.runMark.addReason(() => context.state.schedules.byName.size > 0);
+  }
 
   /** `payers` are the accounts of the caller's token. */
   async put(input: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
@@ -53,12 +51,17 @@ export class Scheduler {
   }
 
   async #set({ name, timing, record }: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
-    const { state, view, nowMs } = this.context;
-    const { byName } = state.schedules;
+    const { state, runMark } = this.context;
     const definition = toDefinition({ name, timing, record });
     const cost = await this.#admit(definition, payers);
-    // The first schedule sets the mark `hasSchedules` even if the view shows it, because a command that removes it may be in flight.
-    if (byName.size === 0) await this.#mark(true);
+    const isFirst = state.schedules.byName.size === 0;
+    return isFirst ? runMark.setFor(() => this.#change(definition, cost)) : this.#change(definition, cost);
+  }
+
+  #change(definition: Definition, cost: ScheduleCost | undefined): Schedule & { readonly isNew: boolean } {
+    const { state, view, nowMs } = this.context;
+    const { byName } = state.schedules;
+    const { name, timing } = definition;
     this.#checkCapacity(definition);
     const before = byName.get(name);
     const lastAtMs = before?.lastAtMs ?? null;
@@ -148,39 +151,5 @@ export class Scheduler {
     const page = found.slice(0, limit).map((schedule) => ({ ...toSchedule(schedule), lastRun: lastRuns.get(schedule.name) }));
     await this.context.store();
     return page;
-  }
-
-  /**
-   * Makes the view's mark `hasSchedules` agree with the state. Nodes load the marked queues without a request, and keep loading them. So
-   * with a missing mark, as after a restore, no tick would be sent after the next restart. With a mark that has outlived the last
-   * schedule, an idle queue would never leave memory.
-   */
-  async keepUp(): Promise<void> {
-    const { view, queueId, store } = this.context;
-    const needsMark = this.#hasAny;
-    const isMarked = hasSchedules(view.streamById(queueId));
-    if (needsMark === isMarked) return;
-    // The mark may go only once the removal of the last schedule is durable.
-    await store();
-    const hasChanged = this.#markingCount > 0 || needsMark !== this.#hasAny;
-    if (!hasChanged) await this.#mark(needsMark);
-  }
-
-  /** Whether the queue has neither a schedule nor the view's mark. */
-  get isUnused(): boolean {
-    const { view, queueId } = this.context;
-    return !this.#hasAny && !hasSchedules(view.streamById(queueId));
-  }
-
-  get #hasAny(): boolean {
-    return this.context.state.schedules.byName.size > 0;
-  }
-
-  async #mark(isMarked: boolean): Promise<void> {
-    const { clock, queue, queueId: scopeId } = this.context;
-    const proposal = this.metadata.propose({ type: "set_options", scopeId, options: { hasSchedules: isMarked || null }, retention: {} });
-    this.#markingCount += 1;
-    const outcome = await awaitOutcome(clock, proposal, queue).finally(() => this.#markingCount--);
-    if (!outcome.applied) throw unavailable(`the schedules of queue ${JSON.stringify(queue)} cannot be changed now (${outcome.code})`);
   }
 }
