@@ -5,8 +5,8 @@ import { unavailable } from "../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { textHeader } from "../../../src/services/queues/message-format.ts";
+import { RunMark } from "../../../src/services/queues/messages/run-mark.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
-import { Scheduler } from "../../../src/services/queues/schedules/scheduler.ts";
 import { MessageIds } from "../../../src/services/queues/state/message-ids.ts";
 import { MESSAGE_HEADERS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -82,7 +82,7 @@ describe("an idle queue with a long poll", () => {
     await append(node, "/jobs", "a");
     await nodes.clock.advance(35_000);
     expect(worker.bodies).toEqual(["a"]);
-    using upkeeps = spyOn(Scheduler.prototype, "keepUp");
+    using upkeeps = spyOn(RunMark.prototype, "keepUp");
     using reads = spyOn(node.cluster, "read");
     using watches = spyOn(node.cluster, "wait");
     await nodes.clock.advance(120_000);
