@@ -89,6 +89,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/messages",
   "services/queues/letters",
   "services/queues/jobs",
+  "services/queues/filters",
   "services/queues/steps",
   "services/queues/schedules",
   "services/queues/trimming",

@@ -315,6 +315,8 @@ export interface JobChange {
 }
 
 export interface JobService {
+  /** Returns the name of the queue's source, if the token may view its jobs. */
+  source(): Promise<string>;
   list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage>;
   /** Lists the jobs whose ends the queue remembers, latest end first. Purged jobs are not listed. */
   listEnded(cursor: string | null, limit: number): Promise<EndedPage>;

@@ -186,6 +186,12 @@ export class Search {
     );
   }
 
+  /** Returns a decoder for the records of a stream or topic, or null if they have no schemas. */
+  decoderFor(name: string): RecordDecoder | null {
+    const [first] = streamsOf(this.deps.metadata.view, name);
+    return first === undefined || framedPartsOf(first.settings).length === 0 ? null : this.#decoderOf(first);
+  }
+
   #decoderOf({ settings, segment, streamId }: StreamEntry): RecordDecoder {
     return new RecordDecoder(framedPartsOf(settings), this.deps.schemas.lookUpFor(segment?.topicId ?? streamId));
   }

@@ -55,7 +55,7 @@ export interface ProtocolContext {
   readonly queues: QueueService;
   readonly files: FileService;
   readonly schemas: Pick<Schemas, "lookUpFor">;
-  readonly search: Pick<Search, "find">;
+  readonly search: Pick<Search, "find" | "decoderFor">;
   readonly subscriptions: SubscriptionService;
   readonly peers: Pick<PeerChannel, "serve">;
   /** Reads any stream from data objects, whichever node owns it. */

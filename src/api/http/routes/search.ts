@@ -1,7 +1,6 @@
 /** `GET /_sys/search/{name}`: finds records by key, text, header or field. */
 import { Type as t } from "@sinclair/typebox";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { OMISSION_REASONS } from "../../../services/search/omissions.ts";
 import { PicoRecord } from "../../../wire/schemas/records.ts";
 import { onStream } from "../access/permissions.ts";
 import type { Chunks } from "../codec/chunks.ts";
@@ -12,14 +11,9 @@ import { NO_STORE } from "../server/response.ts";
 import { failure, invalid, NOT_FOUND } from "./framework/operation-spec.ts";
 import { STREAM_NAME } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { Omission, SEARCH_FILTERS } from "./framework/search-filters.ts";
 
 const FAMILY = { listeners: ["pico"], parameters: { name: STREAM_NAME } } as const;
-
-const Omission = t.Object({
-  reason: t.String({ description: `One of ${OMISSION_REASONS.map((reason) => `\`${reason}\``).join(", ")}. Later releases may add more.` }),
-  count: t.Integer({ description: "The records so far." }),
-  message: t.String({ description: "A sentence for the user, with the count and any remedy." }),
-});
 
 const SearchPage = t.Object({
   searched: t.Integer({ description: "The offsets that the search has passed since it began." }),
@@ -38,10 +32,7 @@ const search = routeOf(FAMILY)({
   summary: "Search a stream or topic",
   description: "Searches for a moment, and returns the records that match all filters. Repeat it with `cursor`. Any node can respond.",
   query: {
-    key: { description: "The whole key.", schema: t.String() },
-    text: { description: "Text in the key, a header or the body, in any case.", schema: t.String() },
-    header: { description: "`name` or `name=value`.", schema: t.Array(t.String()) },
-    where: { description: "A condition on the JSON or decoded body, such as `.total > 100`.", schema: t.Array(t.String()) },
+    ...SEARCH_FILTERS,
     since: { description: "Only records from this time on, in RFC 3339 or Unix milliseconds.", schema: t.String() },
     until: { description: "Only records before this time.", schema: t.String() },
     partition: { description: "Only this partition.", schema: t.Integer({ minimum: 0 }) },
