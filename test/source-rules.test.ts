@@ -135,6 +135,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/pico",
   "client/queue/core",
   "client/queue/sending",
+  "client/queue/children",
   "client/queue/steps",
   "client/queue/working",
   "client/queue",

@@ -2,7 +2,7 @@
 
 import { CLAIMED_SUBJECT_HEADER, SUBJECT_HEADER } from "../domain/auth/subject-header.ts";
 import { FILE_NAME_HEADER } from "../domain/file-name.ts";
-import { FIRST_UNIQUE_HEADER, JOB_HEADERS, MOVE_HEADERS, SQS_ID_HEADER } from "./jobs.ts";
+import { FIRST_UNIQUE_HEADER, JOB_HEADERS, MOVE_HEADERS, PARENT_HEADER, SQS_ID_HEADER } from "./jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, TICK_HEADERS } from "./queue-settings.ts";
 
 /** `drop` leaves the old value out. The new record may still get a value of its own for that header. */
@@ -39,6 +39,8 @@ function createTable(): Map<string, Inheritance> {
     [FILE_NAME_HEADER, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [SUBJECT_HEADER, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [CLAIMED_SUBJECT_HEADER, { child: "keep", deadLetter: "keep", redrive: "keep" }],
+    // A parent cancels only the jobs that name it here. A job that its child sends is not one of them, but a redriven child is.
+    [PARENT_HEADER, { child: "drop", deadLetter: "essential", redrive: "keep" }],
     // SQS consumers tell messages apart by this id.
     [SQS_ID_HEADER, { child: "drop", deadLetter: "keep", redrive: "keep" }],
 

@@ -4,7 +4,6 @@ import { utf8Decoder } from "../../lib/bytes.ts";
 import { elementsOf, membersOf } from "../../lib/encoding/json-text.ts";
 import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { type JobEnd, type JobOutcome, type JobState, type JobStep, type JobWait, parseRef } from "../../wire/jobs.ts";
-import { brandErrorClass } from "../core/error-brand.ts";
 import { invalidInput } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
@@ -15,6 +14,8 @@ import { queryOf } from "../core/stream-path.ts";
 import { readInteger, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
+import type { JobCallStep } from "./core/child-jobs.ts";
+import { JobError } from "./core/job-error.ts";
 import { QueueRecord } from "./core/message.ts";
 import { type QueueRoutes, readStepPage } from "./core/routes.ts";
 
@@ -63,30 +64,16 @@ export interface JobStatus<Value = unknown> {
   readonly wait?: JobWait;
   /** All open sleeps and waits of a snoozed job, oldest first. Only `describe` has them, and not from a server of 0.6.0. */
   readonly waits?: readonly JobWait[];
+  /** The name of the `call` or `callEach` whose children the job waits for. */
+  readonly call?: string;
+  /** The children of all its calls, by how they have ended. Only `describe` has them, and only until the job is done. */
+  readonly children?: { readonly succeeded: number; readonly dead: number; readonly removed: number; readonly open: number };
+  /** The `firstRef` of the job that has called this one. */
+  readonly parent?: string;
   /** The job's last error, or null if it has none. */
   readonly error: string | null;
   /** Null once the job is done. */
   readonly message: QueueRecord<Value> | null;
-}
-
-/** The job has ended without a result. It may still have succeeded; see `outcome`. If it is `dead`, the message is its last error. */
-export class JobError extends Error {
-  static {
-    brandErrorClass(JobError, "JobError");
-  }
-
-  override readonly name = "JobError";
-  /** `dead` if the job became a dead letter, which can still be redriven. `removed` if it left the queue without a result. */
-  readonly reason: "dead" | "removed";
-  /** How a `removed` job ended, if the queue knows. After `succeeded`, its work is done, so do not send it again. */
-  readonly outcome: JobOutcome | undefined;
-
-  /** @internal */
-  constructor({ type, error, outcome }: Exclude<JobEnd, { type: "result" }>) {
-    super(error);
-    this.reason = type;
-    this.outcome = outcome;
-  }
 }
 
 /** A handle to one job, returned by `PicoQueue.job`. */
@@ -173,18 +160,22 @@ export class PicoJob<Value = unknown> {
     }
   }
 
+  /** With `calls: true`, the list also has the job's calls and the ends of their children. */
+  steps(options: StepsOptions & { readonly calls: boolean }): Promise<(JobStep | JobCallStep)[]>;
   /** Returns the job's steps, waits and signals, oldest first. A job that has ended has none, but a dead letter keeps them. */
-  async steps(options: StepsOptions = {}): Promise<JobStep[]> {
-    checkOptionNames("steps", options, ["parse", "signal"]);
-    const { parse = JSON.parse, signal } = options;
-    const steps: JobStep[] = [];
+  steps(options?: StepsOptions): Promise<JobStep[]>;
+  async steps(options: StepsOptions & { readonly calls?: boolean } = {}): Promise<(JobStep | JobCallStep)[]> {
+    checkOptionNames("steps", options, ["calls", "parse", "signal"]);
+    const { calls = false, parse = JSON.parse, signal } = options;
+    const steps: (JobStep | JobCallStep)[] = [];
     for (let from = 0; ; ) {
       const body = await this.#routes.repeatAsText("GET", `${this.#path}/steps?from=${from}`, signal);
       const page = readStepPage(readDocument(body));
       const texts = elementsOf(membersOf(utf8Decoder.decode(body)).get("steps") ?? "[]");
       for (const [index, step] of page.steps.entries()) {
+        if (!calls && (step.type === "call" || step.type === "ended")) continue;
         const json = membersOf(texts[index] ?? "").get("value");
-        steps.push(json === undefined ? step : { ...step, value: parse(json) });
+        steps.push(json === undefined ? step : Object.assign(step, { value: parse(json) }));
       }
       if (!page.more) return steps;
       from = page.next;
@@ -209,6 +200,7 @@ export class PicoJob<Value = unknown> {
 
 export function readJob<Value>(item: JsonObject): JobStatus<Value> {
   const { ref, state, attempts = 0, error = null, outcome, duplicateOf, movedTo, wait, waits } = item as unknown as JobStatus;
+  const { call, children, parent } = item as unknown as JobStatus;
   const endedAtMs = readOptionalInteger(item, "endedAt");
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
   return {
@@ -224,6 +216,9 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     ...(item.snoozed === true && { isSnoozed: true }),
     ...(wait !== undefined && { wait }),
     ...(waits !== undefined && { waits }),
+    ...(call !== undefined && { call }),
+    ...(children !== undefined && { children }),
+    ...(parent !== undefined && { parent }),
     error,
     message: message && Object.assign(message, { ref }),
   };

@@ -7,6 +7,7 @@ import { brandErrorClass } from "../../core/error-brand.ts";
 import { describeValue, invalidInput } from "../../core/input.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { PicoRecord } from "../../pico/records.ts";
+import type { ChildJob, ChildOptions, ChildQueue } from "./child-jobs.ts";
 import { noteParent } from "./parent-jobs.ts";
 import type { StepMethods, Stored } from "./step-methods.ts";
 
@@ -123,13 +124,47 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     return this.#steps.wait("wait", name, timeoutMs) as Promise<Result | undefined>;
   }
 
+  /**
+   * In `work`, sends a child job to `queue`, sleeps until that has ended, and returns its result. Every later delivery gets the same one.
+   * `name` must be unique among the job's steps, waits and calls, and have at most 240 characters. If this job ends first, the child is
+   * cancelled, so a timeout is a `Promise.race` with `sleep`.
+   *
+   * Throws the `JobError` that `job.result()` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
+   * the next attempt waits for the child again if that has been redriven.
+   */
+  call<Result = unknown, Body = unknown>(
+    name: string,
+    queue: ChildQueue<Body>,
+    value: Body | Uint8Array,
+    options: ChildOptions = {},
+  ): Promise<Result> {
+    const ending = this.callEach<Result, Body>(name, queue, [{ ...options, value }]);
+    const result = ending.then(([end]) => (end?.status === "fulfilled" ? end.value : Promise.reject(end?.reason)));
+    // Of two calls that are started together and awaited in turn, the second may never be awaited.
+    result.catch(() => {});
+    return result;
+  }
+
+  /**
+   * Like `call`, for up to 10,000 children. It sleeps until all have ended, and returns what `Promise.allSettled` would, with a `JobError`
+   * as each `reason`. Every delivery must pass the same list, so compute it in a step if it could change. A list of another length makes
+   * the job a dead letter.
+   */
+  callEach<Result = unknown, Body = unknown>(
+    name: string,
+    queue: ChildQueue<Body>,
+    jobs: readonly ChildJob<Body>[],
+  ): Promise<PromiseSettledResult<Result>[]> {
+    return this.#steps.callEach(name, queue, jobs) as Promise<PromiseSettledResult<Result>[]>;
+  }
+
   get #steps(): StepMethods {
     if (this.#openSteps === null)
       throw invalidInput("only a message that work passes to its handler has steps; use work instead of receive");
     return this.#openSteps();
   }
 
-  /** Connects `step`, `sleep` and `waitFor` to the worker. @internal */
+  /** Connects steps, waits and calls to the worker. @internal */
   static allowSteps(message: QueueMessage, open: () => StepMethods): void {
     message.#openSteps = open;
   }

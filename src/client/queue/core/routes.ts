@@ -11,6 +11,7 @@ import { readInteger, readObjects, readOptionalInteger } from "../../core/values
 import { readDocument } from "../../group/documents.ts";
 import type { HttpRequest, Transport } from "../../http/transport.ts";
 import { readJsonRecord } from "../../pico/records.ts";
+import type { JobCallStep } from "./child-jobs.ts";
 import { DeadLetter, QueueMessage } from "./message.ts";
 
 export const QUEUES_PATH = "/_sys/queues";
@@ -134,14 +135,14 @@ export interface Received {
 }
 
 export interface StepPage {
-  readonly steps: readonly JobStep[];
+  readonly steps: readonly (JobStep | JobCallStep)[];
   readonly next: number;
   /** The page has ended early because of its size. */
   readonly more: boolean;
 }
 
 export interface StepExchange extends StepPage {
-  readonly steps: readonly (JobStep & StepMarks)[];
+  readonly steps: readonly ((JobStep | JobCallStep) & StepMarks)[];
   /** Whether the server accepts the fields of `StepMarks` on a step. A node of 0.6.0 rejects them. */
   readonly takesMarks: boolean;
   readonly status: "running" | "stale";
@@ -361,7 +362,7 @@ function readReportStatus({ status }: JsonObject): ReportStatus {
 }
 
 export function readStepPage(document: JsonObject): StepPage {
-  const steps = readObjects(document, "steps") as unknown as JobStep[];
+  const steps = readObjects(document, "steps") as unknown as StepPage["steps"];
   return { steps, next: readInteger(document, "next"), more: document.more === true };
 }
 

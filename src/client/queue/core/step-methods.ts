@@ -1,4 +1,5 @@
 /** What a message needs to know about the steps of its delivery. */
+import type { ChildJob, ChildQueue } from "./child-jobs.ts";
 
 /**
  * What a value becomes when it is stored as JSON and parsed again. A `Date`, for example, becomes a string. The type does not show that
@@ -15,6 +16,7 @@ export type Stored<Value> = unknown extends Value
 export interface StepMethods {
   step(name: string, run: () => unknown): Promise<unknown>;
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown>;
+  callEach(name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown>;
   /** Keeps the job from going to sleep until this call of `message.report` has settled. Resolves or rejects as that call does. */
   trackReport(report: Promise<void>): Promise<void>;
 }

@@ -21,8 +21,8 @@ const HOOK_NAMES = ["inject", "attempt"] satisfies (keyof Tracing)[];
 /** Hooks for OpenTelemetry or another tracer. See `docs/guides/tracing.md`. */
 export interface Tracing {
   /**
-   * Called synchronously, once for each job of `send`, `outboxStatement` and `outboxBatchStatement`. What it sets in `headers` replaces the
-   * job's headers of those names. If it throws, so does that call, and nothing is sent.
+   * Called synchronously, once for each job of `send`, `outboxStatement` and `outboxBatchStatement`, and for each child of a call, even in
+   * some replays. What it sets in `headers` replaces the job's headers of those names. If it throws, so does that call, and nothing is sent.
    */
   inject?(headers: Record<string, string>): void;
   /**

@@ -17,26 +17,22 @@ import { inheritanceOf, isUserHeader } from "../../../wire/header-inheritance.ts
 import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
-import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
+import { type PicoHeaderInput, toNewRecord } from "../../pico/record-input.ts";
 import { warnIfRepeated } from "../../pico/repeated-ids.ts";
+import type { JobOptions } from "../core/job-options.ts";
 import { findParent, hasHeader, type Parent, textOf } from "../core/parent-jobs.ts";
 
 /** The headers of W3C Trace Context. They name a span, which differs in each attempt. */
 const TRACE_HEADERS: readonly string[] = ["traceparent", "tracestate"];
 
 /** The options of `send` that decide a job's headers. */
-interface JobOptions extends PicoRecordFields {
-  readonly delayMs?: number;
-  readonly deliverAt?: Date | number;
-  readonly id?: string;
-  readonly unique?: string;
-  readonly attemptsMax?: number;
+interface HeaderOptions extends JobOptions {
   readonly output?: boolean;
 }
 
 interface NewJob {
   readonly body: Uint8Array;
-  readonly options: JobOptions;
+  readonly options: HeaderOptions;
   /** Names the job in errors. */
   readonly subject: string;
 }
@@ -67,7 +63,7 @@ export function withoutParentsIdAndTimes(headers: readonly PicoHeaderInput[]): r
 }
 
 /** If both the header and the option were stored, a chain of jobs that each pass their headers on would end up with too many. */
-function isReplacedByOption(name: string, options: JobOptions): boolean {
+function isReplacedByOption(name: string, options: HeaderOptions): boolean {
   switch (name) {
     case MESSAGE_HEADERS.deliverAt:
       return options.delayMs !== undefined || options.deliverAt !== undefined;

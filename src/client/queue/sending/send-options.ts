@@ -9,22 +9,13 @@ import { encodeJson } from "../../core/json-input.ts";
 import { checkOptionNames } from "../../core/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { checkInteger } from "../../group/options.ts";
-import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
+import { type PicoHeaderInput, toNewRecord } from "../../pico/record-input.ts";
+import type { JobOptions } from "../core/job-options.ts";
 import { type Tracing, withTraceHeaders } from "../core/tracing.ts";
 import { inheritedHeaders } from "./job-headers.ts";
 
 /** The options of `PicoQueue.send`. `delayMs` and `deliverAt` cannot be combined. */
-export interface SendOptions extends PicoRecordFields, CallOptions {
-  /** Delays the message by up to 30 days. It counts from the call, on this machine's clock. */
-  readonly delayMs?: number;
-  /** Delays the message until this time, a date or milliseconds since 1970. A time in the past means no delay. */
-  readonly deliverAt?: Date | number;
-  /** The message is dropped if one with this id was sent within the queue's `deduplicationMs`. */
-  readonly id?: string;
-  /** The message is dropped if an earlier one with this name still waits for its first delivery. One that is running drops nothing. */
-  readonly unique?: string;
-  /** Replaces the queue's `attemptsMax` for this job. */
-  readonly attemptsMax?: number;
+export interface SendOptions extends JobOptions, CallOptions {
   /** Stores what the handler reports and returns, for `PicoJob.result`. @default false */
   readonly output?: boolean;
 }

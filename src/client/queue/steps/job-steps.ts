@@ -16,18 +16,20 @@
  * - No step starts after another has failed, until the failed one is tried again. Failures are not stored. So if a handler could catch the
  *   failure of "ship" and run "refund", a replay in which "ship" succeeds would have done both.
  */
-import { STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import { STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
 import { endsWithin } from "../../core/ends-within.ts";
+import type { ChildJob, ChildQueue } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { excuseRejectionsWith } from "../core/excused-rejections.ts";
 import { QueueMessage, SnoozeError } from "../core/message.ts";
 import type { StepMethods } from "../core/step-methods.ts";
+import { ChildCalls, type ChildCallsDeps } from "./child-calls.ts";
 import { ParkedWaits } from "./parked-waits.ts";
 import { QuietTimer } from "./quiet-timer.ts";
 import { isWithinStepOf, StepCall } from "./step-call.ts";
 import { checkFunction, checkName, isAbortError, isTimeoutError, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
-import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
+import { type NewStep, StepLog } from "./step-log.ts";
 import { letPromisesSettle, StepOrder } from "./step-order.ts";
 import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
 import type { StepValues } from "./step-values.ts";
@@ -58,14 +60,18 @@ const SHORT_WAITS_MAX = 4;
  */
 const EARLY_SIGNALS_WITH_STARTS_MAX = 50;
 
-export interface JobStepsDeps extends StepLogDeps {
+export interface JobStepsDeps extends ChildCallsDeps {
   readonly sleepAfterMs: number;
   readonly stepValues: StepValues;
 }
 
 export class JobSteps implements StepMethods {
   readonly #records = new StepRecords();
-  readonly #order = new StepOrder(this.#records, () => this.#decide());
+  readonly #order = new StepOrder(
+    this.#records,
+    () => this.#decide(),
+    (place) => this.#isUndecidedBefore(place),
+  );
   readonly #log: StepLog;
   readonly #parked: ParkedWaits;
   readonly #quiet: QuietTimer;
@@ -78,6 +84,8 @@ export class JobSteps implements StepMethods {
   readonly #failures = new Map<string, unknown>();
   /** The steps whose functions have returned in this delivery. */
   readonly #finishedNames = new Set<string>();
+  /** Created on first use. */
+  #childCalls: ChildCalls | null = null;
   #loading: Promise<void> | null = null;
   #hasHandlerReturned = false;
   /** Whether two calls were ever open side by side. If not, there is no race that a skip could change, so it needs no warning. */
@@ -117,8 +125,7 @@ export class JobSteps implements StepMethods {
     const running = followsOwnWork ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
     return this.#call(name, async (call) => {
       for (const other of running) if (call.ancestors.length === 0 && other.seen === call.seen) other.fallbackName = name;
-      const isConfirmed = this.deps.clock.monotonicMs() - this.#log.respondedAtMs <= CONFIRMED_MS;
-      if (!isConfirmed && this.#records.find("value", name) === undefined) await permanentIfRefused(name, this.#log.read());
+      if (!this.#isLeaseConfirmed && this.#records.find("value", name) === undefined) await permanentIfRefused(name, this.#log.read());
       if (running.length > call.ancestors.length && this.#records.find("value", name) === undefined) await this.#requireNoneFailed(running);
       return resultOf(this.#records.find("value", name) ?? (await this.#runAndStore(call, run)));
     });
@@ -131,6 +138,33 @@ export class JobSteps implements StepMethods {
       if (this.#records.find("end", name) === undefined) await this.#park(call, start.atMs + (start.ms ?? 0));
       return resultOf(start, this.#records.find("end", name) ?? (await this.#store(call, { type: "elapsed", name })));
     });
+  }
+
+  callEach(name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown> {
+    this.#childCalls ??= new ChildCalls(this.deps, {
+      delivery: this.delivery,
+      log: this.#log,
+      records: this.#records,
+      requireRunning: () => this.#requireRunning(),
+      isLeaseConfirmed: () => this.#isLeaseConfirmed,
+      reserveRoom: (call) => this.#reserveRoom(call),
+      store: (call, step) => this.#store(call, step),
+      park: (call) => {
+        this.#reservations.delete(call);
+        return this.#park(call, this.#log.serverNowMs + STEP_WAIT_MS_MAX);
+      },
+    });
+    const running = this.#order.isIdle ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
+    const run = this.#childCalls.prepare(name, queue, jobs);
+    return this.#call(name, async (call) => {
+      if (running.length > call.ancestors.length && this.#records.find("call", name) === undefined) await this.#requireNoneFailed(running);
+      return run(call);
+    });
+  }
+
+  /** Resolves once the children that are being sent are listed in records. It never rejects. */
+  async sendsEnded(): Promise<void> {
+    await this.#childCalls?.sendsEnded();
   }
 
   trackReport(report: Promise<void>): Promise<void> {
@@ -151,7 +185,9 @@ export class JobSteps implements StepMethods {
     if (this.delivery.halt !== null || this.#failures.size > 0) await this.#callsEnded(needsValue);
     // A handler that has given up on a step, for example after a timeout of its own, must not keep its job for as long as that hangs.
     const isDrained = await endsWithin(this.deps.clock, this.delivery.message.leaseMs, () => this.#callsEnded(() => true));
-    if (!isDrained) this.#halt(handlerEndedBefore("wait"));
+    if (isDrained) return;
+    this.#halt(handlerEndedBefore("wait"));
+    await this.sendsEnded();
   }
 
   async #callsEnded(isWanted: (call: StepCall) => boolean): Promise<void> {
@@ -277,7 +313,7 @@ export class JobSteps implements StepMethods {
   }
 
   #reserveRoom(call: StepCall): boolean {
-    if (this.#log.count + this.#reservations.size >= STEP_RECORDS_MAX) return false;
+    if (this.#records.limitedCount + this.#reservations.size >= STEP_RECORDS_MAX) return false;
     this.#reservations.add(call);
     return true;
   }
@@ -328,6 +364,7 @@ export class JobSteps implements StepMethods {
 
   #noteResponse(): void {
     for (const call of this.#reservations) {
+      if (call.hasChildren) continue;
       const value = this.#records.find("value", call.name);
       if (value !== undefined || this.#records.find("start", call.name) !== undefined) this.#reservations.delete(call);
       // A delivery that had lost its lease may store a step that this one is still running. Its value counts, before any later result.
@@ -358,6 +395,12 @@ export class JobSteps implements StepMethods {
     else if (isBlocked && delivery.hasReached("draining")) this.#halt(handlerEndedBefore("wait"));
     else if (this.#order.isHolding) this.#awaitMissingCalls();
     else if (isBlocked) this.#sleepAfterQuiet();
+  }
+
+  #isUndecidedBefore(place: number): boolean {
+    if (this.#childCalls === null) return false;
+    const { children } = this.#records;
+    return [...this.#calls.keys()].some((call) => call.hasChildren && !call.hasResult && (children.placeOf(call.name) ?? place) < place);
   }
 
   #sleepAfterQuiet(): void {
@@ -451,6 +494,10 @@ export class JobSteps implements StepMethods {
   #requireLease(): void {
     this.delivery.checkLease();
     if (this.delivery.abortReason !== null) throw this.delivery.abortReason;
+  }
+
+  get #isLeaseConfirmed(): boolean {
+    return this.deps.clock.monotonicMs() - this.#log.respondedAtMs <= CONFIRMED_MS;
   }
 
   get #reasonToStop(): unknown {

@@ -44,7 +44,11 @@ export class ParkedWaits {
   /** Resumes the waits that have a signal or are past their deadlines, and watches the others. Returns whether it has resumed any. */
   resumeEnded(): boolean {
     const nowMs = this.#watchesDeadlines ? this.log.serverNowMs : Number.NEGATIVE_INFINITY;
-    return this.#resume(({ call, untilMs }) => untilMs <= nowMs || this.records.find("end", call.name) !== undefined);
+    return this.#resume(({ call, untilMs }) => untilMs <= nowMs || this.#hasEnd(call));
+  }
+
+  #hasEnd({ name, hasChildren }: StepCall): boolean {
+    return hasChildren ? this.records.children.placeOf(name) !== null : this.records.find("end", name) !== undefined;
   }
 
   /** Until `watchDeadlines`, only a signal ends a wait. */

@@ -4,7 +4,6 @@
  * One request is in flight at a time. Each says in `from` how many records the worker has. If the server has more, it stores nothing and
  * returns those, and the worker tries again. So a request is safe to repeat, and the worker knows every record before its own.
  */
-import type { JobStep } from "../../../wire/jobs.ts";
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import type { ClientClock } from "../../core/environment.ts";
 import { isStreamError } from "../../core/stream-error.ts";
@@ -14,7 +13,7 @@ import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";
 import type { StepRequests } from "./step-requests.ts";
 
 export interface NewStep {
-  readonly type: Exclude<JobStep["type"], "signal">;
+  readonly type: Exclude<KnownStep["type"], "signal">;
   readonly name: string;
   /** JSON text. */
   readonly value?: string | undefined;
@@ -61,6 +60,23 @@ export class StepLog {
   /** Waits are measured by the server's clock, because the job may go on at a worker whose clock differs. */
   get serverNowMs(): number {
     return this.deps.clock.monotonicMs() + this.#clockOffsetMs;
+  }
+
+  /** Whether the last response said that every node accepts marks. */
+  get takesMarks(): boolean {
+    return this.#takesMarks;
+  }
+
+  /** Has the server check a call without children, and the lease. It stores nothing, so it need not wait for the request in flight. */
+  async check(call: NewStep): Promise<void> {
+    this.#noteStatus(await this.deps.stepRequests.send(this.delivery.message.ref, `{${this.#position},"step":${formatUnmarked(call)}}`));
+  }
+
+  /** Like `check`, without the retries. */
+  async checkOnce(call: NewStep): Promise<void> {
+    this.#noteStatus(
+      await this.deps.stepRequests.sendOnce(this.delivery.message.ref, `{${this.#position},"step":${formatUnmarked(call)}}`),
+    );
   }
 
   /** Reads the records that the worker lacks, and checks the lease. Every request does both, so it resolves with the next response. */
@@ -137,7 +153,7 @@ export class StepLog {
     this.respondedAtMs = this.deps.clock.monotonicMs();
     // The response to a poll may come after the delivery's own result has ended the lease.
     if (task === "poll" && this.delivery.hasReached("writing")) return;
-    if (response === null || response.status === "stale") this.delivery.noteStale();
+    this.#noteStatus(response);
     this.#takesMarks = response?.takesMarks === true;
     if (response !== null && response.next > this.count) {
       this.#addRecords(task, response);
@@ -146,10 +162,18 @@ export class StepLog {
     this.onResponse();
   }
 
+  #noteStatus(response: StepExchange | null): void {
+    if (response === null || response.status === "stale") this.delivery.noteStale();
+  }
+
+  get #position(): string {
+    return `"receipt":${JSON.stringify(this.delivery.message.receipt)},"from":${this.count}`;
+  }
+
   async #send(task: Task): Promise<StepExchange | null> {
     const { stepRequests } = this.deps;
-    const { ref, receipt } = this.delivery.message;
-    const position = `"receipt":${JSON.stringify(receipt)},"from":${this.count}`;
+    const { ref } = this.delivery.message;
+    const position = this.#position;
     if (task === "poll") return stepRequests.sendOnce(ref, `{${position}}`);
     if (task === "read") return stepRequests.send(ref, `{${position}}`);
     try {

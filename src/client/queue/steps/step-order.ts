@@ -1,7 +1,7 @@
 /**
  * Makes a *replay*, a later delivery of a job, see what the earlier ones saw, so that a `Promise.race` has the same winner each time.
  *
- * A *call* is one use of `step`, `sleep` or `waitFor`. The *place* of its result is the index of the stored record that completed it. A
+ * A *call* is one use of a step or a wait. The *place* of its result is the index of the stored record that completed it. A
  * call is stored with the *mark* `seen`, which says how far the handler had got through the results. Records of 0.6.0 are *unmarked*.
  * `step-records.ts` has an example.
  *
@@ -48,10 +48,15 @@ export class StepOrder {
   #isGiving = false;
   #isInTurn = false;
 
-  /** `onIdle` is called when the handler has had every result that is not held, and has made the calls that follow directly from them. */
+  /**
+   * `onIdle` is called when the handler has had every result that is not held, and has made the calls that follow directly from them.
+   * `isUndecidedBefore` says whether a call whose children have ended before that place is still looking for redriven ones. Later results
+   * wait for it, since it keeps its place if it finds none.
+   */
   constructor(
     private readonly records: StepRecords,
     private readonly onIdle: () => void,
+    private readonly isUndecidedBefore: (place: number) => boolean,
   ) {}
 
   /** The mark for a call that is made now: one more than the highest place that the handler has been given. */
@@ -61,7 +66,8 @@ export class StepOrder {
 
   /** Whether a result is held for a missing call. Read it only while `isIdle`, since otherwise results may just await their turn. */
   get isHolding(): boolean {
-    return this.#waiting.length > 0;
+    const [earliest] = this.#waiting;
+    return earliest !== undefined && !this.isUndecidedBefore(earliest.result.place);
   }
 
   get isIdle(): boolean {
@@ -155,6 +161,7 @@ export class StepOrder {
       await letPromisesSettle();
       const [earliest] = this.#waiting.sort((left, right) => left.result.place - right.result.place);
       if (earliest === undefined || this.#missingBefore(earliest.result).length > 0) break;
+      if (this.isUndecidedBefore(earliest.result.place)) break;
       this.#give(earliest);
     }
     this.#isGiving = false;

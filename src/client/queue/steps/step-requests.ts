@@ -72,12 +72,20 @@ export class StepRequests {
 }
 
 function unsupported(cause: unknown): StreamError {
-  const error = new StreamError("unsupported", "the server does not support the steps of jobs; upgrade it to 0.6.0 or later", { cause });
+  return lackOf("the steps of jobs; upgrade it to 0.6.0 or later", cause);
+}
+
+export function lackOfCalls(cause: unknown): StreamError {
+  return lackOf("child jobs; upgrade it to a release after 0.6.0", cause);
+}
+
+function lackOf(featureAndRemedy: string, cause: unknown): StreamError {
+  const error = new StreamError("unsupported", `the server does not support ${featureAndRemedy}`, { cause });
   lacksOfSteps.add(error);
   return error;
 }
 
-/** Whether the error says that the server has no steps. Its code does not tell, since a handler's own requests can get `unsupported`. */
+/** Whether the server lacks steps or calls. The error's code does not tell, since a handler's own requests can get `unsupported`. */
 export function isLackOfSteps(error: unknown): boolean {
   return isStreamError(error) && lacksOfSteps.has(error);
 }

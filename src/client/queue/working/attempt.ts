@@ -228,13 +228,15 @@ export class Attempt {
     const { delivery } = this;
     const message = this.#message;
     const isSnooze = error instanceof SnoozeError;
-    // If the server is too old for steps, every job would fail. Stop the worker and release the job, so that it uses no attempt.
+    // If the server is too old for steps or calls, every job would fail. Stop the worker and release the job, so that it uses no attempt.
     const lacksSteps = isLackOfSteps(error);
     if (lacksSteps) worker.fail(error);
     // A handler that ends because its job was cancelled has not failed.
     else if (!isSnooze && !delivery.isJobRemoved) worker.report(error, message);
     isolation.leave(message);
     worker.freeSlot();
+    // After a timeout, children may still be on their way. The next delivery must know of them, and a stopping worker must wait for that.
+    if (this.#steps !== null) await this.#steps.sendsEnded();
     if (message.isOrdered || message.holdsKey || message.holdsSlot) await this.#holdLeaseWhileHandling();
 
     if (output !== null) {

@@ -306,6 +306,7 @@ export class QueueWorker implements WorkerLoop {
       reportBatches: createReportBatches(this.#clock, routes),
       stepRequests: new StepRequests(this.#clock, routes, this.#outputOutages),
       stepValues: new StepValues(),
+      checkedQueues: new Map(),
     };
     this.#attemptDepsByQueue.set(routes, deps);
     return deps;

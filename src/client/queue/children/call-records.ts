@@ -1,0 +1,76 @@
+/** What a job's records `call` and `ended` say about its children. It does no I/O. `call-names.ts` lists the records of a call. */
+import type { JobEnd } from "../../../wire/jobs.ts";
+import type { JobCallStep } from "../core/child-jobs.ts";
+import { parseSuffix, withSuffix } from "./call-names.ts";
+
+/** One record `call`, and the ends of the children that it lists. */
+interface Round {
+  readonly refs: readonly string[];
+  readonly endsByIndex: Map<number, JobEnd>;
+  /** The index of the record that has ended its last child, or null while any is open. */
+  place: number | null;
+}
+
+export class CallRecords {
+  readonly #rounds = new Map<string, Round>();
+  readonly #sentRefs = new Map<string, readonly string[]>();
+  readonly #resultsByRef = new Map<string, JobEnd>();
+
+  /** `place` is the record's index among all of the job's. */
+  add(record: JobCallStep, place: number): void {
+    const round = this.#rounds.get(record.name);
+    if (record.type === "call" && round === undefined) this.#addRound(record.name, record.value.refs);
+    if (record.type !== "ended" || round === undefined) return;
+    const { index, end } = record.value;
+    const ref = round.refs[index];
+    if (ref === undefined || round.endsByIndex.has(index)) return;
+    // A partial record may have got a result that has expired by the time at which the complete one asks for it.
+    if (end.type === "result" && !this.#resultsByRef.has(ref)) this.#resultsByRef.set(ref, end);
+    round.endsByIndex.set(index, end.type === "result" ? end : (this.#resultsByRef.get(ref) ?? end));
+    if (round.endsByIndex.size === round.refs.length) round.place = place;
+  }
+
+  #addRound(recordName: string, refs: readonly string[]): void {
+    this.#rounds.set(recordName, { refs, endsByIndex: new Map(), place: null });
+    const parsed = parseSuffix(recordName);
+    if (parsed?.suffix !== "partial" || parsed.count < (this.sentRefsOf(parsed.name)?.length ?? 0)) return;
+    this.#sentRefs.set(parsed.name, refs.slice(0, parsed.count));
+  }
+
+  /** Returns the references of all children, or undefined if the call is not stored. */
+  refsOf(name: string): readonly string[] | undefined {
+    return this.#rounds.get(name)?.refs;
+  }
+
+  /** Returns the references of the first children, up to one that was not sent. Undefined unless the sends were interrupted. */
+  sentRefsOf(name: string): readonly string[] | undefined {
+    return this.#sentRefs.get(name);
+  }
+
+  /** Returns the place of the call's result, or null while it waits for a child. */
+  placeOf(name: string): number | null {
+    return this.#roundsOf(name).at(-1)?.place ?? null;
+  }
+
+  nextRoundName(name: string): string {
+    return withSuffix(name, "redriven", this.#roundsOf(name).length);
+  }
+
+  /** Returns the latest end of each child that has one, in the order of the children. */
+  endsOf(name: string): { readonly ref: string; readonly end: JobEnd }[] {
+    const endsByRef = new Map<string | undefined, JobEnd>();
+    for (const { refs, endsByIndex } of this.#roundsOf(name)) for (const [index, end] of endsByIndex) endsByRef.set(refs[index], end);
+    return (this.refsOf(name) ?? []).flatMap((ref) => {
+      const end = endsByRef.get(ref);
+      return end === undefined ? [] : { ref, end };
+    });
+  }
+
+  #roundsOf(name: string): Round[] {
+    const rounds: Round[] = [];
+    for (let round = this.#rounds.get(name); round !== undefined; round = this.#rounds.get(withSuffix(name, "redriven", rounds.length))) {
+      rounds.push(round);
+    }
+    return rounds;
+  }
+}

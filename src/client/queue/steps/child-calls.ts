@@ -1,0 +1,223 @@
+/**
+ * Runs `call` and `callEach` for one delivery. Such a call is a step while it sends its children, and then a wait that only their ends end.
+ *
+ * Invariants:
+ * - No child is sent before the server has agreed to store a call for that queue, or without room for the record.
+ * - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only
+ *   the children that it finds there.
+ * - A dead child that has been redriven is awaited again, unless a record may depend on its death.
+ * - A delivery that gets no further stores nothing, because a record gives the job its attempts back.
+ */
+import type { NewRecord } from "../../../engine/records/record.ts";
+import type { JobEnd } from "../../../wire/jobs.ts";
+import { isStreamError } from "../../core/stream-error.ts";
+import type { Transport } from "../../http/transport.ts";
+import { checkCallName, mistakeInCall, withSuffix } from "../children/call-names.ts";
+import { type ChildLink, linkOf } from "../children/child-link.ts";
+import { checkChildList, toChildRecords } from "../children/child-records.ts";
+import { findRedriven, sendChildren } from "../children/child-requests.ts";
+import type { ChildJob } from "../core/child-jobs.ts";
+import type { Delivery } from "../core/delivery.ts";
+import { errorWithoutStack } from "../core/error-text.ts";
+import { excuseRejectionsWith } from "../core/excused-rejections.ts";
+import { JobError } from "../core/job-error.ts";
+import { SnoozeError } from "../core/message.ts";
+import type { QueueRoutes } from "../core/routes.ts";
+import type { StepCall } from "./step-call.ts";
+import { noRoomFor, permanentIfRefused } from "./step-checks.ts";
+import type { NewStep, StepLog, StepLogDeps } from "./step-log.ts";
+import { type KnownStep, resultOf, type StepRecords, type StepResult } from "./step-records.ts";
+import { lackOfCalls } from "./step-requests.ts";
+
+/** While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time. */
+const UPGRADE_SNOOZE_MS = 5000;
+const CHECKED_QUEUES_MAX = 1000;
+
+export interface ChildCallsDeps extends StepLogDeps {
+  readonly transport: Transport;
+  readonly routes: QueueRoutes;
+  /** What the server has last said about calls to each queue. The worker's deliveries share it. */
+  readonly checkedQueues: Map<string, "accepted" | "unavailable">;
+}
+
+/** What a call shares with the steps and waits of its delivery. `JobSteps` explains the methods. */
+export interface CallHost {
+  readonly delivery: Delivery;
+  readonly log: StepLog;
+  readonly records: StepRecords;
+  requireRunning(): void;
+  isLeaseConfirmed(): boolean;
+  reserveRoom(call: StepCall): boolean;
+  store(call: StepCall, step: NewStep): Promise<KnownStep>;
+  park(call: StepCall): Promise<void>;
+}
+
+export class ChildCalls {
+  /** The sends in progress, each with the storing of its record. */
+  readonly #sendings = new Set<Promise<void>>();
+
+  constructor(
+    private readonly deps: ChildCallsDeps,
+    private readonly host: CallHost,
+  ) {}
+
+  /**
+   * Returns the function that runs the call, and throws any error from there. Like `send`, it encodes the children at once, so that they
+   * get the current trace, and the handler may change their values afterwards.
+   */
+  prepare(name: string, queue: unknown, jobs: readonly ChildJob[]): (call: StepCall) => Promise<StepResult> {
+    const { clock, routes, transport } = this.deps;
+    try {
+      checkCallName(name);
+      checkChildList(name, jobs);
+      const link = linkOf(name, queue, transport.base);
+      const caller = { name, parent: this.host.delivery.message, parentQueue: routes.queue, nowMs: clock.nowMs() };
+      const children = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, jobs) : [];
+      const count = jobs.length;
+      return (call) => (count === 0 ? this.#runEmpty(call) : this.#run(call, link, children, count));
+    } catch (error) {
+      return () => Promise.reject(error);
+    }
+  }
+
+  /** Resolves once the children that are being sent are listed in records. It never rejects. */
+  async sendsEnded(): Promise<void> {
+    await Promise.allSettled(this.#sendings);
+  }
+
+  /** The server stores no call without children. A step takes its place, so that the result has a place in a race. */
+  async #runEmpty(call: StepCall): Promise<StepResult> {
+    const { host } = this;
+    const { name } = call;
+    this.#requireSameCount(name, 0);
+    if (host.records.find("value", name) === undefined && !host.reserveRoom(call)) throw noRoomFor(name);
+    return { ...resultOf(await host.store(call, { type: "step", name, value: "[]" })), value: [] };
+  }
+
+  async #run(call: StepCall, link: ChildLink, children: readonly NewRecord[], count: number): Promise<StepResult> {
+    const { records } = this.host;
+    const { name } = call;
+    call.hasChildren = true;
+    this.#requireSameCount(name, count);
+    if (records.find("call", name) === undefined) await this.#start(call, link, children);
+    else await this.#addRoundIfRedriven(call, link);
+    for (;;) {
+      const start = records.find("call", name);
+      const place = records.children.placeOf(name);
+      if (start !== undefined && place !== null) {
+        return { start, place, value: records.children.endsOf(name).map(({ end }) => toSettled(end)) };
+      }
+      // If the sends were cut short, the call is not stored, and this throws the reason.
+      await this.host.park(call);
+    }
+  }
+
+  /** The handler matches results to its list by index, so with another list it would take one child's result for another's. */
+  #requireSameCount(name: string, count: number): void {
+    const { records } = this.host;
+    const value = records.find("value", name)?.value;
+    const wasEmpty = Array.isArray(value) && value.length === 0;
+    const sentCount = records.children.sentRefsOf(name)?.length ?? 0;
+    const earlierCount = records.children.refsOf(name)?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
+    if (earlierCount === count) return;
+    throw mistakeInCall(name, `has ${count} children, but an earlier delivery has sent ${earlierCount}; compute the list in a step`);
+  }
+
+  async #start(call: StepCall, link: ChildLink, children: readonly NewRecord[]): Promise<void> {
+    const { host } = this;
+    const { name } = call;
+    if (this.deps.checkedQueues.get(link.routes.queue) !== "accepted") await permanentIfRefused(name, this.#check(name, link));
+    else if (!host.isLeaseConfirmed()) await permanentIfRefused(name, host.log.read());
+    if (host.records.find("call", name) !== undefined) return;
+    host.requireRunning();
+    if (!host.reserveRoom(call)) throw noRoomFor(name);
+    const sending = this.#sendAndStore(call, link, children);
+    this.#sendings.add(sending);
+    try {
+      await sending;
+    } catch (error) {
+      // The queue may have been deleted, or the token may have lost a right.
+      this.deps.checkedQueues.delete(link.routes.queue);
+      throw error;
+    } finally {
+      this.#sendings.delete(sending);
+    }
+  }
+
+  /** Asks whether the server would store a call to this queue. */
+  async #check(name: string, link: ChildLink): Promise<void> {
+    const { log, delivery } = this.host;
+    const { queue } = link.routes;
+    const emptyCall = callRecord(name, link, []);
+    // Marks came with the same release as calls. Without them, some node is older, and retries could last for the whole upgrade.
+    if (log.takesMarks) await log.check(emptyCall);
+    else {
+      try {
+        await log.checkOnce(emptyCall);
+      } catch (cause) {
+        if (!isStreamError(cause) || cause.code === "permission_denied") throw cause;
+        await log.read();
+        if (log.takesMarks) return this.#check(name, link);
+        if (cause.code === "bad_request") throw lackOfCalls(cause);
+        const isNews = this.deps.checkedQueues.get(queue) !== "unavailable";
+        if (isNews) delivery.warn(`jobs that call ${JSON.stringify(queue)} are snoozed for now: ${cause.message}`, { cause });
+        this.#noteCheck(queue, "unavailable");
+        throw new SnoozeError(UPGRADE_SNOOZE_MS);
+      }
+    }
+    this.#noteCheck(queue, "accepted");
+  }
+
+  #noteCheck(queue: string, outcome: "accepted" | "unavailable"): void {
+    const { checkedQueues } = this.deps;
+    if (checkedQueues.size >= CHECKED_QUEUES_MAX) checkedQueues.clear();
+    checkedQueues.set(queue, outcome);
+  }
+
+  async #sendAndStore(call: StepCall, link: ChildLink, children: readonly NewRecord[]): Promise<void> {
+    const { delivery, log, records } = this.host;
+    const { name } = call;
+    const isWanted = (): boolean => {
+      delivery.checkLease();
+      const isAwaited = !delivery.hasReached("draining") || call.ancestors.length > 0;
+      return isAwaited && delivery.halt === null && delivery.abortReason === null;
+    };
+    const { refs, laterRefs, failure } = await sendChildren(link, children, records.children.sentRefsOf(name), isWanted);
+    const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));
+    if (refs.length === children.length && (await store(callRecord(name, link, refs))) === null) {
+      // The job has ended, so the server has cancelled the children instead.
+      throw delivery.abortReason ?? errorWithoutStack("the lease was lost");
+    }
+
+    // Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
+    const sent = [...refs, ...laterRefs];
+    const listed = new Set(records.children.refsOf(name));
+    if (sent.some((ref) => !listed.has(ref))) await store(callRecord(withSuffix(name, "partial", refs.length), link, sent));
+    if (failure !== null) throw failure.reason;
+  }
+
+  async #addRoundIfRedriven(call: StepCall, link: ChildLink): Promise<void> {
+    const { host } = this;
+    const { children } = host.records;
+    const place = children.placeOf(call.name);
+    if (place === null || host.records.mayDependOn(place)) return;
+    const roundName = children.nextRoundName(call.name);
+    const deadRefs = children.endsOf(call.name).flatMap(({ ref, end }) => (end.type === "dead" ? ref : []));
+    const refs = await findRedriven(link, deadRefs, () => host.requireRunning());
+    if (refs.length === 0 || host.records.mayDependOn(place)) return;
+    host.requireRunning();
+    if (host.reserveRoom(call)) await host.store(call, callRecord(roundName, link, refs));
+  }
+}
+
+function callRecord(name: string, { routes }: ChildLink, refs: readonly string[]): NewStep {
+  return { type: "call", name, value: JSON.stringify({ queue: routes.queue, refs }) };
+}
+
+function toSettled(end: JobEnd): PromiseSettledResult<unknown> {
+  if (end.type === "result") return { status: "fulfilled", value: end.value ?? null };
+  const reason = new JobError(end);
+  // The call may be in a function that the handler awaits only later, perhaps in another delivery.
+  excuseRejectionsWith(reason);
+  return { status: "rejected", reason };
+}
