@@ -88,6 +88,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/endings",
   "services/queues/messages",
   "services/queues/letters",
+  "services/queues/finished",
   "services/queues/jobs",
   "services/queues/filters",
   "services/queues/steps",

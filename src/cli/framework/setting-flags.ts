@@ -115,7 +115,7 @@ function format(setting: Setting, value: SettingValue = null): string {
 
 /** The word that stands for null. */
 function nullWord({ type, default: value, ifNull }: Setting): string {
-  if (ifNull !== undefined) return isNumberType(type) ? "none" : "default";
+  if (ifNull !== undefined) return isNumberType(type) || value === null ? "none" : "default";
   return value === null ? (type.kind === "choice" ? "off" : "none") : "default";
 }
 

@@ -1,9 +1,10 @@
 /**
  * Starts the work that follows from a queue's state and from the passing of time. It expires leases, gives ready jobs to the receives that
- * wait, and starts the appends of dead letters and ticks. One timer serves all of these, and the periodic upkeep.
+ * wait, and starts the appends of dead letters, ticks and finished jobs. One timer serves all of these, and the periodic upkeep.
  */
 import { POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
 import { advance } from "../endings/settlement.ts";
+import type { FinishedAppender } from "../finished/appender.ts";
 import type { Outputs } from "../jobs/outputs.ts";
 import type { LetterAppender } from "../letters/appender.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -22,6 +23,7 @@ interface DriverDeps {
   readonly receivers: Receivers;
   readonly appender: LetterAppender;
   readonly outputs: Outputs;
+  readonly finished: FinishedAppender;
   /** Null if the schedules must send nothing. */
   readonly ticks: TickAppender | null;
   readonly upkeep: Upkeep;
@@ -56,6 +58,7 @@ export class Driver {
     outputs.passOnNotices();
     const tickDueAtMs = ticks?.poll() ?? Number.POSITIVE_INFINITY;
     let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
+    dueInMs = Math.min(dueInMs, this.deps.finished.poll());
     if (receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
     if (receivers.size > 0 && !limiter.isReached) {
       const isBlockDue = state.blocks.nextDueAtMs <= nowMs;

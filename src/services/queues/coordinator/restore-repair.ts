@@ -10,6 +10,7 @@ import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-c
 import type { StateLog, StateLogDeps } from "../../coordination/state-log.ts";
 import { originOfEntry, takenJobs } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
+import { repairFinishedJobs } from "../finished/repair.ts";
 import { findLostLetters } from "../letters/lost-letters.ts";
 import { messageIdOf } from "../message-format.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
@@ -42,6 +43,7 @@ export async function repairAfterRestore(
     await openQueueLog(deps, log.name, (record) => records.push(record));
     return records;
   };
+  await repairFinishedJobs(deps, { log, state, ledger, readRecords });
   const missing = await findLostLetters(deps, { log, state, ledger, readRecords });
   if (rewinds.size === 0 && missing.length === 0) return;
   const { lost } = state.totals;
@@ -49,6 +51,7 @@ export async function repairAfterRestore(
   for (const entry of missing) {
     // The entry leaves its lost batch of letters, so that the appender puts it into a new one.
     entry.batchNumber = 0;
+    if (state.recordsFinishedJobs) entry.traits = { ...entry.traits, isDeathRecorded: true };
     state.entries.add(entry, "dead", 0);
     const origin = originOfEntry(state, entry);
     if (origin !== null) state.history.forget({ ...origin, count: 1 });
@@ -67,6 +70,7 @@ function rewind(state: QueueState, ledger: LetterLedger, streamId: number, to: n
   const jobs = takenJobs(state, streamId, (offset) => offset >= to);
   endJobs(state, jobs, "lost", nowMs);
   if (cursor?.kind === "letters") endUnread(state, { streamId, from: Math.max(cursor.position, to), to: cursor.end }, "lost", nowMs);
+  state.finished.forgetRecords(streamId, to);
   state.marks.clear(streamId, to, Number.POSITIVE_INFINITY);
   state.uniques.forget((holder) => holder.streamId === streamId && holder.offset >= to);
   if (cursor?.kind !== "source") {

@@ -1,4 +1,6 @@
 /** The periodic work of a queue: it frees memory, trims the source, logs a stall, and lets an idle coordinator end. */
+
+import type { FinishedAppender } from "../finished/appender.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import { adviceForMoreRoom, isNearSleepersMax } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -18,6 +20,7 @@ interface UpkeepParts {
   readonly receivers: Receivers;
   readonly deadLetters: DeadLetters;
   readonly ticks: TickAppender;
+  readonly finished: FinishedAppender;
   readonly stepCleaner: StepCleaner;
   readonly trimmer: Trimmer;
   readonly endIfIdle: (isBusy: boolean) => void;
@@ -51,14 +54,17 @@ export class Upkeep {
     );
   }
 
-  /** Why the queue cannot take jobs, store dead letters or send ticks, or null if it can. */
+  /** Why the queue cannot take jobs, send ticks, or store dead letters or finished jobs, or null if it can. */
   get stall(): string | null {
-    const { intake, deadLetters, ticks } = this.parts;
-    return intake.stall ?? deadLetters.appender.failure ?? ticks.failure;
+    const { intake, deadLetters, ticks, finished } = this.parts;
+    const stall = intake.stall ?? deadLetters.appender.failure ?? ticks.failure;
+    // Finished jobs that wait may be the cause of the other stall, by filling the memory or the disk.
+    return stall !== null && finished.failure !== null ? `${finished.failure}. Also, ${stall}` : (stall ?? finished.failure);
   }
 
   /** Whether the queue has work that keeps its coordinator in memory, even without requests. */
   get #isBusy(): boolean {
+    if (this.parts.finished.mustRun) return true;
     const { entries, schedules } = this.context.state;
     const { receivers, deadLetters, stepCleaner, trimmer } = this.parts;
     const { leased, reserved, dead } = entries.counts;

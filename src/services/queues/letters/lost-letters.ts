@@ -31,7 +31,7 @@ import { deadLetterProducerId } from "./appender.ts";
  * How far back letters are looked for, by their batch's number, which is its time. A lost WAL holds no records that are this old, and a
  * stream remembers a producer's epoch for much longer.
  */
-const RECENT_MS = 3_600_000;
+export const RECENT_MS = 3_600_000;
 
 export interface LoadedState {
   readonly log: StateLog<QueueRecord>;

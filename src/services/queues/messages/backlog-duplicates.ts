@@ -178,7 +178,8 @@ export class BacklogDuplicates {
       state.marks.put({ streamId, offset: origin.offset, mark: "skip" });
       if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
       const ids = { digest: null, firstOrigin: null };
-      endJobs(state, [{ position: null, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin }], "duplicate", nowMs());
+      const recordAt = { streamId, offset: origin.offset };
+      endJobs(state, [{ position: null, recordAt, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin }], "duplicate", nowMs());
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * Appends records that a queue makes itself, such as dead letters and ticks, to another stream exactly once.
+ * Appends records that a queue makes itself, which are dead letters, ticks and finished jobs, to another stream exactly once.
  *
  * No write covers both the queue's hidden stream and that other stream, so each batch takes three steps:
  *
@@ -43,7 +43,7 @@ export abstract class BatchAppender<Batch extends BatchStamp> {
   /** Whether a batch is unfinished, or a new one should begin now. */
   protected abstract get isDue(): boolean;
 
-  /** Returns the unfinished batch, or else puts a new one into the state, with `newStamp`. Returns null if no item is left for a batch. */
+  /** Returns the unfinished batch, or else puts a new one into the state, with a higher number. Returns null if no item is left for a batch. */
   protected abstract nextBatch(): Promise<Batch | null>;
 
   /** Appends the batch in one request. The error `fenced` means that the stream has a later batch, as it may after a restore. */

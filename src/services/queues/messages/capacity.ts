@@ -2,7 +2,8 @@
  * Decides whether a queue has room in memory for more jobs. Pure.
  *
  * A *sleeper* is a delayed entry: a job that sleeps, waits for a signal, or waits for a retry. Sleepers and the other entries have separate
- * budgets, and the queue takes no new jobs while either is used up.
+ * budgets, and the queue takes no new jobs while either is used up. A row that waits for the stream of finished jobs takes the place
+ * of an entry, and is smaller.
  *
  * The budgets limit only what is taken. A job may always fall asleep or wake, because it keeps its entry and so needs no more memory.
  * Either count can therefore exceed its own budget, while the total stays within the sum of both, apart from the pages that were being read.
@@ -13,8 +14,8 @@ import type { QueueState } from "../state/state.ts";
 /** The alert `PicoQueueManySleepers` has the same threshold. */
 const SLEEPERS_WARNING_SHARE = 0.8;
 
-export function hasRoomForEntries({ entries, entriesMax, sleepersMax }: QueueState): boolean {
-  return entries.awakeCount < entriesMax && entries.counts.delayed < sleepersMax;
+export function hasRoomForEntries({ entries, finished, entriesMax, sleepersMax }: QueueState): boolean {
+  return entries.awakeCount + finished.size < entriesMax && entries.counts.delayed < sleepersMax;
 }
 
 export function isNearSleepersMax(sleepers: number, sleepersMax: number): boolean {
@@ -29,6 +30,10 @@ export function describeLackOfRoom(state: QueueState): string | null {
     const mayWaitForSleepers = state.config.settings.ordered && entries.counts.delayed > 0 && entries.counts.blocked > 0;
     const remedy = mayWaitForSleepers ? "wake the sleeping jobs that block their keys" : "let workers finish them";
     return `${problem}; ${remedy}, or ${adviceForMoreRoom(state)}`;
+  }
+  if (entries.awakeCount + state.finished.size >= entriesMax) {
+    const problem = `the finished jobs that wait for ${state.config.settings.finishedJobs} have filled the queue's memory`;
+    return `${problem}; wait until they are appended, or turn finishedJobs off, which drops their records`;
   }
   if (entries.counts.delayed >= sleepersMax) {
     const problem = `${entries.counts.delayed} jobs sleep or wait for a retry, and the limit is ${sleepersMax}`;

@@ -14,8 +14,9 @@
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
-import { fromEventRecord, outputName } from "../output-streams.ts";
+import { type EventText, fromEventRecord, outputName } from "../output-streams.ts";
 import type { Entry } from "../state/entry.ts";
 import type { QueueContext } from "./context.ts";
 
@@ -48,13 +49,18 @@ export function hasUnknownResult({ state }: QueueContext, entry: Entry | null | 
 
 async function endsWithResult({ cluster }: QueueContext, name: string): Promise<boolean> {
   try {
-    const [only] = await cluster.requireTails(name);
-    const [streamId, tail] = only ?? [0, 0];
-    const [last] = tail === 0 ? [] : (await cluster.readRange(streamId, tail - 1, tail)).records;
-    return last !== undefined && fromEventRecord(last).type === "result";
+    return (await readLastEvent(cluster, name))?.type === "result";
   } catch (error) {
     // A stream that has expired or is corrupt must not hold up the queue's dead letters.
     if (isPicoError(error) && error.code !== "unavailable") return false;
     throw error;
   }
+}
+
+/** Returns null if the output stream is empty or does not exist. */
+export async function readLastEvent(cluster: ClusterStreams, name: string): Promise<EventText | null> {
+  const [only] = await cluster.requireTails(name);
+  const [streamId, tail] = only ?? [0, 0];
+  const [last] = tail === 0 ? [] : (await cluster.readRange(streamId, tail - 1, tail)).records;
+  return last === undefined ? null : fromEventRecord(last);
 }

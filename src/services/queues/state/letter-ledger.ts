@@ -59,11 +59,12 @@ export class LetterLedger {
     return this.state.marks.countLeft(streamId, Math.max(from, this.firstOffset(streamId)), to);
   }
 
-  /** Returns the lowest offset of a redriven job that is not settled, or null if there is none. */
+  /** Returns the lowest offset of a redriven job that is not settled or waits for the stream of finished jobs, or null if there is none. */
   redrivenFloor(streamId: number): number | null {
     const cursor = this.#cursorOf(streamId);
     let floor = isRedriving(cursor) ? cursor.position : null;
     for (const { offset } of this.state.entries.of(streamId)) floor = Math.min(floor ?? offset, offset);
+    for (const { from } of this.state.finished.neededRuns(streamId)) floor = Math.min(floor ?? from, from);
     return floor;
   }
 

@@ -6,7 +6,7 @@
  * everything. Other records may come between them, and a snapshot that a crash has cut short is harmless too.
  */
 
-import type { JobOrigin, JobOutcome, JobWait } from "../../../wire/jobs.ts";
+import type { FinishedOutcome, JobOrigin, JobOutcome, JobWait } from "../../../wire/jobs.ts";
 import type { QueueSettings } from "../../../wire/queue-settings.ts";
 import type { LastRun } from "../queue-service.ts";
 import type { Timing } from "../schedule-timing.ts";
@@ -110,6 +110,8 @@ export interface JobTraits {
   readonly isWoken?: true | undefined;
   /** The job is a dead letter that its first queue has taken back during this lease. It ends with the lease. Since version 5. */
   readonly isWithdrawn?: true;
+  /** The job is dead again because a restore has lost its letter, and needs no second record as a finished job. Since version 5. */
+  readonly isDeathRecorded?: true;
 }
 
 /** `count` consecutive records of a stream, from `offset` on. */
@@ -214,6 +216,42 @@ export interface SpanRow extends HistoryRow {
   readonly sentFromMs: number;
 }
 
+/**
+ * Jobs that ended together, and wait for the stream of finished jobs. Each offset of the range has a number, from `number` on. A row
+ * replaces an earlier one of the same number.
+ */
+export interface FinishedRow extends RangeRow {
+  number: number;
+  /**
+   * - `taken`: each offset is a job, except for the holes.
+   * - `unread`: a purged range, in which only a read can tell jobs from gaps.
+   * - `counted`: `jobCount` jobs that share one record and one number. The offset means nothing.
+   */
+  readonly kind: "taken" | "unread" | "counted";
+  /** The records after this many offsets are known to be gone. */
+  storedCount: number;
+  /** One bit for each of the first 32 offsets, which is set if that is not one of the row's jobs. */
+  holes: number;
+  jobCount: number;
+  readonly outcome: FinishedOutcome;
+  readonly endedAtMs: number;
+  /** The first delivery, or 0 if there was none. */
+  readonly startedAtMs: number;
+  readonly attempts: number;
+  error: string | null;
+  /** Where the first job was sent, or null if only its record can tell. */
+  readonly origin: JobOrigin | null;
+  readonly duplicateOf: JobOrigin | null;
+}
+
+/** The endings below the number `from` have been appended or dropped. Those from there to `to` are the batch that has begun, if any. */
+export interface FinishedProgress {
+  readonly from: number;
+  readonly to: number;
+  /** The number of partitions that the latest batch is routed over. */
+  readonly partitionCount: number;
+}
+
 /** Running totals. */
 export interface AttemptCounts {
   readonly succeeded: number;
@@ -280,4 +318,8 @@ export interface QueueRecord {
   /** These two are since version 5. */
   readonly keyHolds?: readonly KeyHoldRow[];
   readonly losses?: readonly SpanRow[];
+  /** These three are since version 5 too. `finished/repair.ts` explains the stops. */
+  readonly finished?: readonly FinishedRow[];
+  readonly finishedProgress?: FinishedProgress;
+  readonly finishedStops?: readonly number[];
 }

@@ -1,6 +1,8 @@
 /**
  * Tells which records a queue still needs. Records may be removed only on the word of the `durable` functions, which wait until the
  * settlements behind their results are stored. Until then a crash could bring a job back, which would need its record.
+ *
+ * Here a job also counts as unsettled while it waits for the stream of finished jobs, which gets a copy of its record.
  */
 
 import { encodeKept, type KeptOffsets, mergeRuns, type Run } from "../../../engine/cleaning/offset-runs.ts";
@@ -12,7 +14,8 @@ import type { QueueState } from "../state/state.ts";
 /** `waitMs` is how long a job must wait to count as a sleeper. */
 export async function durableNeeds({ state, store, nowMs }: QueueContext, waitMs: number): Promise<Needs> {
   const needs = Array.from(state.cursors.keys(), (streamId) => {
-    return [streamId, state.floorOf(streamId), reachOf(state, streamId, nowMs(), waitMs)] as const;
+    const floor = Math.min(state.floorOf(streamId), state.finished.floorOf(streamId));
+    return [streamId, floor, reachOf(state, streamId, nowMs(), waitMs)] as const;
   });
   await store();
   return needs;
@@ -20,7 +23,8 @@ export async function durableNeeds({ state, store, nowMs }: QueueContext, waitMs
 
 /** Returns the offsets of the unsettled jobs in a stream of the source, and of its backlog. */
 export async function durableUnsettled({ state, store }: QueueContext, streamId: number, bytesMax: number): Promise<KeptOffsets> {
-  const runs = mergeRuns(runsOfEntries(state, streamId), runsOfBlocks(state, streamId));
+  const finished = [...state.finished.neededRuns(streamId)].sort((left, right) => left.from - right.from);
+  const runs = mergeRuns(runsOfEntries(state, streamId), mergeRuns(runsOfBlocks(state, streamId), finished));
   const unsettled = encodeKept(runs, state.cursors.get(streamId)?.position ?? 0, bytesMax);
   await store();
   return unsettled;
@@ -53,7 +57,9 @@ function reachOf(state: QueueState, streamId: number, nowMs: number, waitMs: num
     unsettledCount += countOf(block);
     hasSleeper ||= Math.abs(block.dueAtMs - nowMs) >= waitMs;
   }
-  return { cursor: state.cursors.get(streamId)?.position ?? 0, unsettledCount, hasSleeper };
+  const cursor = state.cursors.get(streamId)?.position ?? 0;
+  for (const { from, to } of state.finished.neededRuns(streamId)) unsettledCount += Math.max(0, Math.min(to, cursor) - from);
+  return { cursor, unsettledCount, hasSleeper };
 }
 
 function* runsOfEntries(state: QueueState, streamId: number): Generator<Run> {

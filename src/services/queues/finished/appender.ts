@@ -1,0 +1,170 @@
+/**
+ * Appends a record for each ending to the queue's stream of finished jobs, exactly once.
+ *
+ * A batch's epoch is the number after that of its last ending (`state/finished-rows.ts`). So a stream that knows an epoch has all of its
+ * endings below that number, which `repair.ts` relies on.
+ */
+import type { NewRecord } from "../../../engine/records/record.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
+import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { toRejection } from "../../../wire/error-table.ts";
+import type { Producer } from "../../cluster/cluster-streams.ts";
+import { BatchAppender, type BatchStamp } from "../messages/batch-appender.ts";
+import type { QueueContext } from "../messages/context.ts";
+import { BatchReader, Draft } from "./batch-reader.ts";
+import { activeStreamsOf, EPOCH_MAX, ensureTarget, finishedProducerId } from "./target.ts";
+
+/** A batch costs three writes, so endings are collected for this long. */
+const LINGER_MS = 200;
+const RETRY_MS = 2000;
+const FLUSH_WAIT_MS = 5000;
+/** The queue keeps its mark "must run" for this long after its last work, because each change of the mark costs a command. */
+const MARK_KEPT_MS = 60_000;
+const MARK_WAIT_MS = 1000;
+/** A delete of the queue that takes longer than this has probably failed. */
+const DELETE_WAIT_MS = 60_000;
+
+interface FinishedBatch extends BatchStamp {
+  /** The setting at the start of this attempt. It may change during the append. */
+  readonly target: string;
+  readonly records: readonly NewRecord[];
+}
+
+/** All times in this class are monotonic. */
+export class FinishedAppender extends BatchAppender<FinishedBatch> {
+  #reader: BatchReader | null = null;
+  /** The endings below this number have lingered for long enough. */
+  #dueBelow = 0;
+  /** When the later ones have, or null if there are none. */
+  #lingersUntilMs: number | null = null;
+  #markedUntilMs = Number.NEGATIVE_INFINITY;
+  #marking: Promise<unknown> | null = null;
+  #deleteExpectedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(context: QueueContext) {
+    super(context, { producerId: finishedProducerId(context.queueId), retryMs: RETRY_MS });
+    context.runMark.addReason(() => this.mustRun);
+  }
+
+  /** Whether endings wait, or may soon. The queue must then stay in memory, and be loaded after a crash even if it has no workers. */
+  get mustRun(): boolean {
+    const { state, clock } = this.context;
+    return state.finished.size > 0 || clock.monotonicMs() < this.#markedUntilMs;
+  }
+
+  /** Resolves once the mark is set, or after a short wait, since jobs must end without the database too. Null unless it is being set. */
+  get marking(): Promise<unknown> | null {
+    return this.#marking;
+  }
+
+  override get failure(): string | null {
+    return this.context.state.finished.size === 0 ? null : super.failure;
+  }
+
+  /** Starts to append the endings that are due. Returns after how long to call it again. */
+  poll(): number {
+    const { state, clock } = this.context;
+    if (!state.recordsFinishedJobs) return Number.POSITIVE_INFINITY;
+    const { finished, entries } = state;
+    const nowMs = clock.monotonicMs();
+    // A lease sets the mark too, so that its acknowledgement need not wait for that.
+    if (finished.size + entries.counts.leased + entries.counts.dead > 0) this.#keepMark(nowMs);
+    if (finished.size > 0 && finished.nextNumber > this.#dueBelow) this.#lingersUntilMs ??= nowMs + LINGER_MS;
+    if (this.#lingersUntilMs !== null && this.#lingersUntilMs <= nowMs) this.#endLinger();
+    this.start();
+    return (this.#lingersUntilMs ?? Number.POSITIVE_INFINITY) - nowMs;
+  }
+
+  /** Waits for the endings so far to be appended, unless that fails or takes long. */
+  async flush(): Promise<void> {
+    const { state, clock, ended } = this.context;
+    const { nextNumber } = state.finished;
+    const untilMs = clock.monotonicMs() + FLUSH_WAIT_MS;
+    this.#endLinger();
+    while (this.isDue && state.finished.firstNumber < nextNumber && this.failure === null && !ended.aborted) {
+      this.start();
+      const leftMs = untilMs - clock.monotonicMs();
+      if (leftMs <= 0 || !(await settlesWithin(clock, this.attempt, leftMs))) return;
+    }
+  }
+
+  /** A delete of the queue removes the source first. The jobs that this loses get records only if the queue then stays after all. */
+  expectDelete(): void {
+    this.#deleteExpectedUntilMs = this.context.clock.monotonicMs() + DELETE_WAIT_MS;
+  }
+
+  #endLinger(): void {
+    this.#dueBelow = this.context.state.finished.nextNumber;
+    this.#lingersUntilMs = null;
+  }
+
+  #keepMark(nowMs: number): void {
+    const { clock, runMark, inBackground } = this.context;
+    const isMarked = nowMs < this.#markedUntilMs;
+    this.#markedUntilMs = nowMs + MARK_KEPT_MS;
+    if (isMarked) return;
+    // If this fails, the upkeep sets the mark.
+    const setting = runMark.setFor(() => {});
+    inBackground(setting);
+    this.#marking = settlesWithin(clock, Promise.allSettled([setting]), MARK_WAIT_MS).finally(() => {
+      this.#marking = null;
+    });
+  }
+
+  protected get isDue(): boolean {
+    const { state, clock, cluster } = this.context;
+    if (state.finished.size === 0 || state.finished.firstNumber >= this.#dueBelow) return false;
+    return clock.monotonicMs() >= this.#deleteExpectedUntilMs || cluster.exists(state.config.settings.source);
+  }
+
+  protected async nextBatch(): Promise<FinishedBatch | null> {
+    const { state, cluster, write } = this.context;
+    const { finished } = state;
+    // A row can grow until it is written.
+    write();
+    const { progress } = finished;
+    const isRepeat = progress.to > progress.from;
+    const draft = new Draft(progress.from, isRepeat ? progress.to : finished.nextStop, isRepeat);
+    this.#reader ??= new BatchReader(this.context);
+    await this.#reader.fill(draft);
+    const target = state.config.settings.finishedJobs;
+    // The setting has been turned off during the reads, which drops the rows.
+    if (!target || finished.progress !== progress) return null;
+    if (!isRepeat) finished.beginBatch(draft.next, cluster.partitionCountOf(target));
+    return { epoch: finished.progress.to, partitionCount: finished.progress.partitionCount, target, records: draft.records };
+  }
+
+  protected async append({ target, records }: FinishedBatch, producer: Producer): Promise<void> {
+    const { state, view, cluster } = this.context;
+    if (records.length === 0 || !state.recordsFinishedJobs) return;
+    await ensureTarget(cluster, target);
+    try {
+      await cluster.append(target, this.#withRequiredKeys(target, records), producer, undefined, { isSettlement: true });
+    } catch (error) {
+      if (!isPicoError(error, "fenced")) throw error;
+      // After a restore, the stream may have later endings, and then has these too.
+      const epochs = await Promise.all(activeStreamsOf(view, target).map((entry) => cluster.epochOf(entry, producer.id)));
+      const stops = epochs.filter((epoch) => epoch !== null);
+      if (stops.some((epoch) => epoch > EPOCH_MAX)) throw error;
+      state.finished.addStops(stops);
+    }
+  }
+
+  /** A compacted stream rejects a record without a key. Such a record gets a key that no other has, so that compaction keeps it. */
+  #withRequiredKeys(target: string, records: readonly NewRecord[]): readonly NewRecord[] {
+    const [first] = activeStreamsOf(this.context.view, target);
+    if (first === undefined || !isCompacted(first.settings)) return records;
+    const prefix = `${this.context.queueId}-${this.context.state.finished.progress.to}`;
+    return records.map((record, at) => (record.key === null ? { ...record, key: Buffer.from(`${prefix}-${at}`) } : record));
+  }
+
+  protected remove({ epoch }: FinishedBatch): void {
+    this.context.state.finished.removeBelow(epoch);
+  }
+
+  protected describeFailure(error: PicoError): string {
+    const problem = `finished jobs cannot be appended to ${this.context.state.config.settings.finishedJobs}`;
+    return `${problem}, and stay in the source until they are, or until finishedJobs is turned off: ${toRejection(error).message}`;
+  }
+}

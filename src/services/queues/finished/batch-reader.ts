@@ -1,0 +1,191 @@
+/** Makes the records of a batch of finished jobs. The rows say how the jobs ended, and this reads their bodies and results. */
+import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { membersOf } from "../../../lib/encoding/json-text.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/units.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { originOf, wantsOutput } from "../message-format.ts";
+import { messageOfEntry, type QueueContext } from "../messages/context.ts";
+import type { Found } from "../messages/records.ts";
+import { readLastEvent } from "../messages/stored-result.ts";
+import { outputName } from "../output-streams.ts";
+import type { Position } from "../state/entry.ts";
+import { endOfRow, isHole } from "../state/finished-rows.ts";
+import type { FinishedRow } from "../state/record.ts";
+import { FinishedFormat, type Result } from "./finished-format.ts";
+
+const BATCH_RECORDS = 4000;
+const BATCH_BYTES = MIB;
+/** Counted for each header besides its bytes, which keeps a batch below `BATCH_HEADERS_MAX`. */
+const HEADER_OVERHEAD_BYTES = 16;
+/** The jobs that are read and encoded at a time. */
+const SLICE_JOBS = 1000;
+const CONCURRENT_RESULTS_MAX = 16;
+
+/** One job of a row. */
+interface Item extends Position {
+  readonly row: FinishedRow;
+  readonly index: number;
+}
+
+interface ReadJob {
+  readonly item: Item;
+  readonly origin: JobOrigin | null;
+  /** Null if the job's record is gone. */
+  readonly sent: StoredRecord | null;
+}
+
+/** A batch while it is being made. It has the records of the endings below the number `next`. */
+export class Draft {
+  readonly records: NewRecord[] = [];
+  #sizeBytes = 0;
+
+  /** A repeat must reach `to`, whatever its size. */
+  constructor(
+    public next: number,
+    readonly to: number,
+    private readonly isRepeat: boolean,
+  ) {}
+
+  get isComplete(): boolean {
+    return this.next >= this.to || (!this.isRepeat && (this.records.length >= BATCH_RECORDS || this.#sizeBytes >= BATCH_BYTES));
+  }
+
+  add(record: NewRecord, next: number): void {
+    this.records.push(record);
+    this.next = next;
+    this.#sizeBytes += (record.key?.length ?? 0) + (record.body?.length ?? 0);
+    for (const { name, value } of record.headers) this.#sizeBytes += name.length + (value?.length ?? 0) + HEADER_OVERHEAD_BYTES;
+  }
+}
+
+export class BatchReader {
+  readonly #format: FinishedFormat;
+  /** It shrinks while the jobs are large, so that few are read that do not fit the batch. */
+  #sliceJobs = SLICE_JOBS;
+
+  constructor(private readonly context: QueueContext) {
+    this.#format = new FinishedFormat(context.queue);
+  }
+
+  async fill(draft: Draft): Promise<void> {
+    const { state, clock } = this.context;
+    while (!draft.isComplete) {
+      const row = state.finished.rows.find((each) => endOfRow(each) > draft.next);
+      if (row === undefined || row.number >= draft.to) return;
+      draft.next = Math.max(draft.next, row.number);
+      if (row.kind === "counted") draft.add(this.#format.ofCount(row, row.jobCount), endOfRow(row));
+      else if (row.kind === "unread") await this.#addUnread(draft, row);
+      else await this.#addTaken(draft);
+      // Reads from the cache never wait for I/O, so nothing else would give other requests a turn.
+      if (!draft.isComplete) await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+  }
+
+  /** Adds one page of a purged range. An offset without a record was no job, unless a trim has removed it since the purge. */
+  async #addUnread(draft: Draft, row: FinishedRow): Promise<void> {
+    const { state, cluster } = this.context;
+    const { streamId } = row;
+    const numberOf = (offset: number): number => row.number + (offset - row.offset);
+    const from = row.offset + (draft.next - row.number);
+    const to = row.offset + Math.min(row.count, draft.to - row.number);
+    const storedTo = Math.min(to, row.offset + row.storedCount);
+    const goneTo = from >= storedTo ? to : Math.min(to, state.lookups.startOffsetOf(streamId));
+    if (from < goneTo) {
+      draft.add(this.#format.ofCount(row, goneTo - from), numberOf(goneTo));
+      return;
+    }
+    const page = await cluster.readRange(streamId, from, Math.min(storedTo, from + SLICE_JOBS));
+    // The next call counts what a trim has removed during the read.
+    if (state.isRemoved({ streamId, offset: from })) return;
+    for (const record of page.records.filter(({ offset }) => offset < storedTo)) {
+      const origin = originOf(messageOfEntry(this.context, row, record));
+      draft.add(this.#format.ofJob(row, origin, record, undefined), numberOf(record.offset + 1));
+      if (draft.isComplete) return;
+    }
+    draft.next = numberOf(Math.min(page.next, storedTo));
+  }
+
+  async #addTaken(draft: Draft): Promise<void> {
+    const items = nextItems(this.context.state.finished.rows, draft, this.#sliceJobs);
+    // Only holes are left before the end of the batch.
+    if (items.length === 0) draft.next = draft.to;
+    const jobs = await this.#readJobs(items);
+    let results = new Map<ReadJob, Result | undefined>();
+    for (const [at, job] of jobs.entries()) {
+      if (draft.isComplete) return;
+      if (mayHaveResult(job) && !results.has(job)) results = await this.#readResults(jobs.slice(at));
+      const { row, index } = job.item;
+      const record = job.origin === null ? this.#format.ofCount(row, 1) : this.#format.ofJob(row, job.origin, job.sent, results.get(job));
+      draft.add(record, row.number + index + 1);
+    }
+  }
+
+  /** Reads the jobs of the first items. That may be none of them, but the next slice then has only one item. */
+  async #readJobs(items: readonly Item[]): Promise<ReadJob[]> {
+    // Jobs end in any order, and only neighbours share a read.
+    const sorted = items.filter(isStored).sort((left, right) => left.streamId - right.streamId || left.offset - right.offset);
+    const found = await this.context.records.load(sorted, BATCH_BYTES);
+    const jobs: ReadJob[] = [];
+    for (const item of items) {
+      const record = isStored(item) ? found.get(item) : "missing";
+      if (record === undefined) break;
+      jobs.push(this.#jobOf(item, record));
+    }
+    this.#sliceJobs = jobs.length < items.length ? Math.max(1, jobs.length) : Math.min(SLICE_JOBS, 2 * this.#sliceJobs);
+    return jobs;
+  }
+
+  #jobOf(item: Item, record: Found): ReadJob {
+    // A corrupt record must not hold up the endings after it.
+    if (record instanceof PicoError && record.code !== "corrupt") throw record;
+    const first = item.row.origin;
+    if (record !== "missing" && !(record instanceof PicoError) && this.context.state.cursors.has(item.streamId)) {
+      const message = messageOfEntry(this.context, item, record);
+      // After a loss of data, another job may have the offset.
+      const isSameJob = first === null || first.timestampMs === message.record.timestampMs;
+      if (isSameJob) return { item, origin: originOf(message), sent: message.record };
+    }
+    return { item, origin: first === null ? null : { ...first, offset: first.offset + item.index }, sent: null };
+  }
+
+  /** Reads the results of the first jobs that may have one. */
+  async #readResults(jobs: readonly ReadJob[]): Promise<Map<ReadJob, Result | undefined>> {
+    const wanted = jobs.values().filter(mayHaveResult).take(CONCURRENT_RESULTS_MAX);
+    return new Map(await Promise.all(wanted.map(async (job) => [job, await this.#readResult(job)] as const)));
+  }
+
+  async #readResult({ origin }: ReadJob): Promise<Result | undefined> {
+    const { state, cluster, queueId } = this.context;
+    if (origin === null) return undefined;
+    try {
+      const event = await readLastEvent(cluster, outputName(state.config.settings.source, queueId, origin));
+      return event?.type === "result" ? { text: membersOf(event.text).get("value") ?? null } : undefined;
+    } catch (error) {
+      if (isPicoError(error) && error.code !== "unavailable") return { text: null };
+      throw error;
+    }
+  }
+}
+
+/** Lists the jobs that the draft needs next, up to the first row of another kind than `taken`. */
+function nextItems(rows: readonly FinishedRow[], { next, to }: Draft, countMax: number): Item[] {
+  const items: Item[] = [];
+  for (const row of rows) {
+    if (endOfRow(row) <= next) continue;
+    if (row.kind !== "taken" || row.number >= to || items.length === countMax) break;
+    const end = Math.min(row.count, to - row.number);
+    for (let index = Math.max(0, next - row.number); index < end && items.length < countMax; index++) {
+      if (!isHole(row, index)) items.push({ row, index, streamId: row.streamId, offset: row.offset + index });
+    }
+  }
+  return items;
+}
+
+function isStored({ row, index }: Item): boolean {
+  return index < row.storedCount;
+}
+
+function mayHaveResult({ item, sent }: ReadJob): boolean {
+  return item.row.outcome === "succeeded" && (sent === null || wantsOutput(sent));
+}

@@ -1,0 +1,101 @@
+/** What the stream of finished jobs gets for each ending. */
+import { expect, test } from "bun:test";
+import { MIB } from "../../../../src/lib/units.ts";
+import { settled } from "../../../support/manual-clock.ts";
+import { job, Stage, TARGET } from "./stage.ts";
+
+test("a record has the job's key, own headers, body, result and last error, with all digits", async () => {
+  using stage = await Stage.start();
+  expect(stage.entryOf(TARGET)?.settings).toMatchObject({ contentType: "application/json", retention: { ms: 7 * 86_400_000 } });
+  const headers = { trace: "t", "pico-output": "true", "pico-message-id": "order-1", "pico-deliver-at": 0, "pico-parent": "p-0-1-2" };
+  const [ref] = await stage.send(job('{"order":\n12345678901234567890}', headers, "shop"));
+  const [first] = await stage.receive();
+  await stage.settle({ retry: [{ receipt: first.receipt, delayMs: 0, error: "busy" }] });
+  await stage.advance(500);
+  const [{ receipt }] = await stage.receive();
+  await settled(stage.jobs.report(ref, { receipt, seq: null, isStart: false, progress: [], result: "1.10" }));
+  await stage.settle({ ack: [receipt] });
+  const [record] = await stage.records();
+  expect([Buffer.from(record.key).toString(), record.headers.map(({ name }) => name)]).toEqual(["shop", ["trace"]]);
+  const times = `"sentAtMs":${first.record.timestampMs},"startedAtMs":${first.firstReceivedAtMs},"endedAtMs":${first.firstReceivedAtMs + 500}`;
+  expect(Buffer.from(record.body).toString()).toBe(
+    `{"queue":"jobs","ref":"${ref}","outcome":"succeeded","attempts":2,${times},"error":"busy","id":"order-1","parent":"p-0-1-2",` +
+      '"body":{"order":\n12345678901234567890},"result":1.10}',
+  );
+});
+
+test("a body that is not portable JSON is quoted, encoded or left out", async () => {
+  using stage = await Stage.start();
+  const texts = ['"a","outcome":"dead"', '"\\ud83d"', "[".repeat(100) + "]".repeat(100), ""];
+  await stage.run(...texts, "-1.5", job(new Uint8Array([255])), "x".repeat(MIB + 1));
+  const members = [...texts.map((bodyText) => ({ bodyText })), { body: -1.5 }, { bodyBase64: "/w==" }, { bodyOmitted: true }];
+  await stage.ackAll();
+  expect(await stage.documents()).toMatchObject(members.map((member) => ({ outcome: "succeeded", ...member })));
+});
+
+test("large jobs that end in reverse order are appended in that order", async () => {
+  using stage = await Stage.start();
+  const receipts: string[] = [];
+  for (const letter of "abcdef") {
+    await stage.send(letter.repeat(600_000));
+    receipts.unshift((await stage.receive())[0].receipt);
+  }
+  await stage.settle({ ack: receipts });
+  expect((await stage.documents()).map(({ bodyText }) => bodyText[0]).join("")).toBe("fedcba");
+});
+
+test("a duplicate names its original, and a cancelled job has its body", async () => {
+  using stage = await Stage.start();
+  const [ref] = await stage.send(job("a", { "pico-message-id": "1" }), job("b", { "pico-message-id": "1" }));
+  await settled(stage.jobs.change(ref, "cancel"));
+  expect(await stage.documents()).toMatchObject([
+    { bodyText: "b", outcome: "duplicate", duplicateOf: ref, attempts: 0 },
+    { bodyText: "a", outcome: "cancelled", ref },
+  ]);
+});
+
+test("a redriven job has two records, and a cancelled or purged dead letter only one", async () => {
+  using stage = await Stage.start();
+  const [a, b] = await stage.send("a", "b", "c");
+  await stage.rejectAll();
+  await settled(stage.jobs.change(a, "retry"));
+  await settled(stage.jobs.change(b, "cancel"));
+  await settled(stage.node.queues.purge("jobs", "dead"));
+  await stage.ackAll();
+  expect(await stage.endings()).toEqual(["a dead", "b dead", "c dead", "a succeeded"]);
+  expect(await stage.documents()).toMatchObject([{ ref: a, error: "bad" }, {}, {}, { ref: a }]);
+});
+
+test("a purge records scattered delayed jobs, but not the finished ones between them", async () => {
+  using stage = await Stage.start();
+  const delay = { "pico-deliver-at": Math.floor(stage.node.metadata.databaseNowMs()) + 3_600_000 };
+  const numbers = Array.from({ length: 100 }, (_, at) => at);
+  await stage.run(...numbers.map((at) => job(`n${at}`, at % 3 === 0 ? {} : delay)));
+  await stage.purge();
+  expect((await stage.endings()).sort()).toEqual(numbers.map((at) => `n${at} ${at % 3 === 0 ? "succeeded" : "purged"}`).sort());
+});
+
+test("jobs that are lost unread share a record, and one that was read keeps its reference", async () => {
+  using stage = await Stage.start();
+  const [ref] = await stage.send("read");
+  await stage.describe();
+  await stage.send("a", "b", "c");
+  await settled(stage.node.cluster.trim(stage.entryOf("/jobs").streamId, 4));
+  await stage.describe();
+  expect(await stage.documents()).toMatchObject([
+    { outcome: "lost", ref },
+    { outcome: "lost", count: 3 },
+  ]);
+});
+
+test.each([false, true])("a delete with keepSource=%p appends the last endings, adds none, and leaves the stream", async (keepsSource) => {
+  using stage = await Stage.start();
+  await stage.run("done");
+  // A reader of its output makes the delete pause after it has removed the source.
+  const [ref] = await stage.send(job("waiting", { "pico-output": "true" }));
+  await settled(stage.jobs.openOutput(ref));
+  const deleting = stage.node.queues.delete("jobs", keepsSource);
+  await stage.advance(3000);
+  await settled(deleting);
+  expect(await stage.endings()).toEqual(["done succeeded"]);
+});
