@@ -11,7 +11,6 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
-import type { Transport } from "../../http/transport.ts";
 import { checkCallName, mistakeInCall, withSuffix } from "../children/call-names.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";
 import { checkChildList, toChildRecords } from "../children/child-records.ts";
@@ -34,7 +33,8 @@ const UPGRADE_SNOOZE_MS = 5000;
 const CHECKED_QUEUES_MAX = 1000;
 
 export interface ChildCallsDeps extends StepLogDeps {
-  readonly transport: Transport;
+  /** The URL of the worker's client. */
+  readonly url: string;
   readonly routes: QueueRoutes;
   /** What the server has last said about calls to each queue. The worker's deliveries share it. */
   readonly checkedQueues: Map<string, "accepted" | "unavailable">;
@@ -66,11 +66,11 @@ export class ChildCalls {
    * get the current trace, and the handler may change their values afterwards.
    */
   prepare(name: string, queue: unknown, jobs: readonly ChildJob[]): (call: StepCall) => Promise<StepResult> {
-    const { clock, routes, transport } = this.deps;
+    const { clock, routes, url } = this.deps;
     try {
       checkCallName(name);
       checkChildList(name, jobs);
-      const link = linkOf(name, queue, transport.base);
+      const link = linkOf(name, queue, url);
       const caller = { name, parent: this.host.delivery.message, parentQueue: routes.queue, nowMs: clock.nowMs() };
       const children = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, jobs) : [];
       const count = jobs.length;

@@ -306,6 +306,7 @@ export class QueueWorker implements WorkerLoop {
       reportBatches: createReportBatches(this.#clock, routes),
       stepRequests: new StepRequests(this.#clock, routes, this.#outputOutages),
       stepValues: new StepValues(),
+      url: this.#transport.base,
       checkedQueues: new Map(),
     };
     this.#attemptDepsByQueue.set(routes, deps);
