@@ -59,6 +59,7 @@ function createTable(): Map<string, Inheritance> {
     [DEAD_LETTER_HEADERS.timestamp, { child: "keep", deadLetter: "drop", redrive: "drop" }],
     [DEAD_LETTER_HEADERS.attempts, { child: "keep", deadLetter: "drop", redrive: "drop" }],
     [DEAD_LETTER_HEADERS.error, { child: "keep", deadLetter: "drop", redrive: "drop" }],
+    [DEAD_LETTER_HEADERS.step, { child: "keep", deadLetter: "drop", redrive: "drop" }],
     [DEAD_LETTER_HEADERS.messageId, { child: "keep", deadLetter: "drop", redrive: "drop" }],
   ]);
 }

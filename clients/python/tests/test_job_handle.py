@@ -97,3 +97,10 @@ def test_the_first_reference_retries_and_cancels_a_moved_job(node, queue):
     copy = queue.job(job.describe().moved_to)
     assert job.cancel()
     assert copy.describe().outcome == "cancelled"
+
+
+def test_describe_says_when_a_worker_last_asked_for_jobs(queue):
+    assert queue.describe().last_receive_at is None
+    queue.work(print, until_empty=True)
+    status = queue.describe()
+    assert status.last_receive_at >= status.coordinated_since

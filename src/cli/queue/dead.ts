@@ -63,5 +63,6 @@ function toJson(letter: DeadLetter): string {
     error,
     deadAt,
     ref: letter.ref,
+    failedStep: letter.failedStep,
   });
 }

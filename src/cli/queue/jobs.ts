@@ -84,6 +84,9 @@ async function describeJob(job: PicoJob, call: CommandCall): Promise<void> {
   const status = await job.describe();
   await printJob(call, status);
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
+  if (status.failedStep !== undefined && !call.values.isOn("--json")) {
+    printNote(call.self, `the last error came from the step ${JSON.stringify(status.failedStep)}`);
+  }
   const { waits = [] } = status;
   if (waits.length < 2 || call.values.isOn("--json")) return;
   const names = waits.map(({ type, name }) => `${type} ${JSON.stringify(name)}`);
@@ -123,6 +126,7 @@ function toJson(job: JobStatus): string {
     waits,
     lost,
     movedTo,
+    failedStep: job.failedStep,
   });
 }
 

@@ -72,6 +72,8 @@ export interface JobStatus<Value = unknown> {
   readonly parent?: string;
   /** The job's last error, or null if it has none. */
   readonly error: string | null;
+  /** The step or call from which that error came, or the step that was running when the handler timed out. */
+  readonly failedStep?: string;
   /** Null once the job is done. */
   readonly message: QueueRecord<Value> | null;
 }
@@ -220,6 +222,7 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     ...(children !== undefined && { children }),
     ...(parent !== undefined && { parent }),
     error,
+    ...(typeof item.failedStep === "string" && { failedStep: item.failedStep }),
     message: message && Object.assign(message, { ref }),
   };
 }

@@ -66,6 +66,9 @@ export interface QueueCounts {
   readonly held?: Held | null;
   /** Absent if no group or subscription keeps finished jobs stored. */
   readonly slowestReader?: SlowestReader | undefined;
+  /** Null if no worker has asked for jobs since `coordinatedSinceMs`. Both are absent if the coordinator runs an older release. */
+  readonly lastReceiveAtMs?: number | null;
+  readonly coordinatedSinceMs?: number;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }
@@ -125,8 +128,8 @@ export interface Settlement {
   /** The latest receipt of a message acknowledges it even after its lease has ended, until it is delivered again or is dead. */
   readonly ack?: readonly string[];
   /** Counts as an attempt. Without `delayMs`, the queue's backoff applies. */
-  readonly retry?: readonly { readonly receipt: string; readonly delayMs?: number | null; readonly error?: string | null }[];
-  readonly reject?: readonly { readonly receipt: string; readonly error?: string | null }[];
+  readonly retry?: readonly (FailedAttempt & { readonly delayMs?: number | null })[];
+  readonly reject?: readonly FailedAttempt[];
   /** Does not count as an attempt. */
   readonly release?: readonly string[];
   /** Like `release`, but the message waits first. */
@@ -194,9 +197,16 @@ export interface Received {
   readonly stale: readonly string[];
 }
 
+interface FailedAttempt {
+  readonly receipt: string;
+  readonly error?: string | null;
+  readonly failedStep?: string | null;
+}
+
 export interface DeadLetter extends SentMessage {
   readonly attempts: number;
   readonly error: string;
+  readonly failedStep?: string;
   readonly deadAtMs: number;
 }
 
@@ -210,6 +220,8 @@ export interface Job extends SentMessage {
   readonly state: ListedState;
   readonly attempts: number;
   readonly error: string | null;
+  /** The step or call from which that error came. */
+  readonly failedStep?: string;
   /** The end of its delay or lease. */
   readonly dueAtMs?: number;
   /** Set if it is delayed because its worker has snoozed it, as a sleep or a wait does. */

@@ -343,6 +343,17 @@ test("job says that a job was lost, and keeps its columns", async () => {
   expect(JSON.parse((await start(`job trimmed-away ${ref} --json`)).output).lost).toBe(true);
 });
 
+test("job and dead name the step that failed", async () => {
+  const queue = client.queue("declined");
+  await queue.create({ attemptsMax: 1 });
+  const ref = await queue.send("order");
+  await queue.work((message) => message.step("charge", () => Promise.reject(new Error("no funds"))), { untilEmpty: true, onError() {} });
+  expect((await start(`job declined ${ref}`)).errors).toBe('pico: the last error came from the step "charge"\n');
+  for (const line of [`job declined ${ref} --json`, "dead declined --json"]) {
+    expect(JSON.parse((await start(line)).output).failedStep).toBe("charge");
+  }
+});
+
 test("job names all open waits, and retry says that it has timed them out", async () => {
   await start("create raced");
   const queue = client.queue("raced");

@@ -12,6 +12,8 @@ export class Scene {
   readonly ran = [];
   /** Added to the workers' monotonic clock, as by a pause of their process. */
   pausedMs = 0;
+  /** The latest timer of each long delay. It runs only if a test calls it. */
+  readonly longTimers = new Map();
   intercept = (_url, _body, send) => send();
 
   static async withJob(settings = {}, sendOptions = {}) {
@@ -24,6 +26,7 @@ export class Scene {
       schedule(delayMs, run) {
         // Only the pauses for retries and branches are this short. No lease or request of these tests may time out.
         const handle = delayMs <= 1000 ? setTimeout(run, delayMs) : undefined;
+        if (handle === undefined) scene.longTimers.set(delayMs, run);
         return { cancel: () => clearTimeout(handle) };
       },
     };

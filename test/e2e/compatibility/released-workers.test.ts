@@ -65,6 +65,15 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
         }),
       );
       await Promise.all(runs);
+
+      for (const port of cluster.portsFrom(1)) {
+        const queue = new PicoClient({ url: `http://127.0.0.1:${port}` }).queue(`declined-${port}`);
+        await queue.create({ attemptsMax: 2, backoffMs: 0, leaseMs: TEST_MS });
+        const job = queue.job(await queue.send("order"));
+        await queue.work((message) => message.step("charge", () => Promise.reject("declined")), { untilEmpty: true, onError() {} });
+        const { state, error, failedStep } = await job.describe();
+        expect([state, error, failedStep]).toEqual(["dead", "declined", nodes === "new" ? "charge" : undefined]);
+      }
     },
     TEST_MS,
   );

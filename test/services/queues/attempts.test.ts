@@ -1,5 +1,6 @@
 /** What keeps a good message from using up its attempts, and what a queue reports about the messages that it cannot deliver. */
 import { describe, expect, test } from "bun:test";
+import { eventually } from "../../support/eventually.ts";
 import { noted } from "../../support/noted-log.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
@@ -153,4 +154,62 @@ test.each([
   await remove(queue);
   expect(await queue.receive({ max: 1 })).toEqual([]);
   expect(await queue.describe()).toMatchObject({ lost: 1 });
+});
+
+describe("the step that a worker names with a failure", () => {
+  const jobsIn = async (queue: QueueRequests, state: string) =>
+    (await queue.call<{ messages: object[] }>("GET", `/messages?state=${state}`)).messages;
+
+  test("survives a restart, stays with the dead letter, and is gone after a redrive", async () => {
+    await using cluster = new PayloadCluster();
+    let queue = await QueueRequests.create(cluster, { attemptsMax: 2, backoffMs: 0 });
+    await queue.sendAll(["a", "b"]);
+    const failAll = async (step: string) => {
+      const retry = (await queue.receive()).map(({ receipt, body }) => ({ receipt, error: "declined", failedStep: `${step} ${body}` }));
+      await queue.settle({ retry });
+      queue = await queue.restart();
+    };
+    await failAll("charge");
+    expect(await jobsIn(queue, "ready")).toMatchObject([{ error: "declined", failedStep: "charge a" }, { failedStep: "charge b" }]);
+    await failAll("ship");
+    const letters = [{ attempts: 2, error: "declined", failedStep: "ship a" }, { failedStep: "ship b" }];
+    expect([await queue.dead(), await jobsIn(queue, "dead")]).toMatchObject([letters, letters]);
+    await queue.call("POST", "/redrive");
+    expect(JSON.stringify([await jobsIn(queue, "ready"), await queue.receive()])).not.toContain("ship");
+  });
+
+  test.each([
+    [2, "dead"],
+    [5, "ready"],
+  ])("is not blamed for a later lease that expires, with %d attempts", async (attemptsMax, state) => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster, { attemptsMax, backoffMs: 0, leaseMs: 1000 });
+    await queue.send("a");
+    await queue.receiveOne({ retry: [{ receipt: (await queue.receiveOne()).receipt, failedStep: "charge" }] });
+    await cluster.clock.advance(1100);
+    const [job] = await jobsIn(queue, state);
+    expect(job).toMatchObject({ error: "the lease expired" });
+    expect(job).not.toHaveProperty("failedStep");
+  });
+});
+
+test("a description says when a worker last asked for jobs, since the queue was loaded", async () => {
+  await using cluster = new PayloadCluster();
+  const { clock } = cluster;
+  const queue = await QueueRequests.create(cluster);
+  const startMs = clock.nowMs();
+  expect(await queue.describe()).toMatchObject({ lastReceiveAtMs: null, coordinatedSinceMs: startMs });
+  await queue.receive();
+  await clock.advance(1000);
+  expect(await queue.describe()).toMatchObject({ lastReceiveAtMs: startMs });
+
+  const waiting = queue.receive({ waitMs: 20_000 });
+  await eventually("the receive has arrived", async () => (await queue.describe()).lastReceiveAtMs !== startMs);
+  await clock.advance(1000);
+  expect(await queue.describe()).toMatchObject({ lastReceiveAtMs: startMs + 2000 });
+  await queue.send("a");
+  await waiting;
+  await clock.advance(1000);
+  expect(await queue.describe()).toMatchObject({ lastReceiveAtMs: startMs + 2000, coordinatedSinceMs: startMs });
+  expect(await (await queue.restart()).describe()).toMatchObject({ lastReceiveAtMs: null });
 });

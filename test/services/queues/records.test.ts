@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { endEntry, endUnread } from "../../../src/services/queues/endings/endings.ts";
+import { applySettlement } from "../../../src/services/queues/endings/settlement.ts";
 import { Entry } from "../../../src/services/queues/state/entry.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
@@ -132,6 +133,22 @@ test("a hold and its release are written as the golden text of version 5, and a 
   expect([loaded.entries.holds.has(44), loaded.entries.nextDueAtMs]).toEqual([true, 30_500]);
   loaded.entries.releaseKey(entry);
   expect(textOf(loaded.takeChange(2001))).toBe('{"version":5,"atMs":2001,"keyHolds":[[7,3,5,null]]}');
+});
+
+test.each([
+  [true, 5, '[["declined",null,[[7,3]],"charge"]]'],
+  [false, 3, '[["declined",null,[[7,3]]]]'],
+])("a failed step is written only if every node can read it: %p", (canStoreVersion5, version, golden) => {
+  const state = Object.assign(load([configOf(0)]), { canStoreVersion5 });
+  const entry = new Entry(STREAM, 3, 900, 0);
+  state.entries.add(entry, "waiting", 1000);
+  state.entries.lease(entry, 5, 1000, 30_000);
+  const retry = [{ receipt: "1-7-3-5", delayMs: 0, error: "declined", failedStep: "charge" }];
+  applySettlement(state, { queueId: 1, isDeleted: () => false }, { retry }, 2000, () => 0);
+  const record = state.takeChange(2000);
+  expect([versionOfRecord(record), JSON.stringify(encode(record).details)]).toEqual([version, golden]);
+  const loaded = load(state.snapshot(() => 2000).map(encode));
+  expect(loaded.details.of(loaded.entries.find(STREAM, 3))).toEqual(state.details.of(entry));
 });
 
 test("losses are written as the golden text of version 5 once every node can read it, and a snapshot keeps the latest", () => {

@@ -28,7 +28,8 @@ async function startStage(onSecondNode: readonly string[]) {
       const { messages } = await settled(node.queues.receive("jobs", { max: 10, waitMs: 0, leaseMs: null }, NEVER));
       const receipts = messages.map(({ receipt }) => receipt);
       if (outcome === "ack") await settled(node.queues.settle("jobs", { ack: receipts }));
-      if (outcome === "reject") await settled(node.queues.settle("jobs", { reject: receipts.map((receipt) => ({ receipt })) }));
+      if (outcome === "reject")
+        await settled(node.queues.settle("jobs", { reject: receipts.map((receipt) => ({ receipt, failedStep: "pay" })) }));
       await stage.describe();
       return bodiesOf(messages);
     },
@@ -39,6 +40,7 @@ async function startStage(onSecondNode: readonly string[]) {
     },
     describe: () => settled(node.queues.describe("jobs")),
     deadLetters: async () => bodiesOf((await settled(node.queues.deadLetters("jobs", null, 10))).messages),
+    failedSteps: async () => (await settled(node.queues.deadLetters("jobs", null, 10))).messages.map(({ failedStep }) => failedStep),
     purgeDeadLetters: () => settled(node.queues.purge("jobs", "dead")),
     setDeadLetters: (deadLetters: string) => settled(node.queues.update("jobs", { deadLetters })),
     stopQueueNode: () => node.abandon(),
@@ -86,6 +88,7 @@ test("a dead letter that the backup lacks is appended again, or counts as lost i
   for (let run = 0; run < 2; run++) {
     expect(await stage.describe()).toMatchObject({ dead: 2, lost: 1, ready: 0 });
     expect(await stage.deadLetters()).toEqual(["before", "during"]);
+    expect(await stage.failedSteps()).toEqual(["pay", "pay"]);
     await stage.restoreAfter();
   }
 });

@@ -59,6 +59,8 @@ class JobStatus:
     due_at: float | None = field(default=None, compare=False)
     #: When it got its outcome, in seconds since 1970.
     ended_at: float | None = field(default=None, compare=False)
+    #: The step or call from which `error` came, or the step that was running when the handler timed out.
+    failed_step: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
@@ -220,6 +222,7 @@ def read_job_status(job: Document) -> JobStatus:
         duplicate_of=job.get("duplicateOf"),
         waits=tuple(Wait(wait["type"], wait["name"], wait["untilMs"] / 1000) for wait in waits),
         lost=job.get("lost", False),
+        failed_step=job.get("failedStep"),
         moved_to=job.get("movedTo"),
         due_at=optional_seconds(job.get("dueAt")),
         ended_at=optional_seconds(job.get("endedAt")),

@@ -188,6 +188,9 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
 
 /** A message that failed its last attempt or was rejected. */
 export class DeadLetter<Value = unknown> extends QueueRecord<Value> {
+  /** The step or call from which `error` came, if any. */
+  declare readonly failedStep?: string;
+
   /** @internal */
   constructor(
     record: PicoRecord,

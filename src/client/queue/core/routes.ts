@@ -5,7 +5,7 @@ import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { type JobStep, QUEUE_PARAMETER, type StepMarks } from "../../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
-import { malformed, StreamError } from "../../core/stream-error.ts";
+import { isStreamError, malformed, StreamError } from "../../core/stream-error.ts";
 import { normalizeName, pathOf, queryOf } from "../../core/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../../core/values.ts";
 import { readDocument } from "../../group/documents.ts";
@@ -88,6 +88,10 @@ export interface QueueStatus extends QueueSettings {
     /** It cannot be asked what it reads, usually because its node is down or runs an older release. */
     readonly unreachable?: boolean;
   };
+  /** When a worker last asked for jobs, or now while one waits. Null if none has since `coordinatedSinceMs`. Absent up to server 0.6.0. */
+  readonly lastReceiveAtMs?: number | null;
+  /** When the queue was last loaded, as it is after a restart, a move or a time without use. Absent likewise. */
+  readonly coordinatedSinceMs?: number;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
   /** What the references of its jobs begin with. */
@@ -98,15 +102,20 @@ export interface QueueStatus extends QueueSettings {
 
 /**
  * What became of received messages, for `PicoQueue.settle`. Each list names messages by their `receipt`, and holds up to 10,000. Only the
- * first 1,000 characters of an `error` are kept.
+ * first 1,000 characters of an `error` are kept. `failedStep` names the step from which it came.
  */
 export interface QueueSettlement {
   /** Messages that are done. */
   readonly ack?: readonly string[];
   /** Messages whose attempt failed. `delayMs` replaces the backoff. */
-  readonly retry?: readonly { readonly receipt: string; readonly delayMs?: number; readonly error?: string }[];
+  readonly retry?: readonly {
+    readonly receipt: string;
+    readonly delayMs?: number;
+    readonly error?: string;
+    readonly failedStep?: string;
+  }[];
   /** Messages that become dead letters now. */
-  readonly reject?: readonly { readonly receipt: string; readonly error?: string }[];
+  readonly reject?: readonly { readonly receipt: string; readonly error?: string; readonly failedStep?: string }[];
   /** Messages that were not attempted. Each is ready again at once, and the attempt does not count. */
   readonly release?: readonly string[];
   /** Like `release`, but each is ready again only after its delay, of up to 30 days. */
@@ -188,12 +197,16 @@ export class QueueRoutes {
   /** If the response is lost, its messages are delivered again once their leases expire. */
   async receive(request: ReceiveRequest, signal?: Signal): Promise<Received> {
     const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
-    return this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs, isUrgent: true }, readReceived);
+    return sendOutcomes(request, (body) =>
+      this.#call({ ...this.#request("POST", "/receive", signal, body), timeoutMs, isUrgent: true }, readReceived),
+    );
   }
 
   /** Returns the stale receipts. */
   async settle(request: SettleRequest, signal?: Signal): Promise<readonly string[]> {
-    return this.#call({ ...this.#request("POST", "/settle", signal, request), timeoutMs: this.#exchangeMs, isUrgent: true }, readStale);
+    return sendOutcomes(request, (body) =>
+      this.#call({ ...this.#request("POST", "/settle", signal, body), timeoutMs: this.#exchangeMs, isUrgent: true }, readStale),
+    );
   }
 
   async deadLetters(
@@ -398,9 +411,28 @@ function readMessage(item: JsonObject): QueueMessage {
   );
 }
 
+/** A node of 0.6.0 or older rejects a request that names a failed step, and does nothing. It gets the request again without the names. */
+function sendOutcomes<Result>(request: QueueSettlement, send: (body: QueueSettlement) => Promise<Result>): Promise<Result> {
+  const { retry = [], reject = [] } = request;
+  const namesStep = [retry, reject].flat().some((failure) => failure?.failedStep !== undefined);
+  if (!namesStep) return send(request);
+  return send(request).catch((error: unknown) => {
+    if (!isStreamError(error, "bad_request")) throw error;
+    const withoutSteps = (failures: typeof retry): typeof retry => failures.map(({ failedStep: _, ...rest }) => rest);
+    return send({ ...request, retry: withoutSteps(retry), reject: withoutSteps(reject) });
+  });
+}
+
 function readDeadLetter(item: JsonObject): DeadLetter {
   const segment = readOptionalInteger(item, "segment");
-  return new DeadLetter(readJsonRecord(item), segment, readInteger(item, "attempts"), readText(item, "error"), readInteger(item, "deadAt"));
+  const letter = new DeadLetter(
+    readJsonRecord(item),
+    segment,
+    readInteger(item, "attempts"),
+    readText(item, "error"),
+    readInteger(item, "deadAt"),
+  );
+  return typeof item.failedStep === "string" ? Object.assign(letter, { failedStep: item.failedStep }) : letter;
 }
 
 function readStale({ stale = [] }: JsonObject): readonly string[] {

@@ -25,6 +25,7 @@ import { excuseRejectionsWith } from "../core/excused-rejections.ts";
 import { QueueMessage, SnoozeError } from "../core/message.ts";
 import type { StepMethods } from "../core/step-methods.ts";
 import { ChildCalls, type ChildCallsDeps } from "./child-calls.ts";
+import { FailedSteps } from "./failed-step.ts";
 import { ParkedWaits } from "./parked-waits.ts";
 import { QuietTimer } from "./quiet-timer.ts";
 import { isWithinStepOf, StepCall } from "./step-call.ts";
@@ -75,6 +76,7 @@ export class JobSteps implements StepMethods {
   readonly #log: StepLog;
   readonly #parked: ParkedWaits;
   readonly #quiet: QuietTimer;
+  readonly #failedSteps = new FailedSteps();
   readonly #usedNames = new Set<string>();
   /** The calls that have not ended, including the parked ones. The promises never reject. */
   readonly #calls = new Map<StepCall, Promise<unknown>>();
@@ -173,6 +175,16 @@ export class JobSteps implements StepMethods {
     return isWithinStepOf(this.delivery) ? report : this.#quiet.trackReport(report);
   }
 
+  noteTimeout(error: Error): void {
+    this.#failedSteps.noteTimeout(this.#calls.keys(), error);
+  }
+
+  /** Returns the step that has ended the attempt with this error. The handler may have caught a step's error, and thrown its own. */
+  failedStepOf(error: unknown): string | undefined {
+    const [unresolved] = this.#failures.keys();
+    return this.#failedSteps.thatThrew(error) ?? unresolved;
+  }
+
   /** Call it when the handler has ended. It resolves once the steps that still run are stored, and never rejects. */
   async drain(handlerEnd: "returned" | "threw"): Promise<void> {
     this.#hasHandlerReturned = handlerEnd === "returned";
@@ -225,11 +237,13 @@ export class JobSteps implements StepMethods {
       await this.#loading;
       const result = await findOrStore(call);
       call.hasResult = true;
+      if (call.hasChildren) this.#failedSteps.noteEnds(call.name, result.value as PromiseSettledResult<unknown>[]);
       await this.#order.turnOf(result);
       const canWinRace = result.start.type !== "step" && call.ancestors.length === 0;
       if (canWinRace) for (const other of this.#calls.keys()) other.isOvertaken = true;
       return result.value;
     } catch (error) {
+      if (error !== this.delivery.abortReason) this.#failedSteps.note(call.name, error);
       if (call.hasThrown) throw error;
       call.cutAncestorsShort();
       this.#halt(error);
@@ -245,6 +259,7 @@ export class JobSteps implements StepMethods {
     if (this.#failures.size > 0) throw this.#explainFailure();
     checkName(name, this.#usedNames);
     this.#usedNames.add(name);
+    this.#failedSteps.forget(name);
     for (const { innerNames } of ancestors) innerNames.push(name);
   }
 

@@ -133,6 +133,7 @@ export class Attempt {
     const { timeoutMs } = this.deps;
     if (timeoutMs !== undefined && !(await this.#endsInTime(timeoutMs))) {
       const error = errorWithoutStack(`the handler timed out after ${timeoutMs} ms`);
+      this.#steps?.noteTimeout(error);
       this.delivery.abort(error);
       throw error;
     }
@@ -228,6 +229,7 @@ export class Attempt {
     const { delivery } = this;
     const message = this.#message;
     const isSnooze = error instanceof SnoozeError;
+    const failedStep = this.#steps?.failedStepOf(error);
     // If the server is too old for steps or calls, every job would fail. Stop the worker and release the job, so that it uses no attempt.
     const lacksSteps = isLackOfSteps(error);
     if (lacksSteps) worker.fail(error);
@@ -250,8 +252,8 @@ export class Attempt {
     delivery.moveTo("settling");
     if (isSnooze) snoozes.add(message, error.delayMs);
     else if (lacksSteps) outcomes.release(message.receipt);
-    else if (error instanceof PermanentError) outcomes.reject(message.receipt, errorReport(error));
-    else outcomes.retry(message.receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined);
+    else if (error instanceof PermanentError) outcomes.reject(message.receipt, errorReport(error), failedStep);
+    else outcomes.retry(message.receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined, failedStep);
   }
 
   /**

@@ -7,12 +7,18 @@ import type { Extension } from "./leases.ts";
 const RECEIPTS_MAX = 1000;
 const FAILURES_MAX = 50;
 
+interface Failure {
+  readonly receipt: string;
+  readonly error: string;
+  readonly failedStep?: string;
+}
+
 export class Outcomes {
   readonly #ack: string[] = [];
   readonly #release: string[] = [];
   readonly #extend: Extension[] = [];
-  readonly #retry: { receipt: string; error: string; delayMs?: number }[] = [];
-  readonly #reject: { receipt: string; error: string }[] = [];
+  readonly #retry: (Failure & { readonly delayMs?: number })[] = [];
+  readonly #reject: Failure[] = [];
 
   get hasExtensions(): boolean {
     return this.#extend.length > 0;
@@ -39,13 +45,13 @@ export class Outcomes {
    * Fails an attempt. `delayMs` often comes from another service's `Retry-After`, so it is clamped, or ignored if it is not a number. The
    * server would otherwise reject the whole request, including the outcomes of other jobs.
    */
-  retry(receipt: string, error: string, delayMs = Number.NaN): void {
+  retry(receipt: string, error: string, delayMs = Number.NaN, failedStep?: string): void {
     const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
-    this.#retry.push({ receipt, error: shorten(error), ...(Number.isNaN(wholeMs) ? {} : { delayMs: wholeMs }) });
+    this.#retry.push({ ...failureOf(receipt, error, failedStep), ...(Number.isNaN(wholeMs) ? {} : { delayMs: wholeMs }) });
   }
 
-  reject(receipt: string, error: string): void {
-    this.#reject.push({ receipt, error: shorten(error) });
+  reject(receipt: string, error: string, failedStep?: string): void {
+    this.#reject.push(failureOf(receipt, error, failedStep));
   }
 
   /** Removes as much as one request can carry. Empty lists are left out. */
@@ -67,6 +73,6 @@ export class Outcomes {
   }
 }
 
-function shorten(error: string): string {
-  return error.slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed();
+function failureOf(receipt: string, error: string, failedStep: string | undefined): Failure {
+  return { receipt, error: error.slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed(), ...(failedStep !== undefined && { failedStep }) };
 }

@@ -16,11 +16,24 @@ interface Waiter {
 export class Receivers {
   readonly #waiters = new Set<Waiter>();
   readonly #interrupted = new LruMap<string, true>(INTERRUPTS_MAX);
+  readonly #startedAtMs: number;
+  #lastReceiveAtMs: number | null = null;
 
   constructor(
     private readonly clock: Clock,
     private readonly entries: EntryTable,
-  ) {}
+  ) {
+    this.#startedAtMs = clock.nowMs();
+  }
+
+  /** When a worker last asked for jobs. It is not stored, because an empty receive would then cost a write. */
+  get activity(): { readonly lastReceiveAtMs: number | null; readonly coordinatedSinceMs: number } {
+    return { lastReceiveAtMs: this.size > 0 ? this.clock.nowMs() : this.#lastReceiveAtMs, coordinatedSinceMs: this.#startedAtMs };
+  }
+
+  noteReceive(): void {
+    this.#lastReceiveAtMs = this.clock.nowMs();
+  }
 
   get size(): number {
     return this.#waiters.size;
@@ -39,6 +52,7 @@ export class Receivers {
         request,
         finish: (reserved) => {
           this.#waiters.delete(waiter);
+          this.noteReceive();
           timer.cancel();
           signal.removeEventListener("abort", giveUp);
           resolve(reserved);

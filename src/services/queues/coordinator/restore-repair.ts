@@ -11,7 +11,7 @@ import type { StateLog, StateLogDeps } from "../../coordination/state-log.ts";
 import { originOfEntry, takenJobs } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
 import { repairFinishedJobs } from "../finished/repair.ts";
-import { findLostLetters } from "../letters/lost-letters.ts";
+import { findLostLetters, restoreFailedSteps } from "../letters/lost-letters.ts";
 import { messageIdOf } from "../message-format.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
 import { digestOf } from "../state/message-ids.ts";
@@ -57,7 +57,9 @@ export async function repairAfterRestore(
     if (origin !== null) state.history.forget({ ...origin, count: 1 });
   }
   ledger.noteUnappended(missing.length);
-  const lostIds = await findLostIds(deps.cluster, await readRecords(), rewinds);
+  const records = await readRecords();
+  restoreFailedSteps(state, records, new Set(missing));
+  const lostIds = await findLostIds(deps.cluster, records, rewinds);
   freeIds(state, (digest) => lostIds.has(digest));
   for (const [streamId, to] of rewinds) rewind(state, ledger, streamId, to, nowMs);
   const counts = { lost: state.totals.lost - lost, missingDeadLetters: missing.length, forgottenIds: lostIds.size };

@@ -70,16 +70,18 @@ export function applySettlement(
       !acceptsOldReceipts,
     );
   }
-  for (const { receipt, delayMs, error } of retry) {
+  // An older node could not read the name in the queue's record, and would take a dead letter's header for one of the job's own.
+  const storable = (failedStep?: string | null): string | undefined => (state.canStoreVersion5 ? failedStep?.toWellFormed() : undefined);
+  for (const { receipt, delayMs, error, failedStep } of retry) {
     plan(receipt, isLeased, (entry) => {
       const waitMs = delayMs ?? backoffMs(state.config.settings, entry.attempts, fraction());
-      fail(state, entry, error || "the worker gave no error", nowMs, waitMs);
+      fail(state, entry, error || "the worker gave no error", nowMs, waitMs, storable(failedStep));
     });
   }
-  for (const { receipt, error } of reject) {
+  for (const { receipt, error, failedStep } of reject) {
     plan(receipt, isLeased, (entry) => {
       state.countAttempt("failed");
-      kill(state, entry, error || "the worker rejected it", nowMs);
+      kill(state, entry, error || "the worker rejected it", nowMs, storable(failedStep));
     });
   }
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
@@ -148,17 +150,17 @@ export function releaseLease(state: QueueState, entry: Entry, nowMs: number, del
 }
 
 /** Counts a failed attempt. The job becomes a dead letter if that was its last, and otherwise waits `delayMs` for the next. */
-function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
+function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number, failedStep?: string): void {
   const { entries, config, details } = state;
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
   entry.isSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
   state.countAttempt("failed");
-  if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, error, nowMs);
-  else if (putBack(state, entry, nowMs, delayMs, error)) details.noteError(entry, cut(error));
+  if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, error, nowMs, failedStep);
+  else if (putBack(state, entry, nowMs, delayMs, error, failedStep)) details.noteError(entry, cut(error), failedStep);
 }
 
 /** Lets a leased job wait for its next delivery. Returns false if the job has ended instead, for example because its record is gone. */
-function putBack(state: QueueState, entry: Entry, nowMs: number, delayMs: number, reason: string): boolean {
+function putBack(state: QueueState, entry: Entry, nowMs: number, delayMs: number, reason: string, failedStep?: string): boolean {
   if (entry.traits?.isWithdrawn === true) {
     endEntry(state, entry, "withdrawn", nowMs);
     return false;
@@ -170,7 +172,8 @@ function putBack(state: QueueState, entry: Entry, nowMs: number, delayMs: number
   const retentionMs = delayMs === 0 ? null : state.lookups.retentionMsOf(entry.streamId);
   if (retentionMs !== null && nowMs + delayMs > storedByMs(state, entry) + retentionMs) {
     const problem = `a wait of ${delayMs} ms would outlast the retention of ${retentionMs} ms, which would remove the message before it is due`;
-    kill(state, entry, `${problem}; raise or remove the retention, and redrive the message. It was to wait because: ${reason}`, nowMs);
+    const error = `${problem}; raise or remove the retention, and redrive the message. It was to wait because: ${reason}`;
+    kill(state, entry, error, nowMs, failedStep);
     return false;
   }
   state.entries.putBack(entry, nowMs, delayMs);
@@ -185,11 +188,12 @@ function storedByMs(state: QueueState, entry: Entry): number {
   return entry.sentAtMs !== 0 && state.isSource(entry.streamId) ? entry.sentAtMs : entry.firstReceivedAtMs;
 }
 
-function kill(state: QueueState, entry: Entry, error: string, nowMs: number): void {
+function kill(state: QueueState, entry: Entry, error: string, nowMs: number, failedStep?: string): void {
   const job = jobOfEntry(state, entry);
   if (entry.traits?.isWithdrawn === true) endJobs(state, [job], "withdrawn", nowMs);
   else if (state.isRemoved(entry)) endWithoutRecords(state, [job], "lost", nowMs);
   else endJobs(state, [{ ...job, error: cut(error) }], "dead", nowMs);
+  if (entry.state === "dead") state.details.noteDeath(entry, failedStep);
 }
 
 function backoffMs(settings: QueueSettings, attempts: number, fraction: number): number {

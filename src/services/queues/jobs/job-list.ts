@@ -24,15 +24,17 @@ const PAGE_BYTES = 4 * MIB;
 const MISSES_MAX = 2000;
 
 /** What the queue knows about a job without its record. */
-export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "dueAtMs" | "receipt" | "isSnoozed" | "wait">;
+export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "failedStep" | "dueAtMs" | "receipt" | "isSnoozed" | "wait">;
 
 export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSummary {
   const { streamId, offset, leaseId, attempts } = entry;
   const shown = SHOWN_STATES[entry.state] ?? "dead";
   const error = entry.error ?? (entry.isSuspect ? LEASE_EXPIRED : (state.details.of(entry)?.error ?? null));
+  const failedStep = state.details.of(entry)?.failedStep;
+  const failure = { error, ...(failedStep !== undefined && { failedStep }) };
   const receipt = formatReceipt({ queueId, streamId, offset, leaseId });
   const isTimed = shown === "leased" || shown === "delayed";
-  const summary = { state: shown, attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
+  const summary = { state: shown, attempts, ...failure, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
   const wait = entry.traits?.wait;
   return entry.isSnoozed ? { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }) } : summary;
 }

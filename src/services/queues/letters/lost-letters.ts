@@ -91,6 +91,16 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   return lost;
 }
 
+/** Gives the entries of lost letters their failed steps back. */
+export function restoreFailedSteps(state: QueueState, records: readonly QueueRecord[], lost: ReadonlySet<Entry>): void {
+  for (const { entries, failedStep } of records.flatMap(({ details = [] }) => details)) {
+    for (const { streamId, offset } of entries) {
+      const entry = state.entries.find(streamId, offset);
+      if (entry !== undefined && lost.has(entry)) state.details.noteDeath(entry, failedStep);
+    }
+  }
+}
+
 /** Whether a trim or thinning has removed the job's record. A sleeper that died after the last pass still has its record in the base. */
 async function isRemoved({ metadata, cluster }: RestoreCheckDeps, { streamId, offset }: Entry): Promise<boolean> {
   const source = metadata.view.streamById(streamId);

@@ -1,19 +1,21 @@
 /**
- * An entry's *details* are its last error, and the limit of attempts that its sender has set. Most entries have neither, so they are kept
- * here. A million jobs can fail with one text, so entries with equal details share them, in memory and in a record. Pure.
+ * An entry's *details* are its last error, the step from which that came, and the limit of attempts that its sender has set. Most entries
+ * have none, so they are kept here. A million jobs can fail with one text, so entries with equal details share them, in memory and in a
+ * record. Pure.
  */
 import type { Entry } from "./entry.ts";
 import type { DetailsRow } from "./record.ts";
 
-/** Once the distinct errors have this many characters, new ones are shortened. At twice as many, they are not kept. */
+/** Once the distinct errors have this many characters, new ones are shortened. At twice as many, neither they nor their steps are kept. */
 const CHARACTERS_MAX = 1_000_000;
 const SHORT_CHARACTERS = 100;
 const NOT_KEPT = "the error was not kept, because too many different ones are waiting";
 
+type Values = Omit<DetailsRow, "entries">;
+
 interface Shared {
   readonly key: string;
-  readonly error: string | null;
-  readonly attemptsMax: number | null;
+  readonly values: Values;
   /** The number of entries that have these details. */
   users: number;
 }
@@ -28,22 +30,34 @@ export class Details {
     return this.#changed.size > 0;
   }
 
-  of(entry: Entry): Pick<Shared, "error" | "attemptsMax"> | undefined {
-    return this.#byEntry.get(entry);
+  of(entry: Entry): Values | undefined {
+    return this.#byEntry.get(entry)?.values;
   }
 
-  noteError(entry: Entry, error: string): void {
+  noteAttemptsMax(entry: Entry, attemptsMax: number): void {
+    this.set(entry, { error: null, ...this.of(entry), attemptsMax });
+  }
+
+  noteError(entry: Entry, error: string, failedStep?: string): void {
     const attemptsMax = this.of(entry)?.attemptsMax ?? null;
-    const fits = this.#characters < CHARACTERS_MAX || this.#byKey.has(`${attemptsMax} ${error}`);
-    const short = this.#characters < 2 * CHARACTERS_MAX ? error.slice(0, SHORT_CHARACTERS).toWellFormed() : NOT_KEPT;
-    this.set(entry, fits ? error : short, attemptsMax);
+    const values = { error, attemptsMax, failedStep };
+    if (this.#characters < CHARACTERS_MAX || this.#byKey.has(keyOf(values))) this.set(entry, values);
+    else if (this.#characters < 2 * CHARACTERS_MAX) this.set(entry, { ...values, error: error.slice(0, SHORT_CHARACTERS).toWellFormed() });
+    else this.set(entry, { error: NOT_KEPT, attemptsMax });
   }
 
-  set(entry: Entry, error: string | null, attemptsMax: number | null): void {
-    const key = `${attemptsMax} ${error ?? ""}`;
+  /** A dead entry holds its own error until its letter is appended, so only the step is kept here. */
+  noteDeath(entry: Entry, failedStep: string | undefined): void {
+    const known = this.of(entry);
+    if (known?.failedStep !== failedStep) this.set(entry, { error: null, attemptsMax: known?.attemptsMax ?? null, failedStep });
+  }
+
+  set(entry: Entry, { error, attemptsMax, failedStep }: Values): void {
+    const values = { error, attemptsMax, ...(failedStep !== undefined && { failedStep }) };
+    const key = keyOf(values);
     if (this.#byEntry.get(entry)?.key === key) return;
     this.delete(entry);
-    const shared = this.#byKey.get(key) ?? { key, error, attemptsMax, users: 0 };
+    const shared = this.#byKey.get(key) ?? { key, values, users: 0 };
     if (shared.users === 0) this.#characters += key.length;
     shared.users += 1;
     this.#byKey.set(key, shared);
@@ -71,8 +85,13 @@ export class Details {
   rowsOf(entries: Iterable<Entry>): DetailsRow[] {
     const rows: DetailsRow[] = [];
     for (const [shared, group] of Map.groupBy(entries, (entry) => this.#byEntry.get(entry))) {
-      if (shared !== undefined) rows.push({ error: shared.error, attemptsMax: shared.attemptsMax, entries: group });
+      if (shared !== undefined) rows.push({ ...shared.values, entries: group });
     }
     return rows;
   }
+}
+
+function keyOf({ error, attemptsMax, failedStep }: Values): string {
+  const step = failedStep === undefined ? "" : JSON.stringify(failedStep);
+  return `${attemptsMax}${step} ${error ?? ""}`;
 }

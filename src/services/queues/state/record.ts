@@ -288,6 +288,8 @@ export interface MarkRow {
 /** The last error and the limit of attempts that these entries have in common. */
 export interface DetailsRow {
   readonly error: string | null;
+  /** The step that ended the last failed attempt. It needs version 5. */
+  readonly failedStep?: string | undefined;
   readonly attemptsMax: number | null;
   readonly entries: readonly { readonly streamId: number; readonly offset: number }[];
 }

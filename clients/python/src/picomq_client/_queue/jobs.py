@@ -36,6 +36,7 @@ class DeadLetter(Record[Body_co]):
         ref: Identifies the job in `Queue.job`, whose `retry` redrives it and whose `cancel` discards it.
         attempts: The attempts that were made.
         error: The error of the last attempt.
+        failed_step: The step or call from which that error came, or None.
         dead_at: When it became a dead letter, in seconds since 1970.
     """
 
@@ -44,6 +45,7 @@ class DeadLetter(Record[Body_co]):
         self.ref: str = document["ref"]
         self.attempts: int = document["attempts"]
         self.error: str = document["error"]
+        self.failed_step: str | None = document.get("failedStep")
         self.dead_at: float = document["deadAt"] / 1000
 
     def __repr__(self) -> str:

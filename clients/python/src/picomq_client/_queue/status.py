@@ -62,6 +62,10 @@ class QueueStatus:
     #: Why the queue cannot take new jobs or store dead letters, or None if it can.
     stalled: str | None = dataclasses.field(default=None, compare=False)
     settings: QueueSettings = dataclasses.field(default_factory=QueueSettings, compare=False, repr=False)
+    #: When a worker last asked for jobs, in seconds since 1970, or now while one waits. None if none has since `coordinated_since`.
+    last_receive_at: float | None = dataclasses.field(default=None, compare=False)
+    #: When the queue was last loaded, as it is after a restart, a move or a time without use. None up to server 0.6.0.
+    coordinated_since: float | None = dataclasses.field(default=None, compare=False)
 
 
 def read_status(response: Response) -> QueueStatus:
@@ -80,6 +84,8 @@ def read_status(response: Response) -> QueueStatus:
         lost=status.get("lost", 0),
         stalled=status.get("stalled"),
         settings=read_settings(status),
+        last_receive_at=optional_seconds(status.get("lastReceiveAtMs")),
+        coordinated_since=optional_seconds(status.get("coordinatedSinceMs")),
     )
 
 

@@ -155,9 +155,10 @@ class Attempt:
             self.output.flush(FLUSH_SECONDS_MAX)
         if isinstance(error, Snooze):
             return Outcome("snooze", self.lease, delay=error.delay)
+        failed_step = self.handling.failed_step_of(error)
         if isinstance(error, PermanentError):
-            return Outcome("reject", self.lease, describe_failure(error))
-        return Outcome("retry", self.lease, describe_failure(error), error.delay if isinstance(error, RetryLater) else None)
+            return Outcome("reject", self.lease, describe_failure(error), failed_step=failed_step)
+        return Outcome("retry", self.lease, describe_failure(error), error.delay if isinstance(error, RetryLater) else None, failed_step)
 
     def _report(self, job: Job, error: BaseException) -> None:
         # The loss of a lease is reported where it is noticed.

@@ -93,6 +93,9 @@ class Handling:
                 if self._abandoned_for is not None:
                     raise Abandoned
 
+    def failed_step_of(self, error: BaseException) -> str | None:
+        return None if self._steps is None else self._steps.failed_step_of(error)
+
     def cancel_if_lease_is_lost(self) -> None:
         """This does not follow `job.cancelled`, which also becomes true when the job goes to sleep."""
         if self._lease.loss is not None:
@@ -127,6 +130,8 @@ class Handling:
             # An error of the handler comes first.
             ending.unwrap()
             raise TimeoutError("the handler has returned, but around has not ended in time")
+        if self._steps is not None:
+            self._steps.note_timeout(reason)
         traceback = self._invocation.current_traceback()
         # The handler's thread gets a copy, because raising an exception changes its traceback.
         overruling = type(reason)(*reason.args)

@@ -30,6 +30,7 @@ class Outcome:
     lease: Lease
     error: str | None = None
     delay: float | None = None
+    failed_step: str | None = None
 
 
 def take_batch(waiting: deque[Outcome]) -> list[Outcome]:
@@ -49,6 +50,8 @@ def to_settlement(outcomes: list[Outcome]) -> Document:
         item: Document = {"receipt": outcome.lease.receipt}
         if outcome.error is not None:
             item["error"] = outcome.error
+        if outcome.failed_step is not None:
+            item["failedStep"] = outcome.failed_step.encode("utf-8", "replace").decode()
         if outcome.delay is not None:
             item["delayMs"] = to_milliseconds(outcome.delay)
         lists.setdefault(outcome.kind, []).append(outcome.lease.receipt if outcome.kind in ("ack", "release") else item)

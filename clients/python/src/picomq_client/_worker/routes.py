@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
 from .._http.transport import Transport
 from .._json import Document, encode_json
@@ -24,10 +25,10 @@ class Routes:
 
     def receive(self, request: Document) -> Document:
         """If the response is lost, its jobs are delivered again when their leases expire."""
-        return self._post("/receive", encode_json(request), "messages", wait=request["waitMs"] / 1000)
+        return self._post_outcomes("/receive", request, "messages", wait=request["waitMs"] / 1000)
 
     def settle(self, request: Document) -> Document:
-        return self._post("/settle", encode_json(request), "stale")
+        return self._post_outcomes("/settle", request, "stale")
 
     def is_empty(self) -> bool:
         status = self.transport.attempt(Request("GET", self._path)).document("ready", "leased", "delayed")
@@ -40,8 +41,25 @@ class Routes:
     def exchange_steps(self, ref: str, body: bytes) -> Document:
         return self._post(f"/messages/{ref}/steps", body, "status")
 
+    def _post_outcomes(self, route: str, request: Document, required: str, wait: float = 0) -> Document:
+        """A node of 0.6.0 or older rejects a request that names a failed step, and does nothing. It gets it again without the names."""
+        try:
+            return self._post(route, encode_json(request), required, wait)
+        except PicoError as error:
+            plain = _without_failed_steps(request)
+            if error.status != 400 or plain == request:
+                raise
+        return self._post(route, encode_json(plain), required, wait)
+
     def _post(self, route: str, body: bytes, required: str, wait: float = 0) -> Document:
         timeout = RESPONSE_SECONDS_MAX + len(body) / SLOW_UPLOAD_BYTES_PER_SECOND
         document = self.transport.attempt(Request("POST", self._path + route, body, JSON_HEADERS, wait, timeout)).document(required)
         self.retries.note_response()
         return document
+
+
+def _without_failed_steps(request: Document) -> Document:
+    plain = dict(request)
+    for kind in request.keys() & {"retry", "reject"}:
+        plain[kind] = [{name: value for name, value in item.items() if name != "failedStep"} for item in request[kind]]
+    return plain

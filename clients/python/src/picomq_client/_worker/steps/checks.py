@@ -26,9 +26,13 @@ def mistake(name: str, problem: str) -> PermanentError:
     return PermanentError(f"the step {name!r} {problem}")
 
 
-def check_name(name: str, used_names: Collection[str]) -> None:
+def is_name(name: object) -> bool:
     # The server counts UTF-16 code units.
-    if not isinstance(name, str) or not 1 <= sum(2 if ord(character) > 0xFFFF else 1 for character in name) <= NAME_CHARACTERS_MAX:
+    return isinstance(name, str) and 1 <= sum(2 if ord(character) > 0xFFFF else 1 for character in name) <= NAME_CHARACTERS_MAX
+
+
+def check_name(name: str, used_names: Collection[str]) -> None:
+    if not is_name(name):
         raise PermanentError(f"the name of a step is {name!r}; pass a str of 1 to {NAME_CHARACTERS_MAX} characters")
     if name in used_names:
         raise mistake(name, "is used twice; in a loop, add the item's id to the name")

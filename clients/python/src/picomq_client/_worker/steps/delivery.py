@@ -83,6 +83,8 @@ class Delivery:
         self._used_names: set[str] = set()
         #: What the functions of steps have raised, by their names.
         self._failures: dict[str, BaseException] = {}
+        #: What any call has raised. The oldest is first, so a step comes before those that only pass its error on.
+        self._raised: dict[str, BaseException] = {}
         #: Whether a task, or a thread other than the handler's own, has used the job.
         self._has_branches = False
         #: Whether the worker has told the handler to stop, at a timeout or through `cancel_coroutines`.
@@ -108,6 +110,7 @@ class Delivery:
                 self._refuse(call, error)
                 return
             self._used_names.add(call.name)
+            self._raised.pop(call.name, None)
             for ancestor in call.ancestors:
                 ancestor.inner_names.append(call.name)
             if follows_own_work and self._order.was_skipped(call.name):
@@ -173,6 +176,7 @@ class Delivery:
                 is_stopped_loser = call.is_overtaken and isinstance(error, CancelledError)
                 if not is_stopped_loser and call.cancelled_as is None:
                     self._failures[call.name] = error
+                self._raised.setdefault(call.name, error)
                 call.reply(error)
 
     def note_cancel(self, call: Call, *, is_timeout: bool = False) -> None:
@@ -255,7 +259,21 @@ class Delivery:
                 call.cancel_task()
             self._changed.wait_for(has_values)
 
+    def failed_step_of(self, error: BaseException) -> str | None:
+        """Returns the step that has ended the attempt with this error. The handler may have caught a step's error, and raised its own."""
+        with self._changed:
+            unresolved = next(iter(self._failures), None)
+            return next((name for name, raised in self._raised.items() if raised is error), unresolved)
+
     # What the worker's timeout needs.
+
+    def note_timeout(self, error: BaseException) -> None:
+        """Blames the oldest running step that is not waiting for a step within it."""
+        with self._changed:
+            running = self._calls.that_are("running")
+            outer = {ancestor.name for call in running for ancestor in call.ancestors}
+            if (slowest := next((call for call in running if call.name not in outer), None)) is not None:
+                self._raised[slowest.name] = error
 
     def is_draining(self) -> bool:
         return self._state == "draining"
@@ -376,6 +394,9 @@ class Delivery:
 
     def _refuse(self, call: Call, reason: BaseException) -> None:
         """Ends the call with an error that halts the delivery."""
+        # The error may be about the name itself, which the server would reject too.
+        if checks.is_name(call.name):
+            self._raised.setdefault(call.name, reason)
         self._halt_with(reason)
         for ancestor in call.ancestors:
             ancestor.is_cut_short = True

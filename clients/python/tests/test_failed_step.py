@@ -1,0 +1,78 @@
+"""Which step a worker names when an attempt fails."""
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+
+from picomq_client import Client, PermanentError
+from support.proxy import PASS, respond
+from support.waiting import WAIT_SECONDS_MAX
+
+
+def fail():
+    raise PermanentError("declined")
+
+
+def nests(job):
+    job.step("outer", job.step, "a", fail)
+
+
+def replaces_the_error(job):
+    with contextlib.suppress(PermanentError):
+        job.step("a", fail)
+    raise PermanentError("another")
+
+
+def goes_on(job):
+    with contextlib.suppress(PermanentError):
+        job.step("a", fail)
+    job.step("b", int)
+
+
+async def fails_beside_a_wait(job):
+    await asyncio.gather(job.wait_for_async("go", timeout=600), job.step_async("a", fail))
+
+
+def fails_after_a_second_try(job):
+    with contextlib.suppress(PermanentError):
+        job.step("a", fail)
+    job.step("a", int)
+    fail()
+
+
+@pytest.mark.parametrize(
+    ("handler", "expected"),
+    [(nests, "a"), (replaces_the_error, "a"), (goes_on, "a"), (fails_beside_a_wait, "a"), (fails_after_a_second_try, None)],
+)
+def test_a_dead_job_names_its_failed_step(queue, handler, expected):
+    job = queue.job(queue.send(None))
+    queue.work(handler, until_empty=True)
+    [letter] = queue.dead_letters()
+    assert (job.describe().failed_step, letter.failed_step) == (expected, expected)
+
+
+def test_a_timeout_names_the_innermost_step_that_was_running(queue, monkeypatch):
+    started = threading.Event()
+    monkeypatch.setattr("picomq_client._worker.handling.Handling._has_timed_out", lambda _: started.is_set())
+    released = threading.Event()
+
+    def hang():
+        started.set()
+        released.wait(WAIT_SECONDS_MAX)
+
+    job = queue.job(queue.send(None, attempts_max=1))
+    queue.work(lambda job: job.step("outer", job.step, "inner", hang), timeout=600, until_empty=True)
+    status = job.describe()
+    released.set()
+    assert status.failed_step == "inner"
+    assert status.error.startswith("TimeoutError: the handler timed out after 600 s")
+
+
+def test_a_node_that_rejects_the_name_gets_the_failure_without_it(queue, start_proxy):
+    rejection = respond(400, '{"error": "bad_request", "message": "each item of reject has an unknown member"}')
+    proxy = start_proxy(lambda request: rejection if '"failedStep"' in request.body else PASS)
+    job = queue.job(queue.send(None))
+    Client(proxy.url).queue(queue.name).work(nests, until_empty=True)
+    assert (job.describe().state, job.describe().failed_step) == ("dead", None)
