@@ -92,6 +92,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/jobs",
   "services/queues/filters",
   "services/queues/steps",
+  "services/queues/children",
   "services/queues/schedules",
   "services/queues/trimming",
   "services/queues/coordinator",

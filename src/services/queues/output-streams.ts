@@ -47,6 +47,10 @@ export function outputName(source: string, queueId: number, origin: JobOrigin): 
   return `${source}/output/${formatRef(queueId.toString(36), origin)}`;
 }
 
+export function outputPrefix(source: string, queueId: number): string {
+  return `${source}/output/${queueId.toString(36)}-`;
+}
+
 /** The reverse of `outputName`. Returns null for any other name. */
 export function parseOutputName(name: string): { readonly queueId: number; readonly origin: JobOrigin } | null {
   const [, ref] = /\/output\/([^/]+)$/.exec(name) ?? [];
@@ -59,7 +63,7 @@ export function parseOutputName(name: string): { readonly queueId: number; reado
 /** Returns the output streams of one queue or, if `queueId` is null, of every queue that has ever read this source. */
 export function listOutputs(view: View, source: string, queueId: number | null, limit = Number.POSITIVE_INFINITY): OutputStream[] {
   const directory = `${source}/output/`;
-  const prefix = queueId === null ? directory : `${directory}${queueId.toString(36)}-`;
+  const prefix = queueId === null ? directory : outputPrefix(source, queueId);
   return view.listStreams(prefix, null, limit).flatMap(({ name, settings }) => {
     const origin = parseRef(name.slice(directory.length));
     return origin === null || settings.ttlSeconds === null ? [] : [{ name, origin }];

@@ -216,6 +216,14 @@ export interface DeadLetterPage {
   readonly next: string | null;
 }
 
+/** The children of all calls of a job, by the ends that its steps have. */
+export interface ChildCounts {
+  readonly succeeded: number;
+  readonly dead: number;
+  readonly removed: number;
+  readonly open: number;
+}
+
 export interface Job extends SentMessage {
   readonly state: ListedState;
   readonly attempts: number;
@@ -230,6 +238,10 @@ export interface Job extends SentMessage {
   readonly wait?: JobWait;
   /** All open waits, oldest first. The lookup of one job sets this, but a list does not. */
   readonly waits?: readonly JobWait[];
+  /** The name of its newest open call. Only if it is snoozed. */
+  readonly call?: string;
+  /** Only in the lookup of a job that has made a call. */
+  readonly children?: ChildCounts;
   /** Only once its dead letter is stored. */
   readonly deadAtMs?: number;
   /** The receipt of the job's latest delivery. Responses must leave it out, because it would let a viewer settle the job. */
@@ -291,7 +303,7 @@ export interface OutputPage {
 
 /** `value` is JSON text, or null if there is none. */
 export interface NewStep extends StepMarks {
-  readonly type: JobStep["type"];
+  readonly type: JobStep["type"] | "call" | "ended";
   readonly name: string;
   readonly value: string | null;
   readonly ms: number | null;

@@ -2,7 +2,9 @@
  * Starts the work that follows from a queue's state and from the passing of time. It expires leases, gives ready jobs to the receives that
  * wait, and starts the appends of dead letters, ticks and finished jobs. One timer serves all of these, and the periodic upkeep.
  */
+
 import { POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
+import type { Watchers } from "../children/watchers.ts";
 import { advance } from "../endings/settlement.ts";
 import type { FinishedAppender } from "../finished/appender.ts";
 import type { Outputs } from "../jobs/outputs.ts";
@@ -10,6 +12,7 @@ import type { LetterAppender } from "../letters/appender.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { TickAppender } from "../schedules/tick-appender.ts";
+import type { StepCleaner } from "../steps/step-cleaner.ts";
 import type { Limiter } from "./limiter.ts";
 import type { Receivers } from "./receivers.ts";
 import { UPKEEP_MS, type Upkeep } from "./upkeep.ts";
@@ -24,6 +27,8 @@ interface DriverDeps {
   readonly appender: LetterAppender;
   readonly outputs: Outputs;
   readonly finished: FinishedAppender;
+  readonly watchers: Watchers;
+  readonly stepCleaner: StepCleaner;
   /** Null if the schedules must send nothing. */
   readonly ticks: TickAppender | null;
   readonly upkeep: Upkeep;
@@ -56,6 +61,8 @@ export class Driver {
     receivers.distribute();
     appender.start();
     outputs.passOnNotices();
+    this.deps.watchers.react();
+    this.deps.stepCleaner.react();
     const tickDueAtMs = ticks?.poll() ?? Number.POSITIVE_INFINITY;
     let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
     dueInMs = Math.min(dueInMs, this.deps.finished.poll());

@@ -1,5 +1,7 @@
 /** The periodic work of a queue: it frees memory, trims the source, logs a stall, and lets an idle coordinator end. */
 
+import type { Parents } from "../children/parents.ts";
+import type { Watchers } from "../children/watchers.ts";
 import type { FinishedAppender } from "../finished/appender.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import { adviceForMoreRoom, isNearSleepersMax } from "../messages/capacity.ts";
@@ -22,6 +24,8 @@ interface UpkeepParts {
   readonly ticks: TickAppender;
   readonly finished: FinishedAppender;
   readonly stepCleaner: StepCleaner;
+  readonly parents: Parents;
+  readonly watchers: Watchers;
   readonly trimmer: Trimmer;
   readonly endIfIdle: (isBusy: boolean) => void;
 }
@@ -69,7 +73,9 @@ export class Upkeep {
     const { receivers, deadLetters, stepCleaner, trimmer } = this.parts;
     const { leased, reserved, dead } = entries.counts;
     const hasWorkInProgress = this.#isTrimming || trimmer.mustStayLoaded || deadLetters.taker.isBusy || stepCleaner.isBusy;
-    return hasWorkInProgress || leased + reserved + dead > 0 || receivers.size > 0 || schedules.byName.size > 0;
+    return (
+      hasWorkInProgress || this.parts.parents.isBusy || leased + reserved + dead > 0 || receivers.size > 0 || schedules.byName.size > 0
+    );
   }
 
   run(): void {
@@ -83,6 +89,8 @@ export class Upkeep {
     intake.duplicates.index.prune();
     inBackground(this.context.runMark.keepUp());
     inBackground(stepCleaner.keepUp());
+    this.parts.parents.keepUp();
+    this.parts.watchers.keepUp();
     deadLetters.mark.setInBackground();
     this.#logForgottenIds();
     this.#forgetOldIds();

@@ -144,7 +144,8 @@ export function advance(state: QueueState, nowMs: number): void {
 /** Ends a lease without counting its attempt. */
 export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
   entry.attempts -= 1;
-  const wait = entry.traits?.wait;
+  const call = entry.traits?.call;
+  const wait = entry.traits?.wait ?? (call === undefined ? undefined : { type: "call", name: call });
   const reason = wait === undefined ? "the job was snoozed" : `the job reached its ${wait.type} ${quoteInput(wait.name)}`;
   putBack(state, entry, nowMs, delayMs, reason);
 }

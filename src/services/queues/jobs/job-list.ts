@@ -24,7 +24,7 @@ const PAGE_BYTES = 4 * MIB;
 const MISSES_MAX = 2000;
 
 /** What the queue knows about a job without its record. */
-export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "failedStep" | "dueAtMs" | "receipt" | "isSnoozed" | "wait">;
+export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "failedStep" | "dueAtMs" | "receipt" | "isSnoozed" | "wait" | "call">;
 
 export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSummary {
   const { streamId, offset, leaseId, attempts } = entry;
@@ -35,8 +35,9 @@ export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSu
   const receipt = formatReceipt({ queueId, streamId, offset, leaseId });
   const isTimed = shown === "leased" || shown === "delayed";
   const summary = { state: shown, attempts, ...failure, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
-  const wait = entry.traits?.wait;
-  return entry.isSnoozed ? { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }) } : summary;
+  const { wait, call } = entry.traits ?? {};
+  if (!entry.isSnoozed) return summary;
+  return { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }), ...(call !== undefined && { call }) };
 }
 
 /** Describes the job in a record of the source or of the dead letters. Returns null if the queue has finished with that record. */

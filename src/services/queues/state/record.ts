@@ -30,6 +30,8 @@ export interface QueueConfig {
   readonly purgePoints?: readonly (readonly [streamId: number, offset: number])[];
   /** See `wakeAll` in `steps/waits.ts`. Since version 5. */
   readonly isWakingAll?: true;
+  /** A job has called children, so steps must be read before they are deleted. Since version 5. */
+  readonly hasCalls?: true;
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
 }
@@ -112,6 +114,8 @@ export interface JobTraits {
   readonly isWithdrawn?: true;
   /** The job is dead again because a restore has lost its letter, and needs no second record as a finished job. Since version 5. */
   readonly isDeathRecorded?: true;
+  /** The name of one of the job's open calls. Since version 5. */
+  readonly call?: string | undefined;
 }
 
 /** `count` consecutive records of a stream, from `offset` on. */

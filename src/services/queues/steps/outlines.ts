@@ -1,23 +1,30 @@
 /**
- * Caches the *outlines* of recently used jobs. An outline says which sleeps and waits of a job have started and ended. Without it, each
+ * Caches the *outlines* of recently used jobs. An outline says which waits and calls of a job have started and ended. Without it, each
  * signal or lookup would read all of the job's steps. Records never change, so an outline is only ever extended. Pure.
  */
+
 import { LruMap } from "../../../lib/collections/lru-map.ts";
+import { CallTable } from "./call-table.ts";
 import type { StoredStep } from "./step-format.ts";
 import { Waits } from "./waits.ts";
 
-/** The capacity of one queue's cache. An outline weighs 1, plus 1 for each start and each end of a wait. */
+/** The capacity of one queue's cache. An outline weighs 1, plus 1 for each start and each end of a wait, plus its calls. */
 const WEIGHT_MAX = 10_000;
 
-/** The waits in a job's step records before the offset `next`. */
+/** The waits and calls in a job's step records before the offset `next`. */
 export class Outline {
   readonly waits = new Waits();
+  readonly calls = new CallTable();
   next = 0;
 
   /** Adds the records from `from` to `next`, which `steps` has by offset. Does nothing if that would leave a gap, or add nothing new. */
   extend(from: number, next: number, steps: ReadonlyMap<number, StoredStep>): void {
     if (from > this.next || next <= this.next) return;
-    for (const [offset, step] of steps) this.waits.add(step, offset);
+    for (const [offset, step] of steps) {
+      if (offset < this.next) continue;
+      this.waits.add(step, offset);
+      this.calls.add(step, offset);
+    }
     this.next = next;
   }
 }
@@ -33,7 +40,7 @@ export class Outlines {
 
   keep(streamId: number, outline: Outline): void {
     this.forget(streamId);
-    const weight = 1 + outline.waits.size;
+    const weight = Math.min(1 + outline.waits.size + outline.calls.weight, WEIGHT_MAX);
     this.#byStream.set(streamId, { outline, weight });
     this.#weight += weight;
     while (this.#weight > WEIGHT_MAX) this.forget(this.#byStream.oldestKey ?? streamId);

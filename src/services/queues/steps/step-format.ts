@@ -10,6 +10,8 @@
  *   {"type":"signal","name":"approval","value":true}    ends the wait of that name, even one that starts later
  *   {"type":"elapsed","name":"cool off"}                ends it without a value
  *
+ * `call-format.ts` has the two types of record about child jobs.
+ *
  * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"` (see `StepMarks`). A node of 0.6.0 ignores them.
  *
  * If a name has several values, several starts or several ends, only the first of each counts.

@@ -6,6 +6,7 @@
  * - The reference of a job that was dropped as a duplicate leads to the original job.
  * - A redrive out of a dead-letter queue *moves* a job, by appending a *copy* to the source. The job's first reference leads to that copy.
  */
+import { isPicoError } from "../../../lib/errors.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
@@ -41,9 +42,9 @@ export class StepOwners {
   async find(origin: JobOrigin): Promise<StepOwner | null> {
     const { jobs, intake } = this.deps;
     const entry = jobs.entryInSource(origin);
-    // If the job is in a `sleep` or a `waitFor`, its entry has all that is needed. Its record may be days old, and would have to be fetched
+    // If the job is in a sleep, a wait or a call, its entry has all that is needed. Its record may be days old, and would have to be fetched
     // from the object store.
-    if (entry?.traits?.wait !== undefined && entry.state !== "dead") return this.ofEntry(entry);
+    if ((entry?.traits?.wait !== undefined || entry?.traits?.call !== undefined) && entry.state !== "dead") return this.ofEntry(entry);
     if (entry === undefined) {
       // The job may be a duplicate that the queue has not read yet. `originalOf` knows it only once it has been dropped.
       await intake.lookAhead();
@@ -60,6 +61,16 @@ export class StepOwners {
     }
     // Prefer a copy to the dead letter. A move appends the copy before it removes the letter, so the copy may already be running.
     return (await this.#findCopy(origin)) ?? this.#unlessFinished(found);
+  }
+
+  /** Like `find`, but also returns null if the source has no such job. */
+  async findIfKnown(origin: JobOrigin): Promise<StepOwner | null> {
+    try {
+      return await this.find(origin);
+    } catch (error) {
+      if (isPicoError(error, "not_found")) return null;
+      throw error;
+    }
   }
 
   ofEntry(entry: Entry): StepOwner | null {

@@ -1,0 +1,64 @@
+/**
+ * Cancels, in the children's queue, the children of a parent that has ended.
+ *
+ * That needs no right, because both sides have agreed: the parent's call names the job, and the job's header names the parent. So a call
+ * cannot cancel a stranger's job, even as the original of its duplicate, and a forged header puts only its own job at risk.
+ */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
+import type { Jobs } from "../jobs/jobs.ts";
+import { parentOf } from "../message-format.ts";
+import type { QueueContext } from "../messages/context.ts";
+import { type Job, queueOfStream, queueStreamName } from "../queue-service.ts";
+import { stepStreamName } from "../steps/step-format.ts";
+
+const CONCURRENT_CANCELS_MAX = 16;
+/** A purge cancels the children of many parents, and must not list all queues for each. */
+const QUEUE_LIST_AGE_MS_MAX = 1000;
+
+export class ChildCanceller {
+  /** The queues whose references have the prefix that was last asked for. */
+  #listed: { readonly prefix: string; readonly queueIds: readonly number[]; readonly atMs: number } | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly jobs: Jobs,
+  ) {}
+
+  async cancel(parentQueueId: number | null, parent: string, refs: readonly string[]): Promise<void> {
+    if (this.#isJobOfAnotherQueue(parent, parentQueueId)) return;
+    const children = refs.flatMap((ref) => parseRef(ref) ?? []);
+    await mapConcurrently(children, CONCURRENT_CANCELS_MAX, ({ prefix, ...child }) => this.#cancelOne(parent, child));
+  }
+
+  async #cancelOne(parent: string, child: JobOrigin): Promise<void> {
+    // A dead child stays, because its letter shows what went wrong.
+    const isWanted = ({ state, record }: Job): boolean => state !== "dead" && parentOf(record) === parent;
+    try {
+      await this.jobs.dropIfDuplicate(child);
+      await this.jobs.cancelIf(this.context.state.originalOf(child) ?? child, isWanted);
+    } catch (error) {
+      if (!isPicoError(error, "not_found")) throw error;
+    }
+  }
+
+  /** A reference has only a short hash of its queue's name. So someone could choose a name whose jobs pass for those of another queue. */
+  #isJobOfAnotherQueue(parent: string, parentQueueId: number | null): boolean {
+    const first = parseRef(parent);
+    if (first === null) return false;
+    const others = this.#queuesWith(first.prefix).filter((queueId) => queueId !== parentQueueId);
+    return others.some((queueId) => this.context.cluster.exists(stepStreamName(queueId, first)));
+  }
+
+  #queuesWith(prefix: string): readonly number[] {
+    const { view, clock } = this.context;
+    const atMs = clock.monotonicMs();
+    if (this.#listed?.prefix !== prefix || atMs - this.#listed.atMs > QUEUE_LIST_AGE_MS_MAX) {
+      const queues = view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
+      const queueIds = queues.filter(({ name }) => refPrefixOf(queueOfStream(name)) === prefix).map(({ streamId }) => streamId);
+      this.#listed = { prefix, queueIds, atMs };
+    }
+    return this.#listed.queueIds;
+  }
+}

@@ -1,0 +1,123 @@
+/**
+ * The session of a queue of parents at one queue of children. It names the open children there, and collects their ends. Any doubt, such
+ * as an error or a new coordinator on the other side, is resolved by naming them all again.
+ */
+import { sleep } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { QueueContext } from "../messages/context.ts";
+import { removedEvent } from "../output-streams.ts";
+import type { CalledQueue } from "../steps/call-format.ts";
+import { askCalledQueue, type ChildEnd, MESSAGE_CHILDREN_MAX, type MessageDeps, type NamedChild } from "./messages.ts";
+
+const RETRY_MS = 1000;
+
+export interface EndOfCall<Call> {
+  readonly call: Call;
+  readonly ticket: number;
+  /** The JSON text of a `JobEnd`. */
+  readonly end: string;
+}
+
+export class Link<Call> {
+  /** By ticket. */
+  readonly #open = new Map<number, { readonly call: Call; readonly ref: string }>();
+  /** The tickets that the session does not have yet. */
+  readonly #unnamed = new Set<number>();
+  #session: number | null = null;
+  /** The number of children that the session may still have, although nothing waits for them. */
+  #droppedCount = 0;
+  #isDue = false;
+  #isRunning = false;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: MessageDeps,
+    readonly target: CalledQueue,
+    /** Gets each end once, and must deal with its own failures. */
+    private readonly onEnds: (ends: readonly EndOfCall<Call>[]) => Promise<void>,
+  ) {}
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  get isUnused(): boolean {
+    return this.#open.size === 0 && !this.#isRunning;
+  }
+
+  /** Call `ask` after the last one. */
+  add(ticket: number, ref: string, call: Call): void {
+    this.#open.set(ticket, { call, ref });
+    this.#unnamed.add(ticket);
+  }
+
+  drop(ticket: number): void {
+    if (this.#open.delete(ticket) && !this.#unnamed.delete(ticket)) this.#droppedCount += 1;
+  }
+
+  /** Asks for ends now, or after the request that is in flight. */
+  ask(): void {
+    this.#isDue = true;
+    if (!this.#isRunning) this.context.inBackground(this.#run());
+  }
+
+  async #run(): Promise<void> {
+    const { clock, ended } = this.context;
+    this.#isRunning = true;
+    while ((this.#isDue || this.#unnamed.size > 0) && this.#open.size > 0 && !ended.aborted) {
+      this.#isDue = false;
+      try {
+        await this.onEnds(this.#take(await this.#collect()));
+        // If both queues are on this node, a request may need no I/O, and would give no other a turn.
+        if (this.#isDue || this.#unnamed.size > 0) await new Promise<void>((resolve) => clock.soon(resolve));
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        this.#restart();
+        await sleep(clock, RETRY_MS, ended);
+      }
+    }
+    this.#isRunning = false;
+  }
+
+  async #collect(): Promise<readonly ChildEnd[]> {
+    const { metadata, childMessages } = this.deps;
+    // Only a new session frees the other side of dropped children.
+    if (this.#droppedCount > this.#open.size + MESSAGE_CHILDREN_MAX) this.#restart();
+    const added = this.#takeUnnamed();
+    const collected = await askCalledQueue(metadata, this.target, childMessages.collectEnds, [this.context.queueId, this.#session, added]);
+    if (collected === null) {
+      const { text } = removedEvent("deleted");
+      this.#isDue = true;
+      return Array.from(this.#open.keys().take(MESSAGE_CHILDREN_MAX), (ticket) => [ticket, text]);
+    }
+    this.#session = collected.session;
+    this.#isDue ||= collected.more;
+    if (collected.session === null) this.#restart();
+    return collected.ends;
+  }
+
+  #takeUnnamed(): NamedChild[] {
+    const named: NamedChild[] = [];
+    for (const ticket of this.#unnamed.values().take(MESSAGE_CHILDREN_MAX)) {
+      const child = this.#open.get(ticket);
+      if (child !== undefined) named.push([ticket, child.ref]);
+      this.#unnamed.delete(ticket);
+    }
+    return named;
+  }
+
+  #take(ends: readonly ChildEnd[]): EndOfCall<Call>[] {
+    return ends.flatMap(([ticket, end]) => {
+      const child = this.#open.get(ticket);
+      this.#open.delete(ticket);
+      this.#unnamed.delete(ticket);
+      return child === undefined ? [] : [{ call: child.call, ticket, end }];
+    });
+  }
+
+  #restart(): void {
+    this.#session = null;
+    this.#droppedCount = 0;
+    for (const ticket of this.#open.keys()) this.#unnamed.add(ticket);
+  }
+}

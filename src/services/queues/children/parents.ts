@@ -1,0 +1,260 @@
+/**
+ * Looks after the jobs of a queue that have called children: it copies the children's ends into their steps, and wakes them.
+ *
+ * Invariants:
+ * - The queue has its mark "must run" and `hasCalls` before a call is stored. So every later coordinator looks for that call.
+ * - Each open call is followed, or a scan is pending. A scan skips a parent that has any followed call, so a failure drops all of them.
+ * - An end is stored before its parent is woken. An entry loses its trait `call` only together with a wake, so a crash in between leaves a
+ *   parent that the next scan wakes.
+ * - Everything about one parent happens in the turn of its steps.
+ */
+
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/units.ts";
+import { formatRef, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
+import { mustRun } from "../directory.ts";
+import type { Jobs } from "../jobs/jobs.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { NewStep } from "../queue-service.ts";
+import type { Entry } from "../state/entry.ts";
+import { formatCall, parseCall, toEndedStep } from "../steps/call-format.ts";
+import type { Outline } from "../steps/outlines.ts";
+import { parseStepStreamName } from "../steps/step-format.ts";
+import type { StepOwners } from "../steps/step-owners.ts";
+import type { StepStreams } from "../steps/step-streams.ts";
+import type { CallKeeper } from "../steps/steps.ts";
+import { wake } from "../steps/waits.ts";
+import { cancelCall, cancelStoredCalls } from "./cancel-calls.ts";
+import { withinTotal } from "./end-limits.ts";
+import { type FollowedCall, FollowedCalls } from "./followed-calls.ts";
+import type { EndOfCall } from "./link.ts";
+import type { MessageDeps } from "./messages.ts";
+import { ParentScan } from "./parent-scan.ts";
+import { RightOfWay } from "./right-of-way.ts";
+
+const CONCURRENT_PARENTS_MAX = 64;
+/** An append of several ends has at most this size, as that of a step does. */
+const APPEND_BYTES_MAX = MIB;
+/** The queue keeps its mark for this long after its last call, because each change of the mark costs a command. */
+const MARK_LINGER_MS = 60_000;
+
+interface ParentsDeps extends MessageDeps {
+  readonly jobs: Jobs;
+  readonly owners: StepOwners;
+  readonly streams: StepStreams;
+}
+
+export class Parents implements CallKeeper {
+  readonly #followed: FollowedCalls;
+  readonly #scan: ParentScan;
+  readonly #rightOfWay: RightOfWay;
+  /** A monotonic time. */
+  #busyUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: ParentsDeps,
+  ) {
+    this.#followed = new FollowedCalls(context, deps, (ends) => this.#storeEnds(ends));
+    this.#scan = new ParentScan(context, {
+      streams: deps.streams,
+      followed: this.#followed,
+      isWanted: (stream) => this.#mayBeLeftOut(stream),
+      follow: (stream) => this.#resume(stream),
+    });
+    this.#rightOfWay = new RightOfWay(context.clock);
+    context.runMark.addReason(() => this.isBusy);
+  }
+
+  /** Whether the queue must run even without workers. A child's output expires a day after its end, so its result cannot wait for one. */
+  get isBusy(): boolean {
+    return !this.#followed.isEmpty || this.#scan.isPending || this.context.clock.monotonicMs() < this.#busyUntilMs;
+  }
+
+  start(): void {
+    const { state, view, queueId, inBackground } = this.context;
+    if (!state.config.hasCalls) return;
+    // A restore may have lost the mark.
+    if (mustRun(view.streamById(queueId)) || state.entries.all().some(({ traits }) => traits?.call !== undefined)) this.#scan.request();
+    inBackground(this.#scan.runIfDue());
+  }
+
+  keepUp(): void {
+    this.#rightOfWay.releaseAll();
+    this.#followed.keepUp();
+    this.context.inBackground(this.#scan.runIfDue());
+  }
+
+  poke(childQueueId: number): void {
+    this.#followed.poke(childQueueId);
+  }
+
+  storeCall(first: JobOrigin, step: NewStep, tail: number): Promise<boolean> {
+    const { queue, state, runMark, store } = this.context;
+    const { streams } = this.deps;
+    const stream = streams.nameOf(first);
+    // The request may have named a moved job by its later reference.
+    const value = formatCall({ ...parseCall(step), parent: formatRef(refPrefixOf(queue), first) });
+    return runMark.setFor(async () => {
+      this.#noteActivity();
+      if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
+      await store();
+      return this.#leaveToScanOnFailure(stream, () => streams.append(stream, [{ ...step, value }], tail));
+    });
+  }
+
+  noteWrite(stream: string, outcome: "stored" | "refused"): void {
+    if (outcome === "stored") this.#rightOfWay.release(stream);
+    else if (this.#followed.of(stream).length > 0) this.#rightOfWay.noteRefusal(stream);
+  }
+
+  async cancelIfEnded(parent: JobOrigin, step: NewStep): Promise<void> {
+    if ((await this.deps.owners.findIfKnown(parent)) !== null) return;
+    await this.context.store();
+    await cancelCall(this.deps, this.context.queueId, parseCall(step));
+  }
+
+  /** Cancels the children of a parent whose end is durable. */
+  async cancelChildren(stream: string): Promise<void> {
+    try {
+      await cancelStoredCalls(this.deps, this.context.queueId, this.deps.streams, stream);
+      this.#followed.dropParent(stream);
+    } catch (error) {
+      this.#noteActivity();
+      throw error;
+    }
+  }
+
+  async noteCalls(stream: string, entry: Entry | undefined, outline: Outline): Promise<void> {
+    const { state, nowMs } = this.context;
+    const { calls } = outline;
+    if (calls.all.length === 0 && entry?.traits?.call === undefined) return;
+    // After a restore, the steps may be newer than the queue's state.
+    if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
+    const followed = this.#followed.of(stream);
+    const finished = followed.filter(({ name }) => (calls.find(name)?.openCount ?? 0) === 0);
+    if (entry !== undefined && entry.state !== "settled") {
+      const call = calls.shownName;
+      const mayHaveMissedEnd = call === undefined || (followed.length === 0 && calls.hasUnseenEnd);
+      const hasEndedCall = finished.some(({ name }) => calls.find(name) !== undefined);
+      if (hasEndedCall || (entry.traits?.call !== undefined && mayHaveMissedEnd)) wake(state, entry, nowMs());
+      if (entry.traits?.call !== call) state.entries.changeTraits(entry, { call });
+    }
+    await this.#leaveToScanOnFailure(stream, () => this.#followOpenCalls(stream, outline));
+    for (const call of finished) this.#followed.drop(call);
+  }
+
+  /** The limit of followed children applies only to further parents, because each is followed entirely or not at all. */
+  async #followOpenCalls(stream: string, outline: Outline): Promise<void> {
+    const known = new Set(this.#followed.of(stream).map(({ name }) => name));
+    for (const progress of outline.calls.open.filter(({ name }) => !known.has(name))) {
+      const step = await this.deps.streams.readOne(stream, progress.offset);
+      if (step === undefined) return;
+      const wasDropped = this.#followed.of(stream).length < known.size;
+      if (wasDropped || (known.size === 0 && this.#followed.isFull)) return this.#scan.request();
+      this.#followed.add(stream, outline, progress, parseCall(step));
+      known.add(progress.name);
+    }
+  }
+
+  /** Only the entry of a sleeping job is known to be up to date. A job without an entry in the source may be dead, redriven or moved. */
+  #mayBeLeftOut(stream: string): boolean {
+    const first = parseStepStreamName(stream)?.first;
+    if (first === undefined || this.#followed.of(stream).length > 0) return false;
+    const entry = this.deps.jobs.entryInSource(first);
+    return entry === undefined || !entry.isSnoozed || entry.traits?.call !== undefined;
+  }
+
+  async #resume(stream: string): Promise<void> {
+    const { streams } = this.deps;
+    await streams.inTurn(stream, async () => {
+      const outline = await streams.outlineOf(stream);
+      if (outline.calls.all.length > 0) await this.noteCalls(stream, await this.#findEntry(stream), outline);
+    });
+    this.#publish();
+  }
+
+  async #storeEnds(ends: readonly EndOfCall<FollowedCall>[]): Promise<void> {
+    const { streams } = this.deps;
+    this.#noteActivity();
+    await mapConcurrently([...Map.groupBy(ends, ({ call }) => call)], CONCURRENT_PARENTS_MAX, async ([call, ofCall]) => {
+      try {
+        await this.#rightOfWay.giveWay(call.stream);
+        await streams.inTurn(call.stream, () => this.#leaveToScanOnFailure(call.stream, () => this.#storeEndsOf(call, ofCall)));
+      } catch (error) {
+        // The scan tries this parent again, and the others need not wait for it.
+        if (!isPicoError(error)) throw error;
+      }
+    });
+    this.#publish();
+  }
+
+  async #storeEndsOf(call: FollowedCall, ends: readonly EndOfCall<FollowedCall>[]): Promise<void> {
+    const { streams } = this.deps;
+    const { stream, name, firstTicket } = call;
+    if (this.context.ended.aborted || !this.#followed.of(stream).includes(call)) return;
+    const outline = await streams.outlineOf(stream, call.outline);
+    if (call.outline !== null) call.outline = outline;
+    const progress = outline.calls.find(name);
+    const fresh = ends.filter(({ ticket }) => progress?.isOpen(ticket - firstTicket));
+    const steps = fresh.map(({ ticket, end }) => toEndedStep(name, ticket - firstTicket, end));
+    let tail = outline.next;
+    for (const part of inAppends(withinTotal(steps, outline.calls.resultBytes))) {
+      if (!(await streams.append(stream, part, tail, outline))) throw unavailable("another coordinator has added to the job's steps");
+      tail += part.length;
+    }
+    if ((progress?.openCount ?? 0) === 0) await this.noteCalls(stream, await this.#findEntry(stream), outline);
+  }
+
+  /** If the parent has certainly ended, this also tells the cleaner, whose sweep would first wait for the backlog to be read. */
+  async #findEntry(stream: string): Promise<Entry | undefined> {
+    const { state } = this.context;
+    const { jobs, owners } = this.deps;
+    const first = parseStepStreamName(stream)?.first;
+    if (first === undefined) return undefined;
+    const entry = jobs.entryInSource(first);
+    if (entry !== undefined && entry.state !== "dead") return entry;
+    const owner = await owners.findIfKnown(first);
+    if (owner !== null) return owners.entryOf(owner);
+    const mayBeMoving = state.totals.lastBatch !== 0 && state.history.find(first) === null;
+    if (!mayBeMoving) state.stepEnds.endUrgently(first);
+    return undefined;
+  }
+
+  async #leaveToScanOnFailure<Result>(stream: string, work: () => Promise<Result>): Promise<Result> {
+    try {
+      return await work();
+    } catch (error) {
+      this.#followed.dropParent(stream);
+      this.#scan.request();
+      throw error;
+    }
+  }
+
+  /** Writes the wakes so far, and gives their jobs to the workers that wait. */
+  #publish(): void {
+    this.context.write();
+    this.context.react();
+  }
+
+  #noteActivity(): void {
+    this.#busyUntilMs = this.context.clock.monotonicMs() + MARK_LINGER_MS;
+  }
+}
+
+function* inAppends(steps: readonly NewStep[]): Generator<NewStep[]> {
+  let part: NewStep[] = [];
+  let partBytes = 0;
+  for (const step of steps) {
+    const sizeBytes = Buffer.byteLength(step.name) + Buffer.byteLength(step.value ?? "");
+    if (part.length > 0 && partBytes + sizeBytes > APPEND_BYTES_MAX) {
+      yield part;
+      part = [];
+      partBytes = 0;
+    }
+    part.push(step);
+    partBytes += sizeBytes;
+  }
+  if (part.length > 0) yield part;
+}

@@ -1,0 +1,42 @@
+/** Checks a worker's call of child jobs, on the node that has its token. */
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { parseRef, refPrefixOf, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { sourceOfQueue } from "../directory.ts";
+import { outputName, outputPrefix } from "../output-streams.ts";
+import type { QueueAccess, QueueAction } from "../queue-access.ts";
+import type { NewStep } from "../queue-service.ts";
+import type { StoredCall } from "../steps/call-format.ts";
+
+/** Looks a queue up, and checks the token. Without a name, it is the queue of the request. */
+export type FindQueue = (action: QueueAction, queue?: string) => Promise<StreamEntry>;
+
+/**
+ * A call copies results to where its worker can read them, so it needs the rights of a sender that waits for results. Those must cover all
+ * outputs of the queue, because any job may turn out to be the original of a duplicate.
+ */
+export async function checkCall(access: QueueAccess, findQueue: FindQueue, parent: string, step: NewStep): Promise<StoredCall> {
+  const { queue, refs }: Pick<StoredCall, "queue" | "refs"> = JSON.parse(step.value ?? "");
+  const invalid = (problem: string): PicoError =>
+    new PicoError("bad_request", `the call ${quoteInput(step.name)} cannot be made: ${problem}`, { what: "step" });
+  access.checkName(queue, "view");
+  const entry = await findQueue("send", queue).catch((error: unknown) => {
+    // A worker takes `not_found` to mean that its own queue is gone.
+    throw isPicoError(error, "not_found") ? invalid(error.message) : error;
+  });
+  const source = sourceOfQueue(entry);
+  const prefix = refPrefixOf(queue);
+  access.require("view", outputPrefix(source, entry.streamId));
+  for (const ref of refs) {
+    const origin = parseRef(ref);
+    if (origin?.prefix !== prefix) {
+      throw invalid(`${quoteInput(ref)} is not a reference of the queue ${quoteInput(queue)}; use those that its send returned`);
+    }
+    if (origin.timestampMs < TRIMMED_ORIGIN.timestampMs) {
+      throw invalid(`${quoteInput(ref)} only stands in for a reference; send the child again with the same id, and use that reference`);
+    }
+    access.require("view", outputName(source, entry.streamId, origin));
+  }
+  return { queue, queueId: entry.streamId, parent, refs };
+}

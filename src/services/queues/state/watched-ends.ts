@@ -1,0 +1,29 @@
+/** Collects the jobs that end while parents wait for children in this queue, until `Watchers` takes them. It is not stored. Pure. */
+
+/** Beyond this many ends, checking all children is cheaper than remembering them. */
+const OFFSETS_MAX = 100_000;
+
+export class WatchedEnds {
+  /** False while no parent waits. Ends then cost nothing here. */
+  isTracking = false;
+  #offsets: number[] = [];
+  #hasUnknown = false;
+
+  get isEmpty(): boolean {
+    return this.#offsets.length === 0 && !this.#hasUnknown;
+  }
+
+  /** Takes the offset in the job's reference, or null if it is not known which jobs have ended. */
+  add(offset: number | null): void {
+    if (!this.isTracking) return;
+    if (offset === null || this.#offsets.length >= OFFSETS_MAX) this.#hasUnknown = true;
+    else this.#offsets.push(offset);
+  }
+
+  take(): { readonly offsets: readonly number[]; readonly hasUnknown: boolean } {
+    const taken = { offsets: this.#offsets, hasUnknown: this.#hasUnknown };
+    this.#offsets = [];
+    this.#hasUnknown = false;
+    return taken;
+  }
+}

@@ -1,0 +1,141 @@
+/** A parent that ends takes its own unfinished children with it, and no other job. */
+import { expect, spyOn, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
+import { ChildCanceller } from "../../../../src/services/queues/children/child-canceller.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { HOUR_MS } from "../../payloads/payload-cluster.ts";
+import { JobRequests } from "../job-requests.ts";
+import { Family, UPKEEP_MS } from "./family.ts";
+
+async function addDeadLetterQueue({ cluster, node, source }: JobRequests): Promise<void> {
+  await new JobRequests(cluster, node, "failed").call("PUT", "", { source: `${source}/dead` });
+}
+
+test.each([
+  ["is cancelled", (parents, { ref }) => parents.cancel(ref)],
+  ["is purged", (parents) => parents.call("POST", "/purge", {})],
+  ["succeeds", (parents, { receipt }) => parents.settle({ ack: [receipt] })],
+])("a parent that %s cancels its running, ready and delayed children before the next upkeep", async (_, end) => {
+  await using family = await Family.create();
+  const parent = await family.calling([{}, {}, { delayMs: HOUR_MS }]);
+  await family.children.receiveOne();
+  await end(family.parents, parent);
+  await family.untilCleaned();
+  expect(await family.children.fates(...parent.refs)).toEqual(["cancelled", "cancelled", "cancelled"]);
+});
+
+test("a cancel reaches grandchildren, also within one queue", async () => {
+  await using family = await Family.create();
+  family.children = family.parents;
+  const parent = await family.waiting();
+  const child = await family.children.receiveOne();
+  const grandchild = await family.sendChild(child);
+  await family.store(child, family.callOf([grandchild]));
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(await family.children.fates(child.ref, grandchild)).toEqual(["cancelled", "cancelled"]);
+});
+
+test("the delete of a queue that keeps its source cancels the children", async () => {
+  await using family = await Family.create();
+  const parent = await family.waiting();
+  await family.parents.node.core.queues.delete("jobs", true);
+  await family.cluster.clock.advance(2000);
+  await family.untilCleaned();
+  expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
+});
+
+test.each([
+  ["is cancelled", 200, (parents, { ref }) => parents.cancel(ref)],
+  ["loses its queue", 404, (parents) => parents.fetch("DELETE", "")],
+])("if a parent %s during its sends, the request with its call cancels the children", async (_, status, end) => {
+  await using family = await Family.create();
+  const parent = await family.startParent();
+  const child = await family.sendChild(parent);
+  await end(family.parents, parent);
+  const request = { receipt: parent.receipt, from: 0, step: family.callOf([child]) };
+  expect((await family.parents.fetch("POST", `/messages/${parent.ref}/steps`, request)).status).toBe(status);
+  expect(await family.children.fates(child)).toEqual(["cancelled"]);
+});
+
+test("a call with another job's receipt cancels nothing", async () => {
+  await using family = await Family.create();
+  const { ref, refs } = await family.waiting();
+  const { receipt } = await family.startParent();
+  expect(await family.exchange({ ref, receipt }, 0, family.callOf(refs))).toMatchObject({ status: "stale", stored: false });
+  expect(await family.children.fates(...refs)).toEqual(["ready"]);
+});
+
+test("a job is cancelled only if the call names it and it names the parent", async () => {
+  await using family = await Family.create();
+  const parent = await family.startParent();
+  const strangers = [await family.children.post({ output: true }), await family.children.post({ output: true, id: "theirs" })];
+  const uncalled = await family.sendChild(parent);
+  const sentBefore = await family.sendChild(parent, { id: "ours" });
+  const duplicates = [await family.sendChild(parent, { id: "theirs" }), await family.sendChild(parent, { id: "ours" })];
+  await family.store(parent, family.callOf([strangers[0], ...duplicates]));
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(await family.children.fates(...strangers, uncalled, sentBefore)).toEqual(["ready", "ready", "ready", "cancelled"]);
+});
+
+test.each([
+  ["cancelled", (parents, { ref }) => parents.cancel(ref)],
+  ["purged", (parents) => parents.node.core.queues.purge("jobs", "dead")],
+])("a dead parent keeps its children until its letter is %s", async (_, discard) => {
+  await using family = await Family.create();
+  const parent = await family.calling();
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  await family.cluster.clock.advance(UPKEEP_MS);
+  expect(await family.children.fates(...parent.refs)).toEqual(["ready"]);
+  await discard(family.parents, parent);
+  await family.cluster.clock.advance(UPKEEP_MS);
+  await family.untilCleaned();
+  expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
+});
+
+test.each(["in place", "by a move"])("a dead child stays, but one that was redriven %s is cancelled", async (how) => {
+  await using family = await Family.create();
+  if (how === "by a move") await addDeadLetterQueue(family.children);
+  const parent = await family.waiting([{}, {}]);
+  await family.children.rejectAll();
+  await family.woken(parent);
+  await family.children.call("POST", `/messages/${parent.refs[0]}/retry`, {});
+  const redriven = await family.children.receiveOne();
+  expect(redriven.ref === parent.refs[0]).toBe(how === "in place");
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(await family.children.fates(redriven.ref, parent.refs[1])).toEqual(["cancelled", "dead"]);
+});
+
+test.each(["in place", "by a move"])("a parent that was redriven %s is woken after a crash, and cancels its children", async (how) => {
+  await using family = await Family.create();
+  if (how === "by a move") await addDeadLetterQueue(family.parents);
+  const parent = await family.calling();
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  await family.parents.call("POST", "/redrive", {});
+  const again = await family.parents.receiveOne();
+  const later = await family.sendChild(parent);
+  await family.store(again, family.callOf([later], "later"));
+  await family.sleep(again);
+  await family.restart();
+  await family.finishChild(1);
+  expect(await family.woken(again)).toHaveLength(1);
+  await family.parents.ackAll();
+  await family.untilCleaned();
+  expect(await family.children.fates(later)).toEqual(["cancelled"]);
+});
+
+test.each(["the next upkeep", "a new coordinator"])("a cancel of children that has failed is repeated by %s", async (who) => {
+  await using family = await Family.create();
+  const parent = await family.waiting();
+  {
+    using cancel = spyOn(ChildCanceller.prototype, "cancel").mockImplementation(() => Promise.reject(unavailable("the queue is moving")));
+    await family.parents.cancel(parent.ref);
+    await eventually(() => cancel.mock.calls.length > 0);
+  }
+  if (who === "a new coordinator") await family.restart();
+  await family.cluster.clock.advance(UPKEEP_MS);
+  await family.untilCleaned();
+  expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
+});
