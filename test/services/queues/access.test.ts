@@ -105,6 +105,27 @@ test("a token with an automatic prefix has queues of its own", async () => {
   expect(await ok(token, queues)).toEqual({ items: ["own"] });
 });
 
+test("finishedJobs needs a token that covers all outputs, however the setting is made", async () => {
+  const url = `${queues}/audited`;
+  const tokenFor = (outputs: object) => tokenWith([], { ...READ_WRITE, streams: [{ prefix: "/mine/" }, { exact: "/audited" }, outputs] });
+  const body = { finishedJobs: "/mine/finished" };
+  const narrow = await tokenFor({ exact: "/audited/output/" });
+  expect(await statusOf(narrow, url, { method: "PUT", body })).toBe(403);
+  await ok(ROOT, url, { method: "PUT", body: { finishedJobs: "/theirs" } });
+  expect(await statusOf(narrow, url, { method: "PATCH", body })).toBe(403);
+  expect(await statusOf(narrow, `${url}?update=true`, { method: "PUT", body })).toBe(403);
+  expect(await ok(narrow, url, { method: "PATCH", body: { paused: true } })).toMatchObject({ finishedJobs: "/theirs" });
+  const wide = await tokenFor({ prefix: "/audited/output/" });
+  expect(await statusOf(wide, url, { method: "PATCH", body: { finishedJobs: "/secret" } })).toBe(403);
+  expect(await ok(wide, url, { method: "PATCH", body })).toMatchObject(body);
+});
+
+test("an automatic prefix applies to finishedJobs", async () => {
+  const token = await tokenWith([], { ...READ_WRITE, streams: [{ prefix: "/shop/" }], autoPrefixStreams: true });
+  expect(await ok(token, `${queues}/own`, { method: "PUT", body: { finishedJobs: "/secret" } })).toMatchObject({ finishedJobs: "/secret" });
+  expect(await ok(ROOT, `${queues}/%2Fshop%2Fown`)).toMatchObject({ finishedJobs: "/shop/secret" });
+});
+
 test("a schedule needs the rights to configure and to send, and cannot claim a subject", async () => {
   const url = `${queues}/own/schedules/yearly`;
   const put = { method: "PUT", body: { cron: "@yearly", headers: [{ name: "pico-subject", value: "root" }] } };

@@ -13,7 +13,7 @@ import type { Producer } from "../../cluster/cluster-streams.ts";
 import { BatchAppender, type BatchStamp } from "../messages/batch-appender.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { BatchReader, Draft } from "./batch-reader.ts";
-import { activeStreamsOf, EPOCH_MAX, ensureTarget, finishedProducerId } from "./target.ts";
+import { activeStreamsOf, EPOCH_MAX, ensureTarget, finishedProducerId, streamsOfBatch } from "./target.ts";
 
 /** A batch costs three writes, so endings are collected for this long. */
 const LINGER_MS = 200;
@@ -136,19 +136,29 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   }
 
   protected async append({ target, records }: FinishedBatch, producer: Producer): Promise<void> {
-    const { state, view, cluster } = this.context;
+    const { state, cluster } = this.context;
     if (records.length === 0 || !state.recordsFinishedJobs) return;
     await ensureTarget(cluster, target);
+    const keyed = this.#withRequiredKeys(target, records);
     try {
-      await cluster.append(target, this.#withRequiredKeys(target, records), producer, undefined, { isSettlement: true });
+      // Unlike dead letters, these records can wait. So they do not take the space that a full disk keeps for finishing jobs.
+      await cluster.append(target, keyed, producer);
     } catch (error) {
-      if (!isPicoError(error, "fenced")) throw error;
-      // After a restore, the stream may have later endings, and then has these too.
-      const epochs = await Promise.all(activeStreamsOf(view, target).map((entry) => cluster.epochOf(entry, producer.id)));
-      const stops = epochs.filter((epoch) => epoch !== null);
-      if (stops.some((epoch) => epoch > EPOCH_MAX)) throw error;
-      state.finished.addStops(stops);
+      if (!isPicoError(error, "fenced") || !(await this.#isStored(target, keyed, producer))) throw error;
     }
+  }
+
+  /**
+   * After a restore, a partition may reject a batch because it has later endings, and so has these too. That error hides a failure of any
+   * other partition, so this asks each of them.
+   */
+  async #isStored(target: string, records: readonly NewRecord[], producer: Producer): Promise<boolean> {
+    const { state, view, cluster } = this.context;
+    const streams = streamsOfBatch(view, target, records, producer);
+    const epochs = await Promise.all(streams.map(async (entry) => (await cluster.epochOf(entry, producer.id)) ?? 0));
+    if (epochs.some((epoch) => epoch < producer.epoch || epoch > EPOCH_MAX)) return false;
+    state.finished.addStops(epochs);
+    return true;
   }
 
   /** A compacted stream rejects a record without a key. Such a record gets a key that no other has, so that compaction keeps it. */

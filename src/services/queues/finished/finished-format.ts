@@ -12,6 +12,9 @@ import { FINISHED_VALUE_BYTES_MAX, MESSAGE_HEADERS } from "../../../wire/queue-s
 import { firstOriginOf, headerText } from "../message-format.ts";
 import type { FinishedRow } from "../state/record.ts";
 
+/** Escapes can make a text six times as long, and a batch must fit a request to a node with little memory, which takes 4 MiB. */
+const QUOTED_BYTES_MAX = 1.5 * FINISHED_VALUE_BYTES_MAX;
+
 /** A job's result as JSON text. The text is null if the result cannot be read. */
 export interface Result {
   readonly text: string | null;
@@ -65,8 +68,10 @@ function memberOfBody(sent: StoredRecord | null): string {
   if (sent === null || sent.isReference === true || (sent.body?.length ?? 0) > FINISHED_VALUE_BYTES_MAX) return ',"bodyOmitted":true';
   if (sent.body === null) return "";
   const text = decodeUtf8(sent.body);
-  if (text === null) return `,"bodyBase64":"${Buffer.from(sent.body).toString("base64")}"`;
-  return canBeMember(text) ? `,"body":${text}` : `,"bodyText":${JSON.stringify(text)}`;
+  if (text !== null && canBeMember(text)) return `,"body":${text}`;
+  const quoted = text === null ? null : JSON.stringify(text);
+  if (quoted !== null && Buffer.byteLength(quoted) <= QUOTED_BYTES_MAX) return `,"bodyText":${quoted}`;
+  return `,"bodyBase64":"${Buffer.from(sent.body).toString("base64")}"`;
 }
 
 function memberOfResult({ text }: Result): string {

@@ -59,6 +59,18 @@ test("every protocol names the disk and the remedy, and a Kafka batch with acks=
   await eventually("the batch is stored", async () => (await fetchFrom(kafka, { topic: "events", offset: 0 })).values.join() === "waits");
 });
 
+test("finished jobs wait in their source, and the setting can be turned off", async () => {
+  await using small = await SmallNode.create(128);
+  await small.node.start();
+  const queue = new PicoClient({ url: `http://127.0.0.1:${small.node.ports.pico}` }).queue("jobs");
+  await queue.create({ finishedJobs: "/finished" });
+  await queue.send("early");
+  await fillCompletely(small);
+  await queue.settle({ ack: (await queue.receive()).map(({ receipt }) => receipt) });
+  await eventually("the queue names the disk", async () => (await queue.describe()).stalled?.includes(small.fullMessage));
+  expect(await queue.updateSettings({ finishedJobs: null })).toMatchObject({ finishedJobs: null, stalled: null });
+});
+
 test("workers settle jobs and a new group commits, for longer than the WAL's files last", async () => {
   await using small = await SmallNode.create(128);
   const { node } = small;

@@ -33,6 +33,13 @@ test("a body that is not portable JSON is quoted, encoded or left out", async ()
   expect(await stage.documents()).toMatchObject(members.map((member) => ({ outcome: "succeeded", ...member })));
 });
 
+test("a large body of control characters is encoded, because escapes would take too much room", async () => {
+  using stage = await Stage.start();
+  const body = Buffer.alloc(300_000);
+  await stage.run(job(body));
+  expect(await stage.documents()).toMatchObject([{ bodyBase64: body.toString("base64") }]);
+});
+
 test("large jobs that end in reverse order are appended in that order", async () => {
   using stage = await Stage.start();
   const receipts: string[] = [];

@@ -7,10 +7,12 @@ import { textHeader } from "../../../../src/services/queues/message-format.ts";
 import type { Message, Settlement } from "../../../../src/services/queues/queue-service.ts";
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import type { QueueSettingsInput } from "../../../../src/wire/queue-settings.ts";
-import { settled } from "../../../support/manual-clock.ts";
+import { quiet, settled } from "../../../support/manual-clock.ts";
 import { NodeGroup } from "../../ownership/node-group.ts";
 
 export const TARGET = "/finished";
+/** The pause after an append that has failed. */
+export const RETRY_MS = 2000;
 const NEVER = new AbortController().signal;
 
 export function job(body: string | Uint8Array, headers: Record<string, string | number> = {}, key: string | null = null): NewRecord {
@@ -43,6 +45,12 @@ export class Stage {
 
   advance(ms: number): Promise<void> {
     return this.nodes.clock.advance(ms);
+  }
+
+  /** Ends the queue's pause before a batch. The reads and writes that follow take no time, but many turns of the event loop. */
+  async letAppend(): Promise<void> {
+    await this.advance(250);
+    for (let turn = 0; turn < 200; turn++) await quiet();
   }
 
   set(settings: QueueSettingsInput) {
@@ -88,7 +96,7 @@ export class Stage {
 
   /** Gives the queue time to append, and reads the stream without a request to the queue. */
   async records(name = TARGET): Promise<StoredRecord[]> {
-    await this.advance(3000);
+    await this.letAppend();
     const records: StoredRecord[] = [];
     for (const [streamId, tail] of await settled(this.node.cluster.requireTails(name))) {
       for (let next = 0; next < tail; ) {
@@ -130,7 +138,7 @@ export class Stage {
     await this.advance(10_000);
   }
 
-  /** Crashes nodes 1 and 2, and loses what one of them wrote during `work`. */
+  /** Crashes nodes 1 and 2, and loses what one of them wrote during `work`. That must end before a heartbeat reports those writes. */
   async restoreAfter(olderNodeId: number, work: () => Promise<unknown>): Promise<void> {
     const { nodes } = this;
     const walKeys = async () => (await Array.fromAsync(listAll(nodes.store, `c/wal/${olderNodeId}/`))).map(({ key }) => key);

@@ -1,0 +1,79 @@
+/** The rows of finished jobs: their stored form, and their bounds. */
+import { expect, test } from "bun:test";
+import { encodeStateRecord } from "../../../../src/services/coordination/state-log.ts";
+import { takenJobs } from "../../../../src/services/queues/endings/ending-job.ts";
+import { endEntry, endJobs, endUnread } from "../../../../src/services/queues/endings/endings.ts";
+import { newSettings } from "../../../../src/services/queues/settings.ts";
+import { Entry } from "../../../../src/services/queues/state/entry.ts";
+import type { QueueRecord } from "../../../../src/services/queues/state/record.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/record-format.ts";
+import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { lookupsOfSegment } from "../stream-lookups.ts";
+
+const STREAM = 7;
+const GOLDEN =
+  '{"version":5,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy"],[2,3,900],null],' +
+  '[2000003,"taken",[7,6,1,1,0,0],["duplicate",2001,0,0,null],[2,6,901],[2,3,900]],' +
+  '[2000004,"counted",[7,0,1,0,0,4],["lost",2002,0,0,null],null,null],' +
+  '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null],null,null]],' +
+  '"finishedProgress":[2000001,2000004,3],"finishedStops":[2000010]}';
+
+const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
+
+function load(texts: Iterable<string> = [], finishedJobs: string | null = "/finished"): QueueState {
+  const state = new QueueState(lookupsOfSegment(2));
+  const settings = newSettings("/jobs", true, { finishedJobs });
+  state.apply({ config: { settings, hasCreatedSource: true, createdAtMs: 0, updatedAtMs: 0 } });
+  for (const text of texts) state.apply(QUEUE_RECORD.decode(JSON.parse(text)));
+  state.finishLoad(0);
+  return state;
+}
+
+function succeed(state: QueueState, offset: number, error: string): void {
+  const entry = Object.assign(new Entry(STREAM, offset, 900, 0), { sentAtMs: 900 });
+  state.entries.add(entry, "waiting", 1000);
+  state.entries.lease(entry, 5, 1000, 30_000);
+  state.details.set(entry, { error, attemptsMax: null, failedStep: null });
+  endEntry(state, entry, "succeeded", 2000);
+}
+
+test("each kind of row is written as the golden text, and survives a load and a snapshot", () => {
+  const state = load();
+  for (const offset of [3, 5]) succeed(state, offset, "busy");
+  const origins = { origin: { segmentId: 2, offset: 6, timestampMs: 901 }, duplicateOf: { segmentId: 2, offset: 3, timestampMs: 900 } };
+  const duplicate = { position: null, recordAt: { streamId: STREAM, offset: 6 }, attempts: 0, hasOutput: false, ids: null, ...origins };
+  endJobs(state, [duplicate], "duplicate", 2001);
+  endUnread(state, { streamId: STREAM, from: 7, to: 11 }, "lost", 2002);
+  endUnread(state, { streamId: STREAM, from: 11, to: 20 }, "purged", 2003);
+  state.finished.removeBelow(2_000_001);
+  state.finished.beginBatch(2_000_004, 3);
+  state.finished.addStops([2_000_010]);
+  expect(textOf(state.finished.takeChange())).toBe(GOLDEN);
+  const snapshot = load([GOLDEN]).snapshot(() => 0);
+  const { finished } = load(snapshot.map(textOf));
+  expect([finished.rows, finished.progress]).toEqual([state.finished.rows, state.finished.progress]);
+  expect([finished.nextStop, finished.nextNumber, finished.floorOf(STREAM)]).toEqual([2_000_010, 2_000_014, 4]);
+});
+
+test("only a queue with the setting stores anything about it, or needs version 5", () => {
+  const state = load([], null);
+  succeed(state, 3, "busy");
+  expect([state.takeChange(0), ...state.snapshot(() => 0)].map(textOf).join()).not.toMatch(/finished|"version":5/);
+  expect(versionOfRecord({ config: load().config })).toBe(5);
+});
+
+test("a purge of scattered delayed jobs makes no more rows than they had blocks", () => {
+  const state = load();
+  for (let offset = 0; offset < 320; offset += 2) state.blocks.add(STREAM, offset, 9000);
+  const jobs = takenJobs(state, STREAM, () => true);
+  endJobs(state, jobs, "purged", 2000);
+  expect(state.finished.size).toBe(10);
+});
+
+test("errors are shortened only while very many wait", () => {
+  const state = load();
+  for (let offset = 0; offset <= 4000; offset++) succeed(state, offset, String(offset).padEnd(1000));
+  state.finished.removeBelow(state.finished.nextNumber - 2);
+  succeed(state, 5000, "".padEnd(1000));
+  expect(state.finished.rows.map(({ error }) => error?.length)).toEqual([1000, 100, 1000]);
+});
