@@ -49,6 +49,7 @@ def test_describe_returns_the_settings_that_were_given(pico, name, method):
         start="now",
         trim=False,
         dead_letters=f"/{name}-failed",
+        finished_jobs=f"/{name}-finished",
         paused=True,
         protected=True,
         labels={"team_name": "billing"},
@@ -56,6 +57,7 @@ def test_describe_returns_the_settings_that_were_given(pico, name, method):
     queue = pico.queue(name)
     assert [method(queue, **dataclasses.asdict(settings)) for _ in range(2)] == [True, False]
     assert queue.describe().settings == settings
+    assert queue.update_settings(finished_jobs=None).settings.finished_jobs is None
 
 
 def test_ensure_changes_only_the_given_settings_even_if_a_response_is_lost(queue, start_proxy):

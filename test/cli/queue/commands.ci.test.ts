@@ -180,6 +180,14 @@ test("numbers in progress and results keep their digits", async () => {
   expect(await start(`result digits ${posted}`)).toEqual(expected);
 });
 
+test("the stream of finished jobs is shown only while it is set", async () => {
+  await start("create recorded --finished-jobs /recorded/finished");
+  expect((await start("describe recorded")).output).toContain(" finished-jobs=/recorded/finished");
+  await start("set recorded --finished-jobs none");
+  expect((await start("describe recorded")).output).not.toContain("finished-jobs");
+  await client.queue("recorded").delete();
+});
+
 test("jobs show how they ended, and result tells a success without a result from a cancel", async () => {
   await start("create ends --history-max 10");
   const send = async (flags: string) => (await start(`send ends a --output ${flags}`)).output.trim();

@@ -44,6 +44,7 @@ class ManagingMethods(QueueBase):
             start: With `now`, the records that the source already has are skipped.
             trim: Removes finished jobs from the source. It is the default if the queue creates its source.
             dead_letters: The stream or topic of the dead letters, `{source}/dead` by default.
+            finished_jobs: The stream or topic that gets a record of each job that ends, with its body and result.
             paused: Delivers no jobs. They can still be sent, and the running ones finish.
             protected: Rejects `purge` and `delete`. It is a setting of the source, so it covers all queues of that source.
             labels: Texts that are stored with the queue, and have no effect on it.
@@ -61,7 +62,7 @@ class ManagingMethods(QueueBase):
     def update_settings(self, **settings: Unpack[QueueSettingsInput]) -> QueueStatus:
         """Changes the given settings, which `create` explains, and keeps the others. Returns what `describe` does.
 
-        None removes the limit `concurrency_max`, `key_concurrency_max` or `rate_max`, and restores the default of
+        None removes the limit `concurrency_max`, `key_concurrency_max` or `rate_max`, turns `finished_jobs` off, and restores the default of
         `dead_letters`. Any other setting that is None stays as it is. `labels` changes only the labels that it names, and None removes one.
 
         Raises:

@@ -41,6 +41,7 @@ class QueueSettings:
     start: Literal["oldest", "now"] = "oldest"
     trim: bool = True
     dead_letters: str = field(default="", metadata={**STREAM, "is_removable": True})
+    finished_jobs: str | None = field(default=None, metadata={**STREAM, "is_removable": True})
     paused: bool = False
     protected: bool = False
     labels: dict[str, str] = field(default_factory=dict, hash=False)
@@ -65,6 +66,7 @@ class QueueSettingsInput(TypedDict, total=False):
     start: Literal["oldest", "now"] | None
     trim: bool | None
     dead_letters: str | None
+    finished_jobs: str | None
     paused: bool | None
     protected: bool | None
     labels: Mapping[str, str | None] | None
