@@ -121,6 +121,11 @@ export const QUEUE_ACTIONS: Actions = {
     prepare: (caller, scene) => queueOf(caller, scene).create({ protected: true }),
     ways: { pico: command("set", "--no-protected") },
   },
+  "choose the stream of finished jobs": {
+    ways: {
+      HTTP: (caller, { name, stream }) => caller.http("PUT", `/_sys/queues/${name}`, { finishedJobs: `${stream}-other` }),
+    },
+  },
   "make a queue trim a source that exists": {
     prepare: createStream,
     ways: {

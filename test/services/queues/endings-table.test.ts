@@ -23,8 +23,8 @@ function yesOrNo(value: boolean): string {
 }
 
 test("the reference gives each ending the same outcome as the code", () => {
-  const documented = tableUnder("Endings").map(([cause, _whatHappened, outcome]) => [cause, outcome]);
-  expect(documented).toEqual(endings.map(([cause, { outcome }]) => [cause, outcome ?? "none"]));
+  const documented = tableUnder("Endings").map(([cause, _whatHappened, ...outcomes]) => [cause, ...outcomes]);
+  expect(documented).toEqual(endings.map(([cause, { outcome, finishedAs }]) => [cause, outcome ?? "none", finishedAs ?? "none"]));
 });
 
 test("the reference gives each ending the same effects as the code", () => {

@@ -60,7 +60,7 @@ export interface QueueStatus extends QueueSettings {
   readonly deduplicationKeptMs?: number;
   /** The ids and unique names that were forgotten early, since the queue was last loaded. Servers up to 0.6.0 lack it. */
   readonly forgottenIds?: number;
-  /** Why the queue cannot take new messages or store dead letters, or null if it can. */
+  /** Why the queue cannot take new messages, or store dead letters or finished jobs, or null if it can. */
   readonly stalled: string | null;
   /** The size of the finished messages that stay stored behind a delayed or stuck one, and its position. Null if there are few. */
   readonly held?: {
