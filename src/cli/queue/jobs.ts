@@ -87,10 +87,19 @@ async function describeJob(job: PicoJob, call: CommandCall): Promise<void> {
   if (status.failedStep !== undefined && !call.values.isOn("--json")) {
     printNote(call.self, `the last error came from the step ${JSON.stringify(status.failedStep)}`);
   }
+  if (!call.values.isOn("--json")) noteFamily(call, status);
   const { waits = [] } = status;
   if (waits.length < 2 || call.values.isOn("--json")) return;
   const names = waits.map(({ type, name }) => `${type} ${JSON.stringify(name)}`);
   printNote(call.self, `the job has ${waits.length} open waits: ${names.join(", ")}`);
+}
+
+function noteFamily({ self }: CommandCall, { parent, call, children }: JobStatus): void {
+  if (parent !== undefined) printNote(self, `the job is a child of ${parent}`);
+  if (children === undefined) return;
+  const { succeeded, dead, removed, open } = children;
+  const subject = call === undefined ? "the job has called children" : `the job waits for its call ${JSON.stringify(call)}`;
+  printNote(self, `${subject}: ${succeeded} succeeded, ${dead} dead, ${removed} removed, ${open} open`);
 }
 
 async function retryJob(job: PicoJob, { self }: CommandCall): Promise<void> {
@@ -127,6 +136,9 @@ function toJson(job: JobStatus): string {
     lost,
     movedTo,
     failedStep: job.failedStep,
+    call: job.call,
+    children: job.children,
+    parent: job.parent,
   });
 }
 

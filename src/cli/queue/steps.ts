@@ -1,7 +1,9 @@
 /** `pico queue steps` and `pico queue signal`. */
 
+import type { JobCallStep } from "../../client/index.ts";
 import { depthOf, isJson } from "../../lib/encoding/json-text.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { CallTable } from "../../services/queues/steps/call-table.ts";
 import { type JobStep, STEP_NAME_CHARACTERS_MAX, STEP_VALUE_DEPTH_MAX } from "../../wire/jobs.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
@@ -12,22 +14,31 @@ import { printLines } from "../output/stream-lines.ts";
 import { compactJson, parseExactJson } from "./exact-json.ts";
 import { JOB_OPERANDS, withJob } from "./job-command.ts";
 
+/** Its value is JSON text. */
+type Step = Omit<JobStep, "type"> & Pick<JobStep | JobCallStep, "type">;
+
 export const QUEUE_STEPS_COMMAND: CommandDefinition = {
   name: "steps",
   summary: "list a job's steps, waits and signals",
   description: [
     "Prints them oldest first, in five columns that tabs separate: when it was stored, its type, its name, when a wait or a sleep " +
-      "ends at the latest, and its value as JSON. The types are step, sleep, wait, signal and elapsed.",
+      "ends at the latest, and its value as JSON. The types are step, sleep, wait, signal, elapsed and call.",
+    "The value of a call has the queue of its children, and how many have succeeded, are dead, were removed and are still open.",
     "A job that has ended has none, but a dead letter keeps them.",
   ],
   operands: JOB_OPERANDS,
-  flags: [defineCallFlag("--json", null, "print one JSON object per line", null), RETRY_FLAG],
+  flags: [
+    defineCallFlag("--json", null, "print one JSON object per line", null),
+    defineCallFlag("--children", null, "print the references of a call's children, and a line of the type ended for each end", null),
+    RETRY_FLAG,
+  ],
   isClient: true,
   examples: [{ line: 'pico queue steps orders "$ref"', description: "show how far a job has come" }],
   run(call) {
     const format = call.values.isOn("--json") ? toJson : toLine;
     return withJob(call, async (job) => {
-      for (const step of await job.steps({ parse: compactJson })) await printLines(call.self, [format(step)]);
+      const steps = await job.steps({ parse: compactJson, calls: true });
+      for (const step of call.values.isOn("--children") ? steps : withCountedChildren(steps)) await printLines(call.self, [format(step)]);
     });
   },
 };
@@ -79,13 +90,26 @@ function readValue(json: string): unknown {
   throw new PicoError("settings", `VALUE ${quoteInput(json)} is not JSON; ${remedy}`, { flag: "VALUE" });
 }
 
-/** Here and in `toLine`, the step's value is JSON text. */
-function toJson(step: JobStep): string {
+/** Leaves out the ends of children, and the calls that others have replaced. */
+function withCountedChildren(steps: readonly Step[]): Step[] {
+  const calls = new CallTable();
+  for (const [offset, { type, name, value }] of steps.entries()) calls.add({ type, name, value: String(value), ms: null }, offset);
+  return steps.flatMap((step, offset): Step[] => {
+    if (step.type !== "call" && step.type !== "ended") return [step];
+    const call = calls.find(step.name);
+    if (call?.offset !== offset) return [];
+    const { queue } = JSON.parse(String(step.value));
+    const { result: succeeded, dead, removed } = call.counts;
+    return [{ ...step, value: JSON.stringify({ queue, succeeded, dead, removed, open: call.openCount }) }];
+  });
+}
+
+function toJson(step: Step): string {
   const members = Object.entries(step).map(([name, member]) => `"${name}":${name === "value" ? member : JSON.stringify(member)}`);
   return `{${members.join(",")}}`;
 }
 
-function toLine({ atMs, type, name, ms, value }: JobStep): string {
+function toLine({ atMs, type, name, ms, value }: Step): string {
   const until = ms === undefined ? "-" : new Date(atMs + ms).toISOString();
   const json = value === undefined ? "-" : String(value);
   return [new Date(atMs).toISOString(), type, escapeField(name), until, escapeField(json)].join("\t");

@@ -35,6 +35,8 @@ export class ChildCanceller {
   async #cancelOne(parent: string, child: JobOrigin): Promise<void> {
     // A dead child stays, because its letter shows what went wrong.
     const isWanted = ({ state, record }: Job): boolean => state !== "dead" && parentOf(record) === parent;
+    // Reads from the cache never wait for I/O, so the cancels would block other requests.
+    await new Promise<void>((resolve) => this.context.clock.soon(resolve));
     try {
       await this.jobs.dropIfDuplicate(child);
       await this.jobs.cancelIf(this.context.state.originalOf(child) ?? child, isWanted);

@@ -12,7 +12,7 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import { formatRef, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -94,7 +94,7 @@ export class Parents implements CallKeeper {
     const { queue, state, runMark, store } = this.context;
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
-    // The request may have named a moved job by its later reference.
+    // The request's own `parent` counts only if the job has ended, because the queue then no longer knows its first reference.
     const value = formatCall({ ...parseCall(step), parent: formatRef(refPrefixOf(queue), first) });
     return runMark.setFor(async () => {
       this.#noteActivity();
@@ -109,10 +109,16 @@ export class Parents implements CallKeeper {
     else if (this.#followed.of(stream).length > 0) this.#rightOfWay.noteRefusal(stream);
   }
 
-  async cancelIfEnded(parent: JobOrigin, step: NewStep): Promise<void> {
-    if ((await this.deps.owners.findIfKnown(parent)) !== null) return;
+  async cancelIfEnded(origin: JobOrigin, step: NewStep): Promise<void> {
+    const call = parseCall(step);
+    const parent = parseRef(call.parent);
+    if (parent === null) return;
+    const owner = await this.deps.owners.findIfKnown(parent);
+    // If there is a backlog, a moved job is assumed to be in it, unless the copy that was running is known to have ended.
+    const hasEnded = owner === null || (owner.position === null && this.context.state.history.find(origin) !== null);
+    if (!hasEnded) return;
     await this.context.store();
-    await cancelCall(this.deps, this.context.queueId, parseCall(step));
+    await cancelCall(this.deps, this.context.queueId, call);
   }
 
   /** Cancels the children of a parent whose end is durable. */
@@ -129,10 +135,10 @@ export class Parents implements CallKeeper {
   async noteCalls(stream: string, entry: Entry | undefined, outline: Outline): Promise<void> {
     const { state, nowMs } = this.context;
     const { calls } = outline;
-    if (calls.all.length === 0 && entry?.traits?.call === undefined) return;
+    const followed = this.#followed.of(stream);
+    if (calls.all.length === 0 && followed.length === 0 && entry?.traits?.call === undefined) return;
     // After a restore, the steps may be newer than the queue's state.
     if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
-    const followed = this.#followed.of(stream);
     const finished = followed.filter(({ name }) => (calls.find(name)?.openCount ?? 0) === 0);
     if (entry !== undefined && entry.state !== "settled") {
       const call = calls.shownName;

@@ -13,6 +13,7 @@ import { queueOfStream } from "../queue-service.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
 import type { QueueRecord } from "../state/record.ts";
 import { QueueState } from "../state/state.ts";
+import { stepStreamPrefix } from "../steps/step-format.ts";
 import { wakeAll } from "../steps/waits.ts";
 import { forgetPurgePoints } from "../trimming/purge-points.ts";
 import { openQueueLog } from "./queue-log.ts";
@@ -67,6 +68,11 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
     return log.whenDurable();
   };
   if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
+  // The steps may be newer than the state, and hold the queue's first call.
+  const mayHaveMissedCalls = isRestoreOrAcceptedLoss(historyBreak) && state.canStoreVersion5 && !state.config.hasCalls;
+  if (mayHaveMissedCalls && metadata.view.listStreams(stepStreamPrefix(log.streamId), null, 1).length > 0) {
+    state.configure({ ...state.config, hasCalls: true });
+  }
   if (isRestoreOrAcceptedLoss(historyBreak) || state.config.isWakingAll) {
     for (const _ of wakeAll(state, time.nowMs())) await store();
   }

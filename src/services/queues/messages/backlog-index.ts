@@ -46,8 +46,11 @@ export class BacklogIndex {
     await this.#reading;
     const wanted = new Set(digests.map(hashOf));
     const offsets = new Set<number>();
+    const few = wanted.size <= 2 ? [...wanted] : null;
     for (const page of this.#pages.get(streamId) ?? []) {
       const { from, hashes } = page;
+      // Each child of a cancelled parent has a search of its own, and `includes` is far faster than the loop.
+      if (few !== null && !few.some((hash) => hashes.includes(hash))) continue;
       for (let at = 0; at < hashes.length; at++) {
         const hash = hashes[at] ?? 0;
         if (hash === 0 || !wanted.has(hash)) continue;

@@ -37,6 +37,10 @@ export function describeLackOfRoom(state: QueueState): string | null {
   }
   if (entries.counts.delayed >= sleepersMax) {
     const problem = `${entries.counts.delayed} jobs sleep or wait for a retry, and the limit is ${sleepersMax}`;
+    if (state.config.hasCalls) {
+      const remedy = `cancel some of them, or ${adviceForMoreRoom(state)}`;
+      return `${problem}; no new job starts, not even a child that one of them waits for in this queue, so ${remedy}`;
+    }
     return `${problem}; they will still run, but to start new jobs before then, ${adviceForMoreRoom(state)}`;
   }
   return blocks.size >= QUEUE_BLOCKS_MAX

@@ -16,10 +16,13 @@ export type FindQueue = (action: QueueAction, queue?: string) => Promise<StreamE
  * A call copies results to where its worker can read them, so it needs the rights of a sender that waits for results. Those must cover all
  * outputs of the queue, because any job may turn out to be the original of a duplicate.
  */
-export async function checkCall(access: QueueAccess, findQueue: FindQueue, parent: string, step: NewStep): Promise<StoredCall> {
-  const { queue, refs }: Pick<StoredCall, "queue" | "refs"> = JSON.parse(step.value ?? "");
+export async function checkCall(access: QueueAccess, findQueue: FindQueue, jobRef: string, step: NewStep): Promise<StoredCall> {
+  const { queue, refs, parent = jobRef }: { queue: string; refs: string[]; parent?: string } = JSON.parse(step.value ?? "");
   const invalid = (problem: string): PicoError =>
     new PicoError("bad_request", `the call ${quoteInput(step.name)} cannot be made: ${problem}`, { what: "step" });
+  if (parseRef(parent)?.prefix !== parseRef(jobRef)?.prefix) {
+    throw invalid(`the parent ${quoteInput(parent)} is not a reference of this queue; pass the job's first reference`);
+  }
   access.checkName(queue, "view");
   const entry = await findQueue("send", queue).catch((error: unknown) => {
     // A worker takes `not_found` to mean that its own queue is gone.

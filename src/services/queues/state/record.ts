@@ -30,7 +30,7 @@ export interface QueueConfig {
   readonly purgePoints?: readonly (readonly [streamId: number, offset: number])[];
   /** See `wakeAll` in `steps/waits.ts`. Since version 5. */
   readonly isWakingAll?: true;
-  /** A job has called children, so steps must be read before they are deleted. Since version 5. */
+  /** A job may have called children, so steps must be read before they are deleted. Since version 5. */
   readonly hasCalls?: true;
   readonly createdAtMs: number;
   readonly updatedAtMs: number;

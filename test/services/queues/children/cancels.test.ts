@@ -1,7 +1,9 @@
 /** A parent that ends takes its own unfinished children with it, and no other job. */
+
 import { expect, spyOn, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { ChildCanceller } from "../../../../src/services/queues/children/child-canceller.ts";
+import { refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -138,4 +140,30 @@ test.each(["the next upkeep", "a new coordinator"])("a cancel of children that h
   await family.cluster.clock.advance(UPKEEP_MS);
   await family.untilCleaned();
   expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
+});
+
+test("a moved parent that is cancelled during its sends names its children's header in its call", async () => {
+  await using family = await Family.create();
+  await addDeadLetterQueue(family.parents);
+  const parent = await family.startParent();
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  await family.parents.call("POST", "/redrive", {});
+  const copy = await family.parents.receiveOne();
+  await family.exchange(copy, 0);
+  const child = await family.sendChild(parent);
+  await family.parents.cancel(copy.ref);
+  await family.exchange(copy, 0, { type: "call", name: "work", value: { queue: "children", refs: [child], parent: parent.ref } });
+  expect(await family.children.fates(child)).toEqual(["cancelled"]);
+});
+
+test("a queue whose references look like those of another cannot cancel that queue's children", async () => {
+  await using family = await Family.create();
+  const [own, other] = ["queue-1256-259", "queue-22815-881"].map((name) => new JobRequests(family.cluster, family.parents.node, name));
+  expect(refPrefixOf(own.name)).toBe(refPrefixOf(other.name));
+  for (const queue of [own, other]) await queue.call("PUT", "", {});
+  family.parents = own;
+  const parent = await family.waiting();
+  family.parents = other;
+  await family.exchange(parent, 0, family.callOf(parent.refs));
+  expect(await family.children.fates(...parent.refs)).toEqual(["ready"]);
 });

@@ -1,5 +1,7 @@
 /** A parent never waits for a child that has ended, and each end stays as it was stored. */
+
 import { expect, spyOn, test } from "bun:test";
+import { listAll } from "../../../../src/io/storage/object-store.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { Parents } from "../../../../src/services/queues/children/parents.ts";
 import { mustRun } from "../../../../src/services/queues/directory.ts";
@@ -182,4 +184,24 @@ test("ends wait for a worker whose record they have kept out twice", async () =>
   await family.finishChild(3);
   expect((await family.exchange(parent, 3, step)).stored).toBe(true);
   await family.untilOpen(parent, 0);
+});
+
+test("if the children's node is restored to an earlier time, a stored end stays and a forgotten child ends", async () => {
+  await using family = await Family.create(new PayloadCluster(), 2);
+  const { cluster } = family;
+  const walKeys = async () =>
+    (await Array.fromAsync(listAll(cluster.store, ""))).map(({ key }) => key).filter((key) => key.includes("/wal/2/"));
+  const parent = await family.startParent();
+  const first = await family.sendChild(parent);
+  const copied = await walKeys();
+  await family.store(parent, family.callOf([first, await family.sendChild(parent)]));
+  await family.sleep(parent);
+  await family.children.settle({ reject: [{ receipt: (await family.children.receiveOne()).receipt, error: "bad" }] });
+  await family.untilOpen(parent, 1);
+  family.children.node.core.abandon();
+  await cluster.store.delete((await walKeys()).filter((key) => !copied.includes(key)));
+  family.children = new JobRequests(cluster, await cluster.start(2), "children");
+  await family.finishChild(1);
+  await cluster.clock.advance(UPKEEP_MS);
+  expect(await family.woken(parent)).toEqual([{ type: "dead", error: "bad" }, removed("no job with this")]);
 });
