@@ -3,13 +3,17 @@
  *
  *   bun bench/queues/waiting-parents.ts [--parents 100000] [--cases empty,parents] [--source]
  *
- * Two nodes have `--memory-limit 512MiB`, which the kernel does not enforce. The first has both queues, and is killed. The times count from
- * then. In the case `empty` no job waits. In `sleepers`, as many jobs send a job and wait for a signal, which shows the cost without calls.
+ * Two nodes share the stand-in for a cloud bucket, and have `--memory-limit 512MiB`, which the kernel does not enforce. The first has both
+ * queues, and is killed. The times count from then.
+ *
+ * In the case `empty` no job waits. In `sleepers`, as many jobs send a job and wait for a signal, which shows the cost without calls.
  */
+
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { PicoClient, type QueueMessage } from "../../src/client/index.ts";
 import { eventually } from "../../test/support/eventually.ts";
+import { CloudBucket } from "../bucket/cloud-bucket.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { memoryBytesOf, startCpuMeter } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
@@ -19,7 +23,7 @@ import { median } from "../lib/statistics.ts";
 const CASES = ["empty", "sleepers", "parents"];
 const WEEK_MS = 7 * 86_400_000;
 const BATCH = 1000;
-const PLAIN_JOBS = 200;
+const PLAIN_JOBS = 50;
 const WAIT_MS_MAX = 900_000;
 const POLL_MS = 250;
 /** Short pauses, so that the client's backoff does not count as the failover's time. */
@@ -34,6 +38,7 @@ const { values } = parseArgs({
 });
 const cases = values.cases.split(",");
 if (cases.some((name) => !CASES.includes(name))) throw new Error(`invalid --cases ${values.cases}: expected some of ${CASES.join(",")}`);
+Object.assign(process.env, CloudBucket.environment);
 const rows = [["case", "jobs", "fill", "first plain job", "median plain job", "last parent woken", "CPU until then", "peak memory"]];
 for (const name of cases) {
   const directory = makeTempDirectory();
@@ -46,10 +51,11 @@ for (const name of cases) {
 console.log(renderTable(rows));
 
 async function measure(name: string, count: number, directory: string): Promise<string[]> {
+  await using bucket = await CloudBucket.start();
   await using cluster = await LocalCluster.start({
     nodeCount: 2,
     fromSource: values.source,
-    flagsOf: () => ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", `1@file://${join(directory, "objects")}`],
+    flagsOf: () => ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", bucket.uri],
     flags: ["--memory-limit", "512MiB", "--routing", "proxy"],
   });
   const [first, second] = cluster.nodes;

@@ -251,6 +251,18 @@ export const QUEUE_ACTIONS: Actions = {
       },
     },
   },
+  "call child jobs": {
+    prepare: sendJob(),
+    ways: {
+      async HTTP(caller, scene) {
+        const queue = queueOf(scene.root, scene);
+        const [message] = await queue.receive();
+        const value = { queue: queue.name, refs: [await queue.send(1, { output: true })] };
+        const body = { receipt: message?.receipt, from: 0, step: { type: "call", name: "bill", value } };
+        await request("POST", "/messages/{ref}/steps", body)(caller, scene);
+      },
+    },
+  },
   "list a job's steps": {
     prepare: sendJob(),
     ways: {
