@@ -15,7 +15,7 @@ cancelled.
 
 from ._client import Client
 from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze
-from ._job_handle import JobHandle, JobStatus, Step, Wait
+from ._job_handle import CallStep, ChildCounts, JobHandle, JobStatus, Step, Wait
 from ._listing import Listing
 from ._new_jobs import NewJob
 from ._outbox import OutboxStatement
@@ -32,7 +32,9 @@ from ._worker.cancellation import Cancellation
 from ._worker.job import Job
 
 __all__ = [
+    "CallStep",
     "Cancellation",
+    "ChildCounts",
     "Client",
     "DeadLetter",
     "Job",

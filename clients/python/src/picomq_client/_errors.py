@@ -51,7 +51,7 @@ class PicoError(Exception):
 
 
 class JobError(Exception):
-    """Raised by `JobHandle.result` for a job that has ended without a result.
+    """Raised by `JobHandle.result` and `Job.call` for a job that has ended without a result.
 
     Attributes:
         reason: `dead` for a dead letter, whose last error is the message. `removed` for a job that is no longer in its queue.

@@ -7,9 +7,9 @@ import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, overload
 
-from ._concurrency.loops import awaitable, call_back
+from ._concurrency.loops import awaitable, call_back, in_thread
 from ._durations import Seconds, optional_seconds, to_milliseconds, to_seconds
 from ._errors import JobError, PicoError
 from ._http.messages import JSON_HEADERS, Request
@@ -31,6 +31,16 @@ class Wait:
     name: str
     #: When it ends at the latest, in seconds since 1970.
     until: float
+
+
+@dataclass(frozen=True)
+class ChildCounts:
+    """The children of all of a job's calls, by how they have ended."""
+
+    succeeded: int
+    dead: int
+    removed: int
+    open: int
 
 
 @dataclass(frozen=True)
@@ -61,6 +71,12 @@ class JobStatus:
     ended_at: float | None = field(default=None, compare=False)
     #: The step or call from which `error` came, or the step that was running when the handler timed out.
     failed_step: str | None = field(default=None, compare=False)
+    #: The name of the `call` or `call_each` whose children the job waits for.
+    call: str | None = None
+    #: Only `describe` has them, and only until the job is done.
+    children: ChildCounts | None = None
+    #: The `first_ref` of the job that has called this one.
+    parent: str | None = None
 
 
 @dataclass(frozen=True)
@@ -71,6 +87,19 @@ class Step:
     type: Literal["step", "wait", "sleep", "signal", "elapsed"]
     name: str
     value: Any
+    #: When it was stored, in seconds since 1970.
+    timestamp: float
+
+
+@dataclass(frozen=True)
+class CallStep:
+    """A record of `Job.call` or `Job.call_each`."""
+
+    #: The value of a `call` has the `queue` and the `refs` of the children. That of an `ended` has the `index` and the `end` of one.
+    type: Literal["call", "ended"]
+    #: It ends in `(partial N)` if the sends were interrupted, and in `(redriven N)` if dead children were redriven.
+    name: str
+    value: dict[str, Any]
     #: When it was stored, in seconds since 1970.
     timestamp: float
 
@@ -172,21 +201,43 @@ class JobHandle:
         """Returns where the job is now."""
         return read_job_status(self._call(Request("GET", self._path), "state"))
 
-    def steps(self) -> list[Step]:
-        """Returns the job's steps, waits and signals, oldest first. A job that has ended has none, but a dead letter keeps them."""
-        steps: list[Step] = []
+    @overload
+    def steps(self) -> list[Step]: ...
+
+    @overload
+    def steps(self, *, calls: bool) -> list[Step | CallStep]: ...
+
+    def steps(self, *, calls: bool = False) -> list[Step] | list[Step | CallStep]:
+        """Returns the job's steps, waits and signals, oldest first. A job that has ended has none, but a dead letter keeps them.
+
+        With `calls`, the list also has the job's calls and the ends of their children.
+        """
+        steps: list[Step | CallStep] = []
         page: Document = {"next": 0, "more": True}
         while page.get("more"):
             page = self._call(Request("GET", f"{self._path}/steps?from={page['next']}"), "steps", "next")
-            steps += [Step(step["type"], step["name"], step.get("value"), step["atMs"] / 1000) for step in page["steps"]]
+            for record in page["steps"]:
+                if record["type"] not in ("call", "ended"):
+                    steps.append(Step(record["type"], record["name"], record.get("value"), record["atMs"] / 1000))
+                elif calls:
+                    steps.append(CallStep(record["type"], record["name"], record["value"], record["atMs"] / 1000))
         return steps
+
+    @overload
+    async def steps_async(self) -> list[Step]: ...
+
+    @overload
+    async def steps_async(self, *, calls: bool) -> list[Step | CallStep]: ...
+
+    async def steps_async(self, *, calls: bool = False) -> list[Step] | list[Step | CallStep]:
+        """Like `steps`, but does not block the event loop, and can be cancelled."""
+        return await in_thread(lambda: self.steps(calls=calls))
 
     result_async = awaitable(result)
     cancel_async = awaitable(cancel)
     signal_async = awaitable(signal)
     retry_async = awaitable(retry)
     describe_async = awaitable(describe)
-    steps_async = awaitable(steps)
 
     def _call(self, request: Request, *required: str) -> Document:
         return self._transport.call(request, lambda response: response.document(*required))
@@ -213,6 +264,7 @@ class JobHandle:
 
 def read_job_status(job: Document) -> JobStatus:
     waits = job.get("waits", [job["wait"]] if "wait" in job else [])
+    counts = job.get("children")
     return JobStatus(
         state=job["state"],
         outcome=job.get("outcome"),
@@ -224,6 +276,9 @@ def read_job_status(job: Document) -> JobStatus:
         lost=job.get("lost", False),
         failed_step=job.get("failedStep"),
         moved_to=job.get("movedTo"),
+        call=job.get("call"),
+        children=None if counts is None else ChildCounts(counts["succeeded"], counts["dead"], counts["removed"], counts["open"]),
+        parent=job.get("parent"),
         due_at=optional_seconds(job.get("dueAt")),
         ended_at=optional_seconds(job.get("endedAt")),
     )

@@ -22,6 +22,7 @@ from .leases import Lease
 from .outcomes import Outcome, describe_failure, only_error_of
 from .output import Output
 from .signals import is_request_to_exit
+from .steps.checks import LackOfCalls
 
 #: A handler that has written nothing for this long gets a request that only reports its start.
 START_DELAY_SECONDS = 0.1
@@ -103,7 +104,7 @@ class Attempt:
             raise
         except NeverStarted:
             outcome = Outcome("release", self.lease)
-        except (UnusableHook, LoopUnavailable) as error:
+        except (UnusableHook, LoopUnavailable, LackOfCalls) as error:
             self._deps.on_exit(error)
             outcome = Outcome("release", self.lease)
         except BaseException as error:

@@ -139,6 +139,8 @@ class Handling:
         is_waiting_for_loop = self.uses_loop() and not self._invocation.has_task_started
         self._invocation.cancel(overruling, self._interrupt)
         self._interrupt(reason)
+        if self._steps is not None:
+            self._steps.wait_for_sends()
         if is_waiting_for_loop:
             raise NeverStarted
         raise reason.with_traceback(traceback)

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
+from datetime import datetime
 from typing import Any, NoReturn, ParamSpec, overload
 
 from .._concurrency.loops import in_thread
 from .._durations import Seconds
+from .._errors import JobError
 from .._http.transport import Transport
 from .._json import Document
+from .._new_jobs import NewJob
+from .._new_records import Headers
 from .._paths import REF
+from .._queue.sending import SendingMethods
 from .._records import Record
 from .._value_types import Body_co, JsonValue, Value
 from .cancellation import Cancellation
+from .children.new_children import NewChildren, Parent, encode_children
 from .output import Output
 from .steps import calling
 from .steps.delivery import Delivery
@@ -47,6 +53,8 @@ class Job(Record[Body_co]):
         self.ref: str = message["ref"]
         self.attempt: int = message["attempt"]
         self.cancelled = cancellation
+        self._url = transport.url
+        self._is_ordered: bool = message.get("ordered", False)
         self._output = output
         self._open_steps = open_steps
 
@@ -154,3 +162,96 @@ class Job(Record[Body_co]):
     async def wait_for_async(self, name: str, timeout: Seconds | None = None, *, default: object = None) -> Any:
         """Like `wait_for`, for an `async def` handler."""
         return await calling.wait_async(self._open_steps(), "wait", name, timeout, default)
+
+    def call(
+        self,
+        name: str,
+        queue: SendingMethods[Value],
+        value: Value | NewJob,
+        *,
+        key: str | bytes | None = None,
+        id: str | None = None,
+        unique: str | None = None,
+        delay: Seconds | None = None,
+        deliver_at: datetime | None = None,
+        headers: Headers | None = None,
+        attempts_max: int | None = None,
+    ) -> Any:
+        """Sends a child job, sleeps until that has ended, and returns its result. Every later delivery gets the same one.
+
+        If this job ends first, the child is cancelled. The options are those of `Queue.send`.
+
+        Args:
+            name: Unique among the job's steps, waits and calls, with at most 240 characters.
+            queue: A queue whose client has the same URL as the worker's.
+            id: The default is made from `first_ref` and the name, so that a repeated send is dropped.
+
+        Raises:
+            JobError: As `JobHandle.result` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
+                the next attempt waits for the child again if that has been redriven.
+        """
+        options = NewJob(None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        ends = calling.call_children(self._open_steps(), name, self._encoder(name, queue, [value], options))
+        return calling.only_result(ends)
+
+    async def call_async(
+        self,
+        name: str,
+        queue: SendingMethods[Value],
+        value: Value | NewJob,
+        *,
+        key: str | bytes | None = None,
+        id: str | None = None,
+        unique: str | None = None,
+        delay: Seconds | None = None,
+        deliver_at: datetime | None = None,
+        headers: Headers | None = None,
+        attempts_max: int | None = None,
+    ) -> Any:
+        """Like `call`, for an `async def` handler. For a timeout, race it with `sleep_async`."""
+        options = NewJob(None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        ends = await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, [value], options))
+        return calling.only_result(ends)
+
+    def call_each(
+        self,
+        name: str,
+        queue: SendingMethods[Value],
+        values: Iterable[Value | NewJob],
+        *,
+        key: str | bytes | None = None,
+        delay: Seconds | None = None,
+        deliver_at: datetime | None = None,
+        headers: Headers | None = None,
+        attempts_max: int | None = None,
+    ) -> list[Any | JobError]:
+        """Like `call`, for up to 10,000 children. It sleeps until all have ended.
+
+        The values and options are those of `Queue.send_many`. Every delivery must pass the same values, so compute them in a step if they
+        could change. Another number of them makes the job a dead letter.
+
+        Returns:
+            Each child's result or `JobError`, in order, as `asyncio.gather` does with `return_exceptions=True`.
+        """
+        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        return calling.call_children(self._open_steps(), name, self._encoder(name, queue, values, options))
+
+    async def call_each_async(
+        self,
+        name: str,
+        queue: SendingMethods[Value],
+        values: Iterable[Value | NewJob],
+        *,
+        key: str | bytes | None = None,
+        delay: Seconds | None = None,
+        deliver_at: datetime | None = None,
+        headers: Headers | None = None,
+        attempts_max: int | None = None,
+    ) -> list[Any | JobError]:
+        """Like `call_each`, for an `async def` handler."""
+        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        return await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, values, options))
+
+    def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob) -> Callable[[], NewChildren]:
+        parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), self.key if self._is_ordered else None)
+        return lambda: encode_children(parent, name, queue, values, options)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from .._errors import PicoError
+from typing import Literal
+
 from .._http.messages import JSON_HEADERS, Request
 from .._http.transport import Transport
 from .._json import Document, encode_json
@@ -21,6 +23,8 @@ class Routes:
         self.transport = transport
         self.queue = queue
         self.retries = retries
+        #: What the server has last said about calls from this queue to each other one.
+        self.checked_queues: dict[str, Literal["accepted", "unavailable"]] = {}
         self._path = queue_path(queue)
 
     def receive(self, request: Document) -> Document:

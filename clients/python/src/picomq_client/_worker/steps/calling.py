@@ -9,9 +9,12 @@ import inspect
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from ..._concurrency.loops import Ending
 from ..._durations import Seconds
+from ..._errors import JobError
+from ..children.new_children import NewChildren
 from . import checks, task_cancels
-from .calls import Call, CallType, Reply, Result
+from .calls import Call, CallType, ChildCall, Reply, Result, current_caller
 from .delivery import Delivery
 
 #: The step whose function is running.
@@ -59,6 +62,38 @@ async def wait_async(delivery: Delivery, call_type: CallType, name: str, duratio
     call = Call(call_type, name, asyncio.get_running_loop(), default)
     _admit_wait(delivery, call, duration)
     return _unwrap(await _next_reply_async(delivery, call))
+
+
+def call_children(delivery: Delivery, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
+    call = ChildCall(name, None)
+    _admit_children(delivery, call, encode)
+    return list(_unwrap(_next_reply(delivery, call)))
+
+
+async def call_children_async(delivery: Delivery, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
+    call = ChildCall(name, asyncio.get_running_loop())
+    _admit_children(delivery, call, encode)
+    return list(_unwrap(await _next_reply_async(delivery, call)))
+
+
+def only_result(ends: list[Any]) -> Any:
+    [end] = ends
+    if not isinstance(end, JobError):
+        return end
+    if isinstance(caller := current_caller(), asyncio.Task):
+        # The handler may await this task only in a later delivery. asyncio would log its error as never retrieved.
+        caller.add_done_callback(lambda task: task.cancelled() or task.exception())
+    raise end
+
+
+def _admit_children(delivery: Delivery, call: ChildCall, encode: Callable[[], NewChildren]) -> None:
+    """The children are encoded in the caller's context, which has the trace, and outside the delivery's lock."""
+    encoded = Ending.of(encode)
+
+    def take_children() -> None:
+        call.children = encoded.unwrap()
+
+    delivery.admit(call, current_step.get(), take_children)
 
 
 def _admit_wait(delivery: Delivery, call: Call, duration: Seconds | None) -> None:

@@ -10,11 +10,13 @@ from typing import Literal, get_args
 
 from ..._concurrency.loops import schedule_unless_closed
 from ..._json import Document
+from ..children.new_children import NewChildren
 
 #: A step goes through `reading`, `ready`, `running`, `storing` and `held`. A wait is `parked` between storing its start and its end.
 #: A call whose result an earlier delivery has stored goes straight to `held`, where it waits for its turn.
-Phase = Literal["reading", "ready", "running", "storing", "parked", "held"]
-CallType = Literal["step", "wait", "sleep"]
+#: A wait for children is `calling` while it sends them, or looks for redriven ones.
+Phase = Literal["reading", "ready", "running", "calling", "storing", "parked", "held"]
+CallType = Literal["step", "wait", "sleep", "call"]
 
 #: Python runs signal handlers only while the main thread is awake, and a signal does not always wake it.
 MAIN_THREAD_WAKE_SECONDS = 0.2
@@ -104,6 +106,18 @@ class Call:
         return await self._async_replies.get()
 
 
+class ChildCall(Call):
+    """One use of `call` or `call_each`."""
+
+    #: It is set before the call is admitted.
+    children: NewChildren
+
+    def __init__(self, name: str, loop: asyncio.AbstractEventLoop | None) -> None:
+        super().__init__("call", name, loop)
+        #: True until it has sent its children, looked for redriven ones, or waited.
+        self.is_new = True
+
+
 class OpenCalls:
     """The calls that have not ended, by phase. Each phase keeps the order in which its calls have entered it."""
 
@@ -131,7 +145,7 @@ class OpenCalls:
 
     def are_all_blocked(self) -> bool:
         """Whether nothing is left but parked waits, and the steps that contain them."""
-        if self.count("parked") == 0 or self.count("reading", "ready", "storing", "held") > 0:
+        if self.count("parked") == 0 or self.count("reading", "ready", "calling", "storing", "held") > 0:
             return False
         containers = {ancestor for call in self._by_phase["parked"] for ancestor in call.ancestors}
         return containers.issuperset(self._by_phase["running"])

@@ -22,6 +22,14 @@ class StepCancelled(RuntimeError):
     """The failure of a step that was cancelled without having lost a race."""
 
 
+class LackOfCalls(PicoError):
+    """No job that makes a call can run on this server, which is not the job's fault."""
+
+
+def lack_of_calls() -> LackOfCalls:
+    return LackOfCalls("the server does not support child jobs; upgrade it to a release after 0.6.0", code="unsupported")
+
+
 def mistake(name: str, problem: str) -> PermanentError:
     return PermanentError(f"the step {name!r} {problem}")
 

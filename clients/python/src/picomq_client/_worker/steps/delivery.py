@@ -34,7 +34,8 @@ from ..cancellation import Cancellation
 from ..leases import Lease, Leases
 from ..routes import Routes
 from . import checks, task_cancels
-from .calls import Call, OpenCalls, Result, current_caller
+from .calls import Call, ChildCall, OpenCalls, Result, current_caller
+from .child_calls import ChildCalls
 from .log import StepLog
 from .order import Order
 from .quiet import TICK_SECONDS, Quiet
@@ -74,6 +75,7 @@ class Delivery:
         self._changed = threading.Condition()
         self._log = StepLog(deps.routes, deps.leases, deps.lease, self._changed, self._end_request)
         self._records = self._log.records
+        self._children = ChildCalls(deps.routes, deps.lease, self._log, self._changed, self._wants_children, self._end_calling)
         self._order = Order(self._records)
         self._calls = OpenCalls()
         self._turns = Turns(self._tick)
@@ -133,11 +135,14 @@ class Delivery:
     def confirm_start(self, call: Call) -> bool:
         """Returns False, and refuses the call, if another step has failed through a cancel since this one was admitted."""
         with self._changed:
-            if not any(isinstance(failure, checks.StepCancelled) for failure in self._failures.values()):
+            if not self._has_cancelled_step():
                 return True
             self._refuse(call, self.halt or self._explain_failure())
             self._advance()
             return False
+
+    def _has_cancelled_step(self) -> bool:
+        return any(isinstance(failure, checks.StepCancelled) for failure in self._failures.values())
 
     def store_value(self, call: Call, value: object) -> None:
         """Call it if a step's function has returned."""
@@ -243,6 +248,7 @@ class Delivery:
             timeout = self._lease.milliseconds / 1000
             if not self._changed.wait_for(lambda: not self._calls and not self._log.writes, timeout):
                 self._halt_with(checks.handler_ended())
+            self.wait_for_sends()
             # A step that has had its effect and cannot be stored must not run again, whatever else has failed.
             return self.halt if was_halted or isinstance(self.halt, PermanentError) else None
 
@@ -283,13 +289,18 @@ class Delivery:
             self._is_interrupted = True
             self._halt_with(reason)
 
+    def wait_for_sends(self) -> None:
+        """Waits until the children that are on their way are listed in records. The next delivery must know of them."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._children.busy_names)
+
     def seconds_since_waiting(self) -> float:
         """The time since the handler was last blocked by a wait or a held result. It is infinite if it never was."""
         with self._changed:
             return 0 if self._is_waiting() else time.monotonic() - self._waited_until
 
     def _is_waiting(self) -> bool:
-        is_held = self._calls.count("held") > 0 and self._calls.count("ready", "running", "storing") == 0
+        is_held = self._calls.count("held") > 0 and self._calls.count("ready", "running", "calling", "storing") == 0
         return self._state == "running" and (is_held or self._calls.are_all_blocked())
 
     def _note_end_of_waiting(self) -> None:
@@ -317,6 +328,8 @@ class Delivery:
 
     def _look_up(self, call: Call, is_confirmed: bool = False) -> None:
         """Moves the call to the phase that its records ask for."""
+        if isinstance(call, ChildCall):
+            return self._look_up_children(call, is_confirmed)
         responded_at = self._log.responded_at
         start = self._records.find("value" if call.type == "step" else "start", call.name)
         end = start if call.type == "step" else self._records.find("end", call.name)
@@ -349,8 +362,10 @@ class Delivery:
 
     def _begin(self, call: Call) -> None:
         """A wait's start is stored even after its signal, because it shows when the handler could first have had that."""
-        has_room = self._log.count + len(self._log.writes) + self._calls.count("running") < checks.RECORDS_MAX
-        if has_room and call.type == "step":
+        has_room = self._has_room()
+        if isinstance(call, ChildCall):
+            self._begin_children(call)
+        elif has_room and call.type == "step":
             self._calls.move(call, "running")
             call.reply("run")
         elif has_room:
@@ -359,6 +374,10 @@ class Delivery:
             self._hold(call, signal, signal)
         else:
             self._refuse(call, checks.no_room(call.name))
+
+    def _has_room(self) -> bool:
+        reserved_count = len(self._children.busy_names.union(self._log.writes)) + self._calls.count("running")
+        return self._records.limited_count + reserved_count < checks.RECORDS_MAX
 
     def _store(self, call: Call, record_type: str, **members: bytes) -> None:
         self._calls.move(call, "storing")
@@ -405,6 +424,75 @@ class Delivery:
         self._stop_handler_if_halted()
         call.reply(reason)
 
+    # A call with children is a step while it sends them, and then a wait that only their ends end.
+
+    def _look_up_children(self, call: ChildCall, is_confirmed: bool) -> None:
+        responded_at = self._log.responded_at
+        is_empty = not call.children.records
+        start = self._records.find("value" if is_empty else "call", call.name)
+        place = start["index"] if is_empty and start is not None else self._records.children.place_of(call.name)
+        # A cancelled call of the same name may have left a thread or a write.
+        if call.name in self._children.busy_names:
+            self._calls.move(call, "calling")
+        elif responded_at is None or call.name in self._log.writes:
+            self._read_for(call)
+        elif (mistake := self._children.mistake_in_count(call)) is not None:
+            self._refuse(call, mistake)
+        elif start is not None and place is not None:
+            self._hold_unless_redriven(call, start, place)
+        # A call whose sends were cut short has no record, and is parked until the delivery halts.
+        elif start is not None or not call.is_new:
+            call.is_new = False
+            call.parked_until = self._log.server_time() + checks.WAIT_SECONDS_MAX
+            self._calls.move(call, "parked")
+        elif not is_confirmed and time.monotonic() - responded_at > CONFIRMED_SECONDS:
+            self._read_for(call)
+        else:
+            self._calls.move(call, "ready")
+
+    def _begin_children(self, call: ChildCall) -> None:
+        if self._has_cancelled_step():
+            self._refuse(call, self._explain_failure())
+        elif not self._has_room():
+            self._refuse(call, checks.no_room(call.name))
+        elif not call.children.records:
+            # The server stores no call without children. A step takes its place, so that the result has a place in a race.
+            self._store(call, "step", value=b"[]")
+        else:
+            call.is_new = False
+            self._calls.move(call, "calling")
+            self._children.start_sending(call)
+
+    def _hold_unless_redriven(self, call: ChildCall, start: Document, place: int) -> None:
+        if call.is_new and self._has_room() and self._children.start_search(call, place):
+            call.is_new = False
+            self._calls.move(call, "calling")
+            return
+        call.start = start
+        call.place = place
+        call.result = Result(self._children.results_of(call))
+        self._calls.move(call, "held")
+
+    def _wants_children(self, call: ChildCall) -> bool:
+        self._deps.leases.check(self._lease)
+        is_awaited = call in self._calls and (self._state != "draining" or bool(call.ancestors))
+        return is_awaited and self.halt is None and self._lease.loss is None
+
+    def _end_calling(self, call: ChildCall, error: BaseException | None) -> None:
+        self._quiet.note_activity()
+        # After a halt, a search may be incomplete.
+        if call in self._calls and (reason := error or self.halt) is not None:
+            self._refuse(call, reason)
+        for other in self._calls.that_are("calling"):
+            if other.name == call.name:
+                self._look_up(other)
+        self._advance()
+
+    def _is_behind_search(self, call: Call) -> bool:
+        """A call that looks for redriven children keeps its place if it finds none, so later results wait for it."""
+        places = (self._records.children.place_of(other.name) for other in self._calls.that_are("calling"))
+        return any(place is not None and place < call.place for place in places)
+
     # What happens between calls.
 
     @contextlib.contextmanager
@@ -423,7 +511,7 @@ class Delivery:
             for call in [*written, *self._calls.that_are("reading")]:
                 self._refuse(call, checks.permanent_if_rejected(call.name, error))
         else:
-            signalled = [call for call in self._calls.that_are("parked") if self._records.find("end", call.name) is not None]
+            signalled = [call for call in self._calls.that_are("parked") if self._has_end(call)]
             if signalled:
                 self._note_end_of_waiting()
             for call in [*written, *signalled, *self._calls.that_are("ready", "reading")]:
@@ -431,6 +519,10 @@ class Delivery:
                     self._quiet.note_activity()
                     self._look_up(call, is_confirmed=True)
         self._advance()
+
+    def _has_end(self, call: Call) -> bool:
+        end = self._records.children.place_of(call.name) if call.type == "call" else self._records.find("end", call.name)
+        return end is not None
 
     def _advance(self) -> None:
         """Does all that is possible now. Each part returns the seconds after which it needs another look."""
@@ -453,10 +545,10 @@ class Delivery:
     def _give_next_result(self) -> float:
         while held := sorted(self._calls.that_are("held"), key=lambda each: each.place):
             call = held[0]
-            is_step_running = self._calls.count("ready", "running", "storing") > 0
+            is_step_running = self._calls.count("ready", "running", "calling", "storing") > 0
             if (seconds := self._turns.seconds_before(call)) > 0:
                 return seconds
-            if self._is_behind_running_step(call):
+            if self._is_behind_running_step(call) or self._is_behind_search(call):
                 return math.inf
             if not self._order.must_hold(call):
                 self._give(call)

@@ -30,6 +30,7 @@ POLL_SECONDS = 1.0
 @dataclass(frozen=True)
 class _Write:
     call: Call
+    name: str
     record_type: str
     #: The record's other members, as JSON.
     members: dict[str, bytes]
@@ -48,7 +49,7 @@ class StepLog:
         self.count = 0
         #: The monotonic time of the last response, which has also confirmed the lease.
         self.responded_at: float | None = None
-        #: By the names of their calls, in order. It includes the one in flight.
+        #: By the names of their records, in order. It includes the one in flight.
         self.writes: dict[str, _Write] = {}
         self._routes = routes
         self._leases = leases
@@ -58,7 +59,7 @@ class StepLog:
         self._is_read_wanted = False
         self._is_sending = False
         self._request_ended_at = -math.inf
-        self._takes_marks = False
+        self.takes_marks = False
         #: The server's time less this machine's monotonic one.
         self._clock_offset = 0.0
 
@@ -81,8 +82,18 @@ class StepLog:
 
     def store(self, call: Call, record_type: str, **members: bytes) -> None:
         """The write ends once there is a record of this kind and name, which may be another writer's, or the lease is over."""
-        self.writes[call.name] = _Write(call, record_type, members)
+        self.writes[call.name] = _Write(call, call.name, record_type, members)
         self._start_sending()
+
+    def store_call(self, call: Call, record_name: str, value: bytes) -> None:
+        """Like `store`, for a list of children, whose name may have a suffix."""
+        self.writes[record_name] = _Write(call, record_name, "call", {"value": value})
+        self._start_sending()
+
+    def check(self, empty_call: bytes | None, *, may_retry: bool) -> None:
+        """Has the server check the lease, and a call without children. It stores nothing, and blocks, so call it without the lock."""
+        if self._request(self.count, empty_call, may_retry)["status"] == "stale":
+            self._leases.note_stale(self._lease)
 
     def _start_sending(self) -> None:
         if not self._is_sending:
@@ -108,7 +119,7 @@ class StepLog:
         self._request_ended_at = time.monotonic()
         self._is_read_wanted = False
         if isinstance(outcome, BaseException):
-            self._on_request_end([] if write is None else [self.writes.pop(write.call.name).call], outcome)
+            self._on_request_end([] if write is None else [self.writes.pop(write.name).call], outcome)
             return
         self.responded_at = self._request_ended_at
         ended: list[Call] = []
@@ -122,7 +133,7 @@ class StepLog:
         if outcome["status"] == "stale" or is_refused:
             self._leases.note_stale(self._lease)
         if write is not None and is_refused:
-            ended.append(self.writes.pop(write.call.name).call)
+            ended.append(self.writes.pop(write.name).call)
         self.count = max(self.count, outcome["next"])
         self._on_request_end(ended, None)
 
@@ -132,10 +143,10 @@ class StepLog:
         try:
             response = self._request(self.count, record)
         except PicoError as error:
-            if write is None or not self._takes_marks or error.code != "bad_request":
+            if write is None or not self.takes_marks or error.code != "bad_request":
                 raise
             # A node of 0.6.0 may have come back since the last response.
-            self._takes_marks = False
+            self.takes_marks = False
             return self._exchange(write)
         records = response["steps"]
         if response["stored"] and record is not None:
@@ -147,15 +158,15 @@ class StepLog:
         return {"status": response["status"], "next": response["next"], "steps": records}
 
     def _encode(self, write: _Write) -> bytes:
-        members = {"type": encode_json(write.record_type), "name": encode_json(write.call.name), **write.members}
+        members = {"type": encode_json(write.record_type), "name": encode_json(write.name), **write.members}
         # A node of 0.6.0 rejects the marks.
-        if self._takes_marks:
+        if self.takes_marks:
             members["seen"] = encode_json(write.call.seen)
             if write.call.ancestors:
                 members["outer"] = encode_json(write.call.ancestors[-1].name)
         return json_object(members)
 
-    def _request(self, known_count: int, record: bytes | None) -> Document:
+    def _request(self, known_count: int, record: bytes | None, may_retry: bool = True) -> Document:
         members = {"receipt": encode_json(self._lease.receipt), "from": encode_json(known_count)}
         if record is not None:
             members["step"] = record
@@ -167,9 +178,9 @@ class StepLog:
             if error.code == "internal" and not error.is_temporary:
                 internal_errors += 1
             is_pointless = record is None and self._lease.phase != "running"
-            return internal_errors < INTERNAL_ERRORS_MAX and not is_pointless
+            return may_retry and internal_errors < INTERNAL_ERRORS_MAX and not is_pointless
 
         response = self._routes.retries.repeat_unless_rejected(lambda: self._routes.exchange_steps(self._lease.ref, body), is_wanted)
         self._clock_offset = response["nowMs"] / 1000 - time.monotonic()
-        self._takes_marks = response.get("takesMarks", False)
+        self.takes_marks = response.get("takesMarks", False)
         return response

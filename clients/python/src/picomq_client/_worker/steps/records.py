@@ -6,11 +6,13 @@ from dataclasses import dataclass
 from typing import Literal
 
 from ..._json import Document
+from ..children.call_records import CallRecords
+from ..children.names import WITH_SUFFIX
 
-#: Each name has one of each at most: a step's value, the start of a wait, and the end of that wait.
-Kind = Literal["value", "start", "end"]
+#: Each name has one of each at most: a step's value, the start of a wait, the end of that wait, and a list of children.
+Kind = Literal["value", "start", "end", "call"]
 
-KINDS: dict[str, Kind] = {"step": "value", "wait": "start", "sleep": "start", "signal": "end", "elapsed": "end"}
+KINDS: dict[str, Kind] = {"step": "value", "wait": "start", "sleep": "start", "signal": "end", "elapsed": "end", "call": "call"}
 
 
 @dataclass(frozen=True)
@@ -31,7 +33,11 @@ class Records:
         self.calls: list[RecordedCall] = []
         #: The highest place of a result. A place is the index of a step's value, or of the later of a wait's start and end.
         self.last_place = -1
+        self.children = CallRecords()
+        #: The number of records that count against the job's limit, which the ends of children do not.
+        self.limited_count = 0
         self._count = 0
+        self._last_used_place = -1
         #: The first record of each kind and name, which is the one that counts.
         self._first: dict[tuple[Kind, str], Document] = {}
         self._last_unmarked_index = -1
@@ -47,17 +53,39 @@ class Records:
         name = record["name"]
         index = self._count
         self._count += 1
+        if record["type"] == "ended":
+            self.children.add_end(record, index)
+            if self.children.place_of(name) == index:
+                self.last_place = index
+            return
+        self.limited_count += 1
         if kind is None or (kind, name) in self._first:
             return
         if kind == "end" and self.find("start", name) is None:
             self.early_signal_count += 1
         self._first[kind, name] = {**record, "index": index}
         if kind != "end":
+            used_place = index - 1 if kind == "value" else record.get("seen", index + 1) - 1
+            self._last_used_place = max(self._last_used_place, used_place)
+        if kind == "call":
+            self.children.add_call(name, record["value"]["refs"])
+            # The handler makes no call under such a name, so a replay must not expect one.
+            if WITH_SUFFIX.fullmatch(name):
+                return
+        if kind != "end":
             self.calls.append(RecordedCall(name, record.get("seen", index + 1), record.get("outer")))
             if "seen" not in record:
                 self._last_unmarked_index = index
         if kind == "value" or (("start", name) in self._first and ("end", name) in self._first):
             self.last_place = index
+
+    def may_depend_on(self, place: int) -> bool:
+        """Whether a record may depend on the result at this place.
+
+        That is so for a wait that was called after the handler got the result, and for any later value of a step, whose function may have
+        awaited it.
+        """
+        return self._last_used_place >= place
 
     def has_unmarked_after(self, index: int) -> bool:
         """Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record."""

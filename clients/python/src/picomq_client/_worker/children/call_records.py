@@ -1,0 +1,76 @@
+"""What a job's records `call` and `ended` say about its children. It does no I/O. `names.py` lists the records of a call."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from ..._json import Document
+from .names import WITH_SUFFIX, with_suffix
+
+
+@dataclass
+class _Round:
+    """One record `call`, and the ends of the children that it lists."""
+
+    refs: list[str]
+    ends_by_index: dict[int, Document] = field(default_factory=dict)
+    #: The index of the record that has ended its last child, or None while any is open.
+    place: int | None = None
+
+
+class CallRecords:
+    def __init__(self) -> None:
+        self._rounds: dict[str, _Round] = {}
+        self._sent_refs: dict[str, list[str]] = {}
+        self._results_by_ref: dict[str, Document] = {}
+
+    def add_call(self, record_name: str, refs: list[str]) -> None:
+        """Call it only for the first record of each name."""
+        self._rounds[record_name] = _Round(refs)
+        parts = WITH_SUFFIX.fullmatch(record_name)
+        if parts is not None and parts["suffix"] == "partial" and int(parts["count"]) >= len(self.sent_refs_of(parts["name"])):
+            self._sent_refs[parts["name"]] = refs[: int(parts["count"])]
+
+    def add_end(self, record: Document, place: int) -> None:
+        listed = self._rounds.get(record["name"])
+        index = record["value"]["index"]
+        end = record["value"]["end"]
+        if listed is None or index >= len(listed.refs) or index in listed.ends_by_index:
+            return
+        # A partial record may have got a result that has expired by the time at which the complete one asks for it.
+        if end["type"] == "result":
+            self._results_by_ref.setdefault(listed.refs[index], end)
+        else:
+            end = self._results_by_ref.get(listed.refs[index], end)
+        listed.ends_by_index[index] = end
+        if len(listed.ends_by_index) == len(listed.refs):
+            listed.place = place
+
+    def refs_of(self, name: str) -> list[str]:
+        """Returns the references of all children, or none if the call is not stored."""
+        return self._rounds[name].refs if name in self._rounds else []
+
+    def sent_refs_of(self, name: str) -> list[str]:
+        """If the sends were interrupted, returns the references of the first children, up to one that was not sent."""
+        return self._sent_refs.get(name, [])
+
+    def place_of(self, name: str) -> int | None:
+        """Returns the place of the call's result, or None while it waits for a child."""
+        rounds = self._rounds_of(name)
+        return rounds[-1].place if rounds else None
+
+    def next_round_name(self, name: str) -> str:
+        return with_suffix(name, "redriven", len(self._rounds_of(name)))
+
+    def ends_of(self, name: str) -> list[tuple[str, Document]]:
+        """Returns the reference and the latest end of each child that has one, in the order of the children."""
+        ends_by_ref = {listed.refs[index]: end for listed in self._rounds_of(name) for index, end in listed.ends_by_index.items()}
+        return [(ref, ends_by_ref[ref]) for ref in self.refs_of(name) if ref in ends_by_ref]
+
+    def _rounds_of(self, name: str) -> list[_Round]:
+        rounds: list[_Round] = []
+        listed = self._rounds.get(name)
+        while listed is not None:
+            rounds.append(listed)
+            listed = self._rounds.get(with_suffix(name, "redriven", len(rounds)))
+        return rounds

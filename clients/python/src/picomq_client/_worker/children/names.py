@@ -1,0 +1,38 @@
+"""The names of a call's records, and the default ids of its children. They must equal those of the TypeScript client.
+
+- `resize` lists all children.
+- `resize (partial 17)` comes before it if the sends were interrupted. It lists the first 17 children, and then any others that were sent.
+- `resize (redriven 1)` comes after it, and lists the dead children that have been redriven.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Literal
+
+from ..._errors import PermanentError
+
+#: Leaves room for a suffix within the limit of a step's name, and keeps a default id within the limit of ids.
+NAME_CHARACTERS_MAX = 240
+WITH_SUFFIX = re.compile(r"(?P<name>.+) \((?P<suffix>partial|redriven) (?P<count>[0-9]+)\)", re.DOTALL)
+
+
+def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -> str:
+    return f"{name} ({suffix} {count})"
+
+
+def default_child_id(parent_ref: str, name: str, index: int) -> str:
+    return f"{parent_ref} {name} {index}"
+
+
+def check_call_name(name: str) -> None:
+    # The server counts UTF-16 code units.
+    length = len(name.encode("utf-16-le", "surrogatepass")) // 2
+    if length > NAME_CHARACTERS_MAX:
+        raise mistake_in_call(name, f"has a name of {length} characters; use at most {NAME_CHARACTERS_MAX}")
+    if WITH_SUFFIX.fullmatch(name):
+        raise mistake_in_call(name, "has a name whose ending is reserved; leave out the parentheses")
+
+
+def mistake_in_call(name: str, problem: str) -> PermanentError:
+    return PermanentError(f"the call {name!r} {problem}")

@@ -1,0 +1,169 @@
+"""The part of `call` and `call_each` that needs requests: sending the children, and looking for redriven ones.
+
+It runs on threads of its own, so that a caller that is cancelled cannot interrupt it between a send and its record.
+
+Invariants:
+- No child is sent before the server has agreed to store a call for that queue.
+- Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only the
+  children that it finds there.
+- A dead child that has been redriven is awaited again, unless a record may depend on its death.
+- A delivery that gets no further stores nothing, because a record gives the job its attempts back.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from typing import Literal
+
+from ..._concurrency.threads import start_in_thread
+from ..._errors import JobError, PicoError, Snooze
+from ..._json import Document, encode_json
+from ..children.names import mistake_in_call, with_suffix
+from ..children.requests import find_redriven, send_children
+from ..leases import Lease
+from ..routes import Routes
+from . import checks
+from .calls import ChildCall
+from .log import StepLog
+
+#: While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time.
+UPGRADE_SNOOZE_SECONDS = 5
+CHECKED_QUEUES_MAX = 1000
+
+
+class ChildCalls:
+    """Callers hold `lock`, and so does this class while it calls `is_wanted` and `on_end`. It is not held during a request."""
+
+    def __init__(
+        self,
+        routes: Routes,
+        lease: Lease,
+        log: StepLog,
+        lock: threading.Condition,
+        is_wanted: Callable[[ChildCall], bool],
+        on_end: Callable[[ChildCall, BaseException | None], None],
+    ) -> None:
+        #: The names of the calls that have a thread. Each may add a record.
+        self.busy_names: set[str] = set()
+        self._checked_queues = routes.checked_queues
+        self._lease = lease
+        self._log = log
+        self._records = log.records
+        self._lock = lock
+        self._is_wanted = is_wanted
+        self._on_end = on_end
+
+    def mistake_in_count(self, call: ChildCall) -> Exception | None:
+        """The handler matches results to its list by index, so with another list it would take one child's result for another's."""
+        count = len(call.children.records)
+        step = self._records.find("value", call.name)
+        if refs := self._records.children.refs_of(call.name):
+            earlier_count = len(refs)
+        elif step is not None and step.get("value") == []:
+            earlier_count = 0
+        else:
+            earlier_count = max(count, len(self._records.children.sent_refs_of(call.name)))
+        problem = f"has {count} children, but an earlier delivery has sent {earlier_count}"
+        return None if earlier_count == count else mistake_in_call(call.name, f"{problem}; compute the list in a step")
+
+    def results_of(self, call: ChildCall) -> list[object]:
+        return [_result_of(end) for _, end in self._records.children.ends_of(call.name)]
+
+    def start_sending(self, call: ChildCall) -> None:
+        self._start(call, lambda: self._send(call))
+
+    def start_search(self, call: ChildCall, place: int) -> bool:
+        """Looks for redriven children of a call that has ended at this place. Returns False if there can be none to wait for."""
+        dead_refs = [ref for ref, end in self._records.children.ends_of(call.name) if end["type"] == "dead"]
+        if not dead_refs or self._records.may_depend_on(place):
+            return False
+        round_name = self._records.children.next_round_name(call.name)
+
+        def search() -> None:
+            refs = find_redriven(call.children.queue, dead_refs, lambda: self._is_still_wanted(call))
+            with self._lock:
+                if refs and self._is_wanted(call) and not self._records.may_depend_on(place):
+                    self._store(call, round_name, refs)
+
+        self._start(call, search)
+        return True
+
+    def _start(self, call: ChildCall, work: Callable[[], None]) -> None:
+        def run() -> None:
+            failure = None
+            try:
+                work()
+            except BaseException as error:
+                failure = error
+            with self._lock:
+                self.busy_names.remove(call.name)
+                self._on_end(call, failure)
+
+        start_in_thread(run)
+        self.busy_names.add(call.name)
+
+    def _is_still_wanted(self, call: ChildCall) -> bool:
+        with self._lock:
+            return self._is_wanted(call)
+
+    def _send(self, call: ChildCall) -> None:
+        queue = call.children.queue.name
+        if self._checked_queues.get(queue) != "accepted":
+            try:
+                self._check(call.name, queue)
+            except PicoError as error:
+                raise checks.permanent_if_rejected(call.name, error) from None
+        sent = send_children(call.children, self._records.children.sent_refs_of(call.name), lambda: self._is_still_wanted(call))
+        all_refs = [*sent.refs, *sent.later_refs]
+        with self._lock:
+            # If the job has ended, the server stores nothing, and cancels the children.
+            if len(sent.refs) == len(call.children.records) and not self._store(call, call.name, sent.refs):
+                return
+            # Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
+            if not set(all_refs).issubset(self._records.children.refs_of(call.name)):
+                self._store(call, with_suffix(call.name, "partial", len(sent.refs)), all_refs)
+        if sent.failure is not None:
+            # The queue may have been deleted, or the token may have lost a right.
+            self._checked_queues.pop(queue, None)
+            raise sent.failure
+
+    def _check(self, name: str, queue: str) -> None:
+        """Asks whether the server would store a call to this queue."""
+        empty_call = encode_json({"type": "call", "name": name, "value": {"queue": queue, "refs": []}})
+        # Marks came with the same release as calls. Without them, some node is older, and retries could last for the whole upgrade.
+        is_upgraded = self._log.takes_marks
+        try:
+            self._log.check(empty_call, may_retry=is_upgraded)
+        except PicoError as error:
+            if is_upgraded or error.code == "permission_denied":
+                raise
+            self._log.check(None, may_retry=True)
+            if self._log.takes_marks:
+                return self._check(name, queue)
+            if error.code == "bad_request":
+                raise checks.lack_of_calls() from error
+            if self._checked_queues.get(queue) != "unavailable":
+                self._lease.warn(f"jobs that call {queue!r} are snoozed for now: {error.args[0]}", cause=error)
+            self._note_check(queue, "unavailable")
+            raise Snooze(UPGRADE_SNOOZE_SECONDS) from None
+        self._note_check(queue, "accepted")
+
+    def _note_check(self, queue: str, outcome: Literal["accepted", "unavailable"]) -> None:
+        if len(self._checked_queues) >= CHECKED_QUEUES_MAX:
+            self._checked_queues.clear()
+        self._checked_queues[queue] = outcome
+
+    def _store(self, call: ChildCall, record_name: str, refs: Sequence[str]) -> bool:
+        """Returns whether the job has a record of this name afterwards. If not, the log has told the delivery why."""
+        if self._records.find("call", record_name) is None:
+            self._log.store_call(call, record_name, encode_json({"queue": call.children.queue.name, "refs": refs}))
+            self._lock.wait_for(lambda: record_name not in self._log.writes)
+        is_stored = self._records.find("call", record_name) is not None
+        if not is_stored:
+            self._checked_queues.pop(call.children.queue.name, None)
+        return is_stored
+
+
+def _result_of(end: Document) -> object:
+    return end.get("value") if end["type"] == "result" else JobError(end["error"], reason=end["type"], outcome=end.get("outcome"))
