@@ -16,13 +16,16 @@ export class Scene {
   readonly longTimers = new Map();
   intercept = (_url, _body, send) => send();
 
-  static async withJob(settings = {}, sendOptions = {}) {
-    const scene = new Scene();
-    scene.node = await scene.cluster.start();
-    const { url } = scene.node;
-    const clock = {
+  static withJob(settings = {}, sendOptions = {}) {
+    return new Scene().start(settings, sendOptions);
+  }
+
+  async start(settings, sendOptions) {
+    this.node = await this.cluster.start();
+    const { url } = this.node;
+    this.clock = {
       nowMs: () => Date.now(),
-      monotonicMs: () => scene.pausedMs,
+      monotonicMs: () => this.pausedMs,
       schedule(delayMs, run) {
         // Only the pauses for retries and branches are this short. No lease or request of these tests may time out.
         const handle = delayMs <= 1000 ? setTimeout(run, delayMs) : undefined;
@@ -30,11 +33,12 @@ export class Scene {
         return { cancel: () => clearTimeout(handle) };
       },
     };
-    const intercepted = (target, init) => scene.intercept(target, new TextDecoder().decode(init.body), () => fetch(target, init));
-    scene.queue = new PicoClient({ url, seams: { clock, fetch: intercepted } }).queue("jobs");
-    await scene.queue.create({ backoffMs: 0, leaseMs: 60_000, ...settings });
-    scene.job = scene.queue.job(await scene.queue.send("order", sendOptions));
-    return scene;
+    const intercepted = (target, init) => this.intercept(target, new TextDecoder().decode(init.body), () => fetch(target, init));
+    this.client = new PicoClient({ url, seams: { clock: this.clock, fetch: intercepted } });
+    this.queue = this.client.queue("jobs");
+    await this.queue.create({ backoffMs: 0, leaseMs: 60_000, ...settings });
+    this.job = this.queue.job(await this.queue.send("order", sendOptions));
+    return this;
   }
 
   /** Returns a step's function. */

@@ -44,6 +44,12 @@ export type Action =
   | { readonly do: "await a note" }
   /** Sends another job, whose body is its handler. */
   | { readonly do: "send"; readonly to: "urgent" | "own"; readonly handler: readonly Action[] }
+  /** Calls a child, by default in the job's own queue, and notes its result. */
+  | { readonly do: "call"; readonly name: string; readonly handler: readonly Action[]; readonly key?: string; readonly queue?: string }
+  /** Notes each child's result or reason. The first count of children is for the first delivery, and the last for all others. */
+  | { readonly do: "call each"; readonly name: string; readonly handler: readonly Action[]; readonly counts: readonly number[] }
+  /** Notes a child's id, with PARENT in place of its parent's reference. */
+  | { readonly do: "note the id" }
   /** Catches everything. */
   | { readonly do: "swallow"; readonly body: readonly Action[] }
   /** Catches everything, and repeats the body until it succeeds or the handler is told to stop. */

@@ -5,6 +5,7 @@
  * Each scenario has a queue with one job, which has output and two attempts.
  */
 import type { Fault } from "../../client/case-stage.ts";
+import { CALL_SCENARIOS } from "./call-scenarios.ts";
 import { OPTION_SCENARIOS } from "./option-scenarios.ts";
 import type { Action, Failure, RequestKind, Rule, Scenario } from "./scenario.ts";
 
@@ -241,4 +242,4 @@ const RESULTS: readonly Scenario[] = [
   },
 ];
 
-export const SCENARIOS: readonly Scenario[] = [...RESULTS, ...RETRIES, ...OPTION_SCENARIOS, ...HALTS, ...LIMITS];
+export const SCENARIOS: readonly Scenario[] = [...RESULTS, ...RETRIES, ...OPTION_SCENARIOS, ...HALTS, ...LIMITS, ...CALL_SCENARIOS];

@@ -12,7 +12,7 @@ from concurrent import futures
 
 import urllib3
 
-from picomq_client import Client, JobWarning, PicoError, Snooze
+from picomq_client import Client, JobError, JobWarning, PicoError, Snooze
 
 output_lock = threading.Lock()
 
@@ -132,6 +132,15 @@ class ScenarioWorker:
                     time.sleep(0.01)
             case "send":
                 (self.urgent if action["to"] == "urgent" else self.queue).send(action["handler"])
+            case "call":
+                queue = self.client.queue(action.get("queue", self.queue.name))
+                self.notes.append(job.call(action["name"], queue, action["handler"], key=action.get("key")))
+            case "call each":
+                count = action["counts"][0 if self.deliveries == 1 else -1]
+                ends = job.call_each(action["name"], self.queue, [action["handler"]] * count)
+                self.notes.append(f"[{' '.join(end.reason if isinstance(end, JobError) else end for end in ends)}]")
+            case "note the id":
+                self.notes.append(job.headers["pico-message-id"].replace(job.headers["pico-parent"], "PARENT"))
             case "swallow":
                 with contextlib.suppress(BaseException):
                     self.perform_all(job, action["body"])

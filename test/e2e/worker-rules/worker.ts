@@ -115,6 +115,19 @@ class ScenarioWorker {
         return;
       case "send":
         return (action.to === "urgent" ? this.#urgent : this.#queue).send(action.handler);
+      case "call": {
+        const queue = this.#client.queue(action.queue ?? this.#queue.name);
+        return this.#notes.push(await job.call<string>(action.name, queue, action.handler, { key: action.key ?? null }));
+      }
+      case "call each": {
+        const children = Array(action.counts.at(this.#deliveries === 1 ? 0 : -1)).fill({ value: action.handler });
+        const ends = await job.callEach(action.name, this.#queue, children);
+        return this.#notes.push(`[${ends.map((end) => (end.status === "fulfilled" ? end.value : end.reason.reason)).join(" ")}]`);
+      }
+      case "note the id": {
+        const header = (wanted: string): string => Buffer.from(job.headers.find(({ name }) => name === wanted)?.value ?? []).toString();
+        return this.#notes.push(header("pico-message-id").replace(header("pico-parent"), "PARENT"));
+      }
       case "swallow":
         return this.#performAll(job, action.body).catch(() => {});
       case "retry until stopped":

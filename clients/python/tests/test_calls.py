@@ -1,0 +1,249 @@
+"""Child jobs. `test/e2e/worker-rules` has the scenarios that both clients share."""
+
+import asyncio
+import contextvars
+import threading
+
+import pytest
+
+from picomq_client import CallStep, ChildCounts, Client, JobError, NewJob, PicoError
+from picomq_client._worker.handling import Handling
+from picomq_client._worker.routes import Routes
+from support.waiting import WAIT_SECONDS_MAX, wait_until
+
+#: Each needs a request of its own.
+LARGE_VALUES = [letter * 600_000 for letter in "abc"]
+
+
+@pytest.fixture
+def children(pico, name):
+    children = pico.queue(f"{name}-children")
+    children.create(lease=600, attempts_max=1)
+    return children
+
+
+@pytest.fixture
+def parent(queue):
+    return queue.job(queue.send(None, output=True, id="order-7"))
+
+
+@pytest.fixture
+def intercept_sends(pico, monkeypatch):
+    send = pico._sender.send
+    return lambda rule: monkeypatch.setattr(pico._sender, "send", lambda queue, records: rule(records, lambda: send(queue, records)))
+
+
+def deliver(queue, handler, **options):
+    """Runs one delivery."""
+    stop = threading.Event()
+    queue.work(lambda job: stop.set() or handler(job), stop=stop, sleep_after=0, **options)
+
+
+def run_children(parent, children, handler=lambda job: job.json()):
+    children.work(handler, until_empty=True)
+    wait_until(lambda: parent.describe().children.open == 0)
+
+
+def call_names(parent):
+    return [step.name for step in parent.steps(calls=True) if step.type == "call"]
+
+
+def fail(_):
+    raise ValueError("declined")
+
+
+async def race(*coroutines):
+    done, pending = await asyncio.wait(map(asyncio.create_task, coroutines), return_when=asyncio.FIRST_COMPLETED)
+    for task in pending:
+        task.cancel()
+    [winner] = done
+    return winner.result()
+
+
+def test_the_ends_are_the_same_in_every_delivery(queue, parent, children):
+    seen = []
+
+    def handler(job):
+        ends = job.call_each("resize", children, ["good", NewJob("bad", key="other")], key="shared")
+        seen.append([end.reason if isinstance(end, JobError) else end for end in ends])
+        job.wait_for("end")
+
+    parent.signal("resize")
+    deliver(queue, handler)
+    assert (parent.describe().call, parent.describe().children) == ("resize", ChildCounts(0, 0, 0, 2))
+    assert [(child.parent, child.message.key) for child in children.jobs()] == [(parent.ref, "shared"), (parent.ref, "other")]
+    run_children(parent, children, lambda job: 2**70 if job.json() == "good" else fail(job))
+    deliver(queue, handler)
+    assert [step.type for step in parent.steps()] == ["signal", "wait"]
+    assert [step.type for step in asyncio.run(parent.steps_async(calls=True)) if isinstance(step, CallStep)] == ["call", "ended", "ended"]
+    children.redrive()
+    parent.signal("end")
+    deliver(queue, handler)
+    assert seen == [[2**70, "dead"]] * 2
+
+
+def test_redriving_the_child_and_then_the_parent_goes_on(queue, parent, children):
+    def handler(job):
+        return job.call("bill", children, 7)
+
+    deliver(queue, handler)
+    run_children(parent, children, fail)
+    queue.work(handler, until_empty=True)
+    assert (parent.describe().state, parent.describe().failed_step) == ("dead", "bill")
+    children.redrive()
+    parent.retry()
+    deliver(queue, handler)
+    assert call_names(parent) == ["bill", "bill (redriven 1)"]
+    run_children(parent, children)
+    deliver(queue, handler)
+    assert parent.result(WAIT_SECONDS_MAX) == 7
+
+
+def test_a_dead_child_wins_its_race_although_the_worker_first_looks_for_a_redrive(queue, parent, children):
+    async def handler(job):
+        ends = await race(job.wait_for_async("stop"), job.call_each_async("bill", children, [1]))
+        return ends[0].reason
+
+    deliver(queue, handler)
+    run_children(parent, children, fail)
+    parent.signal("stop")
+    deliver(queue, handler)
+    assert parent.result(0) == "dead"
+
+
+def test_a_timeout_stays_the_winner_after_the_child_has_succeeded(queue, parent, children):
+    winners = []
+
+    async def handler(job):
+        winners.append(await race(job.call_async("bill", children, 1), job.sleep_async("limit", 3600)))
+        await job.wait_for_async("end")
+
+    deliver(queue, handler)
+    parent.retry()
+    deliver(queue, handler)
+    run_children(parent, children)
+    parent.signal("end")
+    deliver(queue, handler)
+    assert winners == [None, None]
+
+
+def test_the_ends_of_children_leave_room_for_steps(queue, parent, children):
+    def handler(job):
+        return job.step("count", len, job.call_each("each", children, range(1001)))
+
+    deliver(queue, handler)
+    children.purge()
+    deliver(queue, handler)
+    assert parent.result(0) == 1001
+
+
+def test_a_child_gets_the_trace_of_its_caller_and_does_not_pass_its_parent_on(node, queue, parent, children):
+    span = contextvars.ContextVar("span")
+
+    async def handler(job):
+        span.set("span")
+        await job.call_async("bill", traced.queue(children.name), 1)
+
+    with Client(node.url, inject=lambda headers: headers.update(traceparent=span.get())) as traced:
+        deliver(queue, handler)
+    [child] = children.jobs()
+    assert child.message.headers["traceparent"] == "span"
+    assert children.job(children.send(2, headers=child.message.headers)).describe().parent is None
+
+
+def test_a_refused_send_uses_up_the_attempts_and_a_redrive_goes_on_from_it(queue, parent, children, intercept_sends):
+    def handler(job):
+        return job.call_each("each", children, LARGE_VALUES)
+
+    children.update_settings(deduplication=0)
+    intercept_sends(lambda records, send: fail(None) if b"b" * 100 in records[0] else send())
+    queue.work(handler, until_empty=True)
+    assert (parent.describe().state, parent.describe().failed_step) == ("dead", "each")
+    intercept_sends(lambda _, send: send())
+    parent.retry()
+    deliver(queue, handler)
+    assert (call_names(parent), children.describe().ready) == (["each (partial 1)", "each"], 3)
+
+
+def test_the_children_that_a_cancelled_task_has_sent_end_with_their_parent(queue, parent, children, intercept_sends):
+    sending = threading.Event()
+    cancelled = threading.Event()
+
+    async def handler(job):
+        task = asyncio.create_task(job.call_each_async("each", children, LARGE_VALUES))
+        await asyncio.to_thread(sending.wait)
+        task.cancel()
+        await asyncio.wait([task])
+        cancelled.set()
+
+    intercept_sends(lambda _, send: sending.set() or (cancelled.wait() and send()))
+    deliver(queue, handler)
+    assert wait_until(lambda: [child.outcome for child in children.jobs(state="done")]) == ["cancelled"]
+    assert children.describe().ready == 0
+
+
+def test_a_timeout_during_the_sends_stores_the_sent_children(queue, parent, children, intercept_sends, monkeypatch):
+    sending = threading.Event()
+
+    def handler(job):
+        intercept_sends(lambda _, send: sending.set() or (wait_until(lambda: job.cancelled) and send()))
+        job.call_each("each", children, LARGE_VALUES)
+
+    monkeypatch.setattr(Handling, "_has_timed_out", lambda _: sending.is_set())
+    deliver(queue, handler, timeout=600)
+    assert (call_names(parent), parent.describe().failed_step) == (["each (partial 1)"], "each")
+
+
+def test_a_child_with_a_stand_in_reference_is_sent_again(queue, parent, children, intercept_sends):
+    def handler(job):
+        return job.call_each("each", children, [1, 2])
+
+    stand_ins = ["x-0-0-1"]
+    intercept_sends(lambda _, send: [stand_ins.pop() if stand_ins else ref for ref in send()])
+    deliver(queue, handler)
+    run_children(parent, children)
+    deliver(queue, handler)
+    assert (parent.result(0), children.describe().succeeded) == ([1, 2], 2)
+
+
+def refuse_calls(monkeypatch, code):
+    """Responds as a cluster with a node of 0.6.0 does."""
+    exchange = Routes.exchange_steps
+
+    def exchange_without_calls(routes, ref, body):
+        if b'"call"' in body:
+            raise PicoError("refused", code=code, is_temporary=code == "unavailable")
+        return {**exchange(routes, ref, body), "takesMarks": False}
+
+    monkeypatch.setattr(Routes, "exchange_steps", exchange_without_calls)
+
+
+def test_a_server_without_calls_stops_the_worker(queue, parent, children, monkeypatch):
+    refuse_calls(monkeypatch, "bad_request")
+    with pytest.raises(PicoError, match="does not support child jobs"):
+        queue.work(lambda job: job.call("bill", children, 1), until_empty=True)
+    assert (parent.describe().state, parent.describe().attempts, children.describe().ready) == ("ready", 0, 0)
+
+
+def test_an_upgrade_snoozes_the_job_and_sends_no_child(queue, parent, children, monkeypatch, caplog):
+    refuse_calls(monkeypatch, "unavailable")
+    deliver(queue, lambda job: job.call("bill", children, 1))
+    assert (parent.describe().error, parent.describe().attempts, children.describe().ready) == (None, 0, 0)
+    assert "snoozed for now" in caplog.text
+
+
+def test_a_mistake_makes_a_dead_letter_and_sends_no_child(node, queue, parent, children):
+    for target, values, problem in [
+        (children.name, [1], "in place of a queue"),
+        (Client(f"{node.url}/other").queue(children.name), [1], "get both queues from one client"),
+        (children, "text", "pass a list of values"),
+        (children, {1, 2}, "in a set"),
+        (children, [1, NewJob(2, delay=-1)], "its child 1"),
+        (children, [NewJob(1, output=False)], "always has output"),
+        (queue, [NewJob(1, id="order-7")], "its parent's id"),
+    ]:
+        deliver(queue, lambda job, target=target, values=values: job.call_each("each", target, values))
+        assert parent.describe().state == "dead"
+        assert problem in parent.describe().error
+        parent.retry()
+    assert children.describe().ready == 0
