@@ -5,10 +5,10 @@ from typing_extensions import assert_type
 from picomq_client import CallStep, Job, JobError, JobHandle, NewJob, Queue, Step
 
 
-async def values_must_fit_the_queue(job: Job, photos: Queue[str]) -> None:
+async def a_call_needs_a_queue(job: Job, photos: Queue[str]) -> None:
     job.call("a", photos, "cat.png")
     job.call_each("a", photos, ["cat.png", NewJob("dog.png", delay=1)])
-    await job.call_async("a", photos, 7)  # type: ignore[misc]
+    await job.call_async("a", "photos", "cat.png")  # type: ignore[arg-type]
 
 
 def an_end_may_be_an_error(job: Job, photos: Queue[str]) -> None:

@@ -133,6 +133,7 @@ export class ChildCalls {
     if (!host.reserveRoom(call)) throw noRoomFor(name);
     const sending = this.#sendAndStore(call, link, children);
     this.#sendings.add(sending);
+    call.isSending = true;
     try {
       await sending;
     } catch (error) {
@@ -141,6 +142,7 @@ export class ChildCalls {
       throw error;
     } finally {
       this.#sendings.delete(sending);
+      call.isSending = false;
     }
   }
 

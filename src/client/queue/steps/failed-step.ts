@@ -20,7 +20,7 @@ export class FailedSteps {
 
   /** Blames the oldest running step that is not waiting for a step within it. */
   noteTimeout(calls: Iterable<StepCall>, error: Error): void {
-    const running = [...calls].filter((call) => call.isRunning);
+    const running = [...calls].filter((call) => call.isRunning || call.isSending);
     const outer = new Set(running.flatMap((call) => call.ancestors));
     const slowest = running.find((call) => !outer.has(call));
     if (slowest !== undefined) this.note(slowest.name, error);

@@ -27,6 +27,8 @@ export class StepCall {
   isCutShort = false;
   /** True for `call` and `callEach`, which neither a signal nor the time ends. */
   hasChildren = false;
+  /** True while its children are being sent. */
+  isSending = false;
   /** True once the result is known. `StepOrder` may still hold it back. */
   hasResult = false;
   /** The handler has got the result of a wait since this call, so the call may have lost a race. */

@@ -16,7 +16,7 @@ from .._json import Document
 from .._new_jobs import NewJob
 from .._new_records import Headers
 from .._paths import REF
-from .._queue.sending import SendingMethods
+from .._queue.base import QueueBase
 from .._records import Record
 from .._value_types import Body_co, JsonValue, Value
 from .cancellation import Cancellation
@@ -166,8 +166,8 @@ class Job(Record[Body_co]):
     def call(
         self,
         name: str,
-        queue: SendingMethods[Value],
-        value: Value | NewJob,
+        queue: QueueBase,
+        value: object,
         *,
         key: str | bytes | None = None,
         id: str | None = None,
@@ -190,15 +190,17 @@ class Job(Record[Body_co]):
             JobError: As `JobHandle.result` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
                 the next attempt waits for the child again if that has been redriven.
         """
-        options = NewJob(None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        options = NewJob(
+            None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max
+        )
         ends = calling.call_children(self._open_steps(), name, self._encoder(name, queue, [value], options))
         return calling.only_result(ends)
 
     async def call_async(
         self,
         name: str,
-        queue: SendingMethods[Value],
-        value: Value | NewJob,
+        queue: QueueBase,
+        value: object,
         *,
         key: str | bytes | None = None,
         id: str | None = None,
@@ -209,15 +211,17 @@ class Job(Record[Body_co]):
         attempts_max: int | None = None,
     ) -> Any:
         """Like `call`, for an `async def` handler. For a timeout, race it with `sleep_async`."""
-        options = NewJob(None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        options = NewJob(
+            None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max
+        )
         ends = await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, [value], options))
         return calling.only_result(ends)
 
     def call_each(
         self,
         name: str,
-        queue: SendingMethods[Value],
-        values: Iterable[Value | NewJob],
+        queue: QueueBase,
+        values: Iterable[object],
         *,
         key: str | bytes | None = None,
         delay: Seconds | None = None,
@@ -239,8 +243,8 @@ class Job(Record[Body_co]):
     async def call_each_async(
         self,
         name: str,
-        queue: SendingMethods[Value],
-        values: Iterable[Value | NewJob],
+        queue: QueueBase,
+        values: Iterable[object],
         *,
         key: str | bytes | None = None,
         delay: Seconds | None = None,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from .._errors import PicoError
 from typing import Literal
 
+from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
 from .._http.transport import Transport
 from .._json import Document, encode_json

@@ -47,6 +47,7 @@ class ChildCalls:
         #: The names of the calls that have a thread. Each may add a record.
         self.busy_names: set[str] = set()
         self._checked_queues = routes.checked_queues
+        self._errors_by_name: dict[str, list[JobError]] = {}
         self._lease = lease
         self._log = log
         self._records = log.records
@@ -68,7 +69,13 @@ class ChildCalls:
         return None if earlier_count == count else mistake_in_call(call.name, f"{problem}; compute the list in a step")
 
     def results_of(self, call: ChildCall) -> list[object]:
-        return [_result_of(end) for _, end in self._records.children.ends_of(call.name)]
+        results = [_result_of(end) for _, end in self._records.children.ends_of(call.name)]
+        self._errors_by_name[call.name] = [result for result in results if isinstance(result, JobError)]
+        return results
+
+    def call_that_gave(self, error: BaseException) -> str | None:
+        """Returns the name of the call that has this error among its results."""
+        return next((name for name, errors in self._errors_by_name.items() if error in errors), None)
 
     def start_sending(self, call: ChildCall) -> None:
         self._start(call, lambda: self._send(call))
@@ -140,7 +147,8 @@ class ChildCalls:
                 raise
             self._log.check(None, may_retry=True)
             if self._log.takes_marks:
-                return self._check(name, queue)
+                self._check(name, queue)
+                return
             if error.code == "bad_request":
                 raise checks.lack_of_calls() from error
             if self._checked_queues.get(queue) != "unavailable":

@@ -268,6 +268,8 @@ class Delivery:
     def failed_step_of(self, error: BaseException) -> str | None:
         """Returns the step that has ended the attempt with this error. The handler may have caught a step's error, and raised its own."""
         with self._changed:
+            if (call_name := self._children.call_that_gave(error)) is not None:
+                return call_name
             unresolved = next(iter(self._failures), None)
             return next((name for name, raised in self._raised.items() if raised is error), unresolved)
 
@@ -276,7 +278,7 @@ class Delivery:
     def note_timeout(self, error: BaseException) -> None:
         """Blames the oldest running step that is not waiting for a step within it."""
         with self._changed:
-            running = self._calls.that_are("running")
+            running = self._calls.that_are("running", "calling")
             outer = {ancestor.name for call in running for ancestor in call.ancestors}
             if (slowest := next((call for call in running if call.name not in outer), None)) is not None:
                 self._raised[slowest.name] = error
@@ -329,7 +331,8 @@ class Delivery:
     def _look_up(self, call: Call, is_confirmed: bool = False) -> None:
         """Moves the call to the phase that its records ask for."""
         if isinstance(call, ChildCall):
-            return self._look_up_children(call, is_confirmed)
+            self._look_up_children(call, is_confirmed)
+            return
         responded_at = self._log.responded_at
         start = self._records.find("value" if call.type == "step" else "start", call.name)
         end = start if call.type == "step" else self._records.find("end", call.name)
