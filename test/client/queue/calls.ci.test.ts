@@ -166,14 +166,8 @@ describe.concurrent("interrupted sends", () => {
 
   test("after a timeout, a stopping worker stores the sent children, and the next delivery sends only the others", async () => {
     await using scene = await CallScene.withParent({}, {}, { deduplicationMs: 0 });
-    const { schedule } = scene.clock;
-    let timeOut = () => {};
-    scene.clock.schedule = (delayMs, run) => {
-      if (delayMs === DAY_MS) timeOut = run;
-      return schedule(delayMs, run);
-    };
     scene.interceptSends(async (_, send) => {
-      timeOut();
+      scene.longTimers.get(DAY_MS)();
       await eventually(() => scene.errors.length > 0);
       return send();
     });

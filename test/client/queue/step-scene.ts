@@ -23,18 +23,18 @@ export class Scene {
   async start(settings, sendOptions) {
     this.node = await this.cluster.start();
     const { url } = this.node;
-    this.clock = {
+    const clock = {
       nowMs: () => Date.now(),
       monotonicMs: () => this.pausedMs,
-      schedule(delayMs, run) {
+      schedule: (delayMs, run) => {
         // Only the pauses for retries and branches are this short. No lease or request of these tests may time out.
         const handle = delayMs <= 1000 ? setTimeout(run, delayMs) : undefined;
-        if (handle === undefined) scene.longTimers.set(delayMs, run);
+        if (handle === undefined) this.longTimers.set(delayMs, run);
         return { cancel: () => clearTimeout(handle) };
       },
     };
     const intercepted = (target, init) => this.intercept(target, new TextDecoder().decode(init.body), () => fetch(target, init));
-    this.client = new PicoClient({ url, seams: { clock: this.clock, fetch: intercepted } });
+    this.client = new PicoClient({ url, seams: { clock, fetch: intercepted } });
     this.queue = this.client.queue("jobs");
     await this.queue.create({ backoffMs: 0, leaseMs: 60_000, ...settings });
     this.job = this.queue.job(await this.queue.send("order", sendOptions));
