@@ -19,8 +19,10 @@ export class CallScene extends Scene {
 
   /** Runs the children that are waiting, and resolves once the parent knows of their ends. */
   async runChildren(handler = (child) => child.json()) {
-    await this.children.work(handler, { untilEmpty: true, concurrency: 8, onError() {} });
-    await eventually(async () => (await this.job.describe()).children.open === 0);
+    const stop = new AbortController();
+    const working = this.children.work(handler, { signal: stop.signal, concurrency: 8, onError() {} });
+    await eventually(async () => (await this.job.describe()).children.open === 0).finally(() => stop.abort());
+    await working;
   }
 
   waitingChildren() {

@@ -8,7 +8,7 @@ const headersOf = ({ headers }) => Object.fromEntries(headers.map(({ name, value
 /** Each needs a request of its own. */
 const LARGE_JOBS = jobsOf(...["a", "b", "c"].map((letter) => letter.repeat(600_000)));
 
-describe.concurrent("results", () => {
+describe("results", () => {
   test("the parent sleeps through signals and retries, and gets the same ends in every delivery", async () => {
     await using scene = await CallScene.withParent();
     const seen = [];
@@ -120,6 +120,20 @@ describe.concurrent("results", () => {
     expect(await scene.job.result()).toBe(1001);
   });
 
+  test("a child keeps its parent in a dead-letter queue, and after its move back", async () => {
+    await using scene = await CallScene.withParent();
+    const failed = scene.client.queue("failed");
+    await failed.create();
+    await scene.children.updateSettings({ deadLetters: "/failed" });
+    await scene.deliver((message) => message.call("bill", scene.children, 1));
+    await scene.runChildren(fail);
+    await eventually(async () => (await failed.describe()).ready === 1);
+    await scene.children.redrive();
+    const [moved] = await scene.waitingChildren();
+    expect(moved.message.firstRef).not.toBe(moved.ref);
+    expect(moved.parent).toBe((await scene.job.describe()).ref);
+  });
+
   test("a child gets the trace, and does not pass its parent on", async () => {
     await using scene = await CallScene.withParent({}, { id: "order-7", headers: [{ name: "tenant", value: "acme" }] });
     const tracing = { inject: (headers) => Object.assign(headers, { traceparent: "span" }) };
@@ -132,7 +146,7 @@ describe.concurrent("results", () => {
   });
 });
 
-describe.concurrent("interrupted sends", () => {
+describe("interrupted sends", () => {
   test("a child that is always refused uses up the attempts, and a redrive goes on from it", async () => {
     await using scene = await CallScene.withParent({ attemptsMax: 2 });
     scene.interceptSends((body, send) => (body.includes('"bad"') ? refusal(400, "schema_violation") : send()));
@@ -201,7 +215,7 @@ describe.concurrent("interrupted sends", () => {
   });
 });
 
-describe.concurrent("refused calls", () => {
+describe("refused calls", () => {
   /** Responds as a cluster with a node of 0.6.0 does. */
   const refusingCalls = (status, code) => async (url, body, send) => {
     if (!url.endsWith("/steps")) return send();

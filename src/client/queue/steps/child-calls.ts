@@ -150,7 +150,7 @@ export class ChildCalls {
   async #check(name: string, link: ChildLink): Promise<void> {
     const { log, delivery } = this.host;
     const { queue } = link.routes;
-    const emptyCall = callRecord(name, link, []);
+    const emptyCall = this.#recordOf(name, link, []);
     // Marks came with the same release as calls. Without them, some node is older, and retries could last for the whole upgrade.
     if (log.takesMarks) await log.check(emptyCall);
     else {
@@ -186,7 +186,7 @@ export class ChildCalls {
     };
     const { refs, laterRefs, failure } = await sendChildren(link, children, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));
-    if (refs.length === children.length && (await store(callRecord(name, link, refs))) === null) {
+    if (refs.length === children.length && (await store(this.#recordOf(name, link, refs))) === null) {
       // The job has ended, so the server has cancelled the children instead.
       throw delivery.abortReason ?? errorWithoutStack("the lease was lost");
     }
@@ -194,7 +194,7 @@ export class ChildCalls {
     // Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
     const sent = [...refs, ...laterRefs];
     const listed = new Set(records.children.refsOf(name));
-    if (sent.some((ref) => !listed.has(ref))) await store(callRecord(withSuffix(name, "partial", refs.length), link, sent));
+    if (sent.some((ref) => !listed.has(ref))) await store(this.#recordOf(withSuffix(name, "partial", refs.length), link, sent));
     if (failure !== null) throw failure.reason;
   }
 
@@ -208,12 +208,13 @@ export class ChildCalls {
     const refs = await findRedriven(link, deadRefs, () => host.requireRunning());
     if (refs.length === 0 || host.records.mayDependOn(place)) return;
     host.requireRunning();
-    if (host.reserveRoom(call)) await host.store(call, callRecord(roundName, link, refs));
+    if (host.reserveRoom(call)) await host.store(call, this.#recordOf(roundName, link, refs));
   }
-}
 
-function callRecord(name: string, { routes }: ChildLink, refs: readonly string[]): NewStep {
-  return { type: "call", name, value: JSON.stringify({ queue: routes.queue, refs }) };
+  /** If the job has ended, the server needs `parent` to cancel the children, because it no longer knows a moved job's first reference. */
+  #recordOf(name: string, { routes }: ChildLink, refs: readonly string[]): NewStep {
+    return { type: "call", name, value: JSON.stringify({ queue: routes.queue, parent: this.host.delivery.message.firstRef, refs }) };
+  }
 }
 
 function toSettled(end: JobEnd): PromiseSettledResult<unknown> {

@@ -28,6 +28,7 @@ class Parent:
 class NewChildren:
     queue: QueueBase
     records: list[bytes]
+    parent_ref: str
 
 
 def encode_children(parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob) -> NewChildren:
@@ -45,7 +46,7 @@ def encode_children(parent: Parent, name: str, queue: object, values: Iterable[o
             records.append(_encode_child(parent, queue, with_options(value, options), default_child_id(parent.first_ref, name, index)))
         except (TypeError, ValueError) as error:
             raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
-    return NewChildren(queue, records)
+    return NewChildren(queue, records, parent.first_ref)
 
 
 def _checked_list(name: str, values: Iterable[object]) -> list[object]:

@@ -165,7 +165,9 @@ class ChildCalls:
     def _store(self, call: ChildCall, record_name: str, refs: Sequence[str]) -> bool:
         """Returns whether the job has a record of this name afterwards. If not, the log has told the delivery why."""
         if self._records.find("call", record_name) is None:
-            self._log.store_call(call, record_name, encode_json({"queue": call.children.queue.name, "refs": refs}))
+            # If the job has ended, the server needs `parent` to cancel the children of a job that a redrive had moved.
+            value = {"queue": call.children.queue.name, "parent": call.children.parent_ref, "refs": refs}
+            self._log.store_call(call, record_name, encode_json(value))
             self._lock.wait_for(lambda: record_name not in self._log.writes)
         is_stored = self._records.find("call", record_name) is not None
         if not is_stored:
