@@ -10,11 +10,13 @@ const TABLES = [
   { kind: "queue", title: "Growing queues", columns: ["Queue", "Ready"], hrefOf: queueHref },
 ];
 
-export function makeBacklogs(context) {
+/** `onJobTotals` gets the totals of all queues, which come in the same response. */
+export function makeBacklogs(context, allClear, onJobTotals) {
   const deadLetters = makeDeadLetters();
   const growingPanels = TABLES.map(({ kind, title, columns, hrefOf }) => {
     const body = element("tbody");
     const panel = tablePanel(title, [...columns, "Per minute"], body);
+    const setEmpty = allClear.standFor(panel.node, title.toLowerCase());
     const row = ({ name, value, perMinute }) =>
       element(
         "tr",
@@ -22,11 +24,14 @@ export function makeBacklogs(context) {
         nameCell(name, hrefOf),
         [formatCount(value), `+${formatCompact(perMinute)}`].map((text) => element("td", { class: "number" }, text)),
       );
-    watchHistory({ kind }, context, ({ growing, dead = [], complete }) => {
-      if (kind === "queue") deadLetters.show(dead);
+    watchHistory({ kind }, context, ({ growing, dead = [], jobs, complete }) => {
+      if (kind === "queue") {
+        deadLetters.show(dead);
+        onJobTotals(jobs);
+      }
       renderWhenChanged(body, growing, () => growing.map(row));
-      const none = complete ? "None in the last five minutes." : "None known: a node did not respond, or the token is limited.";
-      panel.showEmpty(growing.length === 0 ? none : null);
+      panel.showEmpty(growing.length === 0 ? "None known: a node did not respond, or the token is limited." : null);
+      setEmpty(growing.length === 0 && complete);
     });
     return panel.node;
   });

@@ -1,12 +1,22 @@
 /** The overview's cluster tables: nodes, pending transfers, and recent failovers and moves. */
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatInstant, formatNumberOf, NO_VALUE } from "../format.js";
+import {
+  formatAge,
+  formatBytes,
+  formatCompact,
+  formatCount,
+  formatDuration,
+  formatInstant,
+  formatNumberOf,
+  formatPercent,
+  NO_VALUE,
+} from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 
 /** Requests are not sent to a node that has missed heartbeats for this long. */
 const UNRESPONSIVE_MS = 2000;
 
-const STAT_COLUMNS = ["Heartbeat", "Epoch", "Slots", "Records/s", "Bytes/s", "Streams", "Incoming", "In use", "Not uploaded"];
+const STAT_COLUMNS = ["Heartbeat", "Epoch", "Slots", "Records/s", "Bytes/s", "Streams", "Incoming", "Not uploaded"];
 
 export function makeNodes() {
   const body = element("tbody");
@@ -16,7 +26,10 @@ export function makeNodes() {
   const show = ({ nodes, nodeCount, denials }) => {
     if (denials.has("nodes")) panel.showEmpty(denials.get("nodes"));
     if (nodes === null) return;
-    const rows = nodes.map((node) => [node, stateOf(node), heartbeatText(node)]);
+    // A node's own count includes partitions and internal streams, so it would contradict the tile "Streams".
+    const ownedCount = nodes.reduce((sum, { openingCount }) => sum + openingCount, 0);
+    const shareOf = ({ openingCount }) => (ownedCount === 0 ? NO_VALUE : formatPercent(openingCount / ownedCount));
+    const rows = nodes.map((node) => [node, stateOf(node), heartbeatText(node), shareOf(node)]);
     const shown = rows.map(([{ heartbeatAgeMs, appliedIndex, ...rest }, state, heartbeat]) => [rest, state, heartbeat]);
     renderWhenChanged(body, shown, () => rows.map(nodeRow));
     panel.showEmpty(nodes.length === 0 ? "No node is registered yet." : null);
@@ -26,16 +39,15 @@ export function makeNodes() {
   return { node: panel.node, show };
 }
 
-function nodeRow([node, { state, label }, heartbeat]) {
+function nodeRow([node, { state, label }, heartbeat, share]) {
   const numbers = [
     heartbeat,
     String(node.nodeEpoch),
     formatCount(node.slots),
     formatCompact(node.appendRecordsPerSec),
     formatBytes(node.appendBytesPerSec),
-    formatCount(node.openingCount),
+    share,
     formatCount(node.placedCount),
-    formatCount(node.openStreams),
     formatBytes(node.backlogBytes),
   ];
   return element(
@@ -71,9 +83,11 @@ function heartbeatText({ heartbeatAgeMs }) {
   return heartbeatAgeMs < UNRESPONSIVE_MS ? "just now" : formatAge(heartbeatAgeMs);
 }
 
-export function makeTransfers() {
+export function makeTransfers(allClear) {
   const body = element("tbody");
   const panel = tablePanel("Pending transfers", ["Stream id", "From node", "To node"], body);
+  panel.showEmpty(null);
+  const setEmpty = allClear.standFor(panel.node, "pending transfers");
   const show = ({ cluster }) => {
     if (cluster === null) return;
     const transfers = cluster.pendingTransfers;
@@ -86,14 +100,16 @@ export function makeTransfers() {
         ),
       ),
     );
-    panel.showEmpty(transfers.length === 0 ? "No stream is moving between nodes." : null);
+    setEmpty(transfers.length === 0);
   };
   return { node: panel.node, show };
 }
 
-export function makeHistory() {
+export function makeHistory(allClear) {
   const body = element("tbody");
   const panel = tablePanel("Recent failovers and moves", ["Time", "Event"], body);
+  panel.showEmpty(null);
+  const setEmpty = allClear.standFor(panel.node, "failovers");
   const show = ({ cluster }) => {
     if (cluster === null) return;
     const events = historyOf(cluster);
@@ -107,7 +123,7 @@ export function makeHistory() {
         ),
       ),
     );
-    panel.showEmpty(events.length === 0 ? "None since this node started." : null);
+    setEmpty(events.length === 0);
   };
   return { node: panel.node, show };
 }

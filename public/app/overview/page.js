@@ -4,10 +4,12 @@ import { element, setState, setText } from "../dom.js";
 import { formatAge } from "../format.js";
 import { deniedNotice } from "../pages/page-parts.js";
 import { nodeState } from "../status-bar.js";
+import { makeAllClear } from "./all-clear.js";
 import { makeBacklogs } from "./backlogs.js";
 import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors } from "./errors.js";
+import { makeJobTotals } from "./job-totals.js";
 import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
 import { makeOutbox } from "./outbox.js";
@@ -26,33 +28,37 @@ export function showOverview(root, _route, { feed, signal }) {
   const storage = makeTiles(STORAGE);
   const stats = makeTiles(STATS);
   const charts = makeCharts(signal);
+  const jobs = makeJobTotals();
+  const allClear = makeAllClear();
+  const backlogs = makeBacklogs({ feed, signal }, allClear, jobs.show);
   const tables = {
     busiest: makeBusiestStreams(),
     loops: makeLoops(),
     nodes: makeNodes(),
-    transfers: makeTransfers(),
-    history: makeHistory(),
-    errors: makeErrors(),
+    transfers: makeTransfers(allClear),
+    history: makeHistory(allClear),
+    errors: makeErrors(allClear),
     thisNode: makeThisNode(),
     subscriptions: makeSubscriptions(),
     transactions: makeTransactions(signal),
     outbox: makeOutbox(signal),
-    acts: makeRecentActs(signal),
+    acts: makeRecentActs(signal, allClear),
   };
   const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions, transactions, outbox } = tables;
   const sections = [
     element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
+    element("div", { class: "panel-column overview-row" }, jobs.node, allClear.node),
     element(
       "section",
       { class: "charts", "aria-label": "Traffic in the last ten minutes" },
       charts.map(({ node }) => node),
     ),
-    element("div", { class: "panels" }, makeBacklogs({ feed, signal })),
-    element("div", { class: "panels" }, busiest.node, errors.node),
-    element("div", { class: "panel-column" }, transactions.node, outbox.node, tables.acts.node),
+    element("div", { class: "panels overview-row" }, backlogs),
+    element("div", { class: "panels overview-row" }, busiest.node, errors.node),
+    element("div", { class: "panel-column overview-row" }, transactions.node, outbox.node, tables.acts.node),
     element("h2", { class: "section-title" }, "Cluster"),
     nodes.node,
-    element("div", { class: "panels" }, history.node, transfers.node),
+    element("div", { class: "panels overview-row" }, history.node, transfers.node),
     element("h2", { class: "section-title" }, "Storage and internals"),
     element("section", { class: "tiles storage-tiles", "aria-label": "Storage" }, storage.nodes),
     makeLargestStreams(signal),

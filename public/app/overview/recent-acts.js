@@ -7,14 +7,14 @@ import { errorMessage, sendForJson } from "../requests.js";
 
 const ROWS_SHOWN = 10;
 
-export function makeRecentActs(signal) {
+export function makeRecentActs(signal, allClear) {
   const body = element("tbody");
   const panel = tablePanel("Removals and access changes", ["When", "Act", "Name", "Details", "Token", "Client"], body);
   const toggle = element("button", { type: "button", hidden: true });
   const note = element("p", { class: "subline" });
   const footer = element("div", { class: "panel-action", hidden: true }, toggle, note);
   panel.node.append(footer);
-  panel.showEmpty("Waiting for the node");
+  const setEmpty = allClear.standFor(panel.node, "removals");
   let latest = null;
   let showsAll = false;
   let dueAtMs = 0;
@@ -24,6 +24,7 @@ export function makeRecentActs(signal) {
     const rows = (showsAll ? acts : oneOfEachKind(acts)).map((act) => [act, formatMoment(act.atMs, nowMs)]);
     renderWhenChanged(body, rows, () => rows.map(row));
     panel.showEmpty(acts.length === 0 ? "None since startup." : null);
+    setEmpty(acts.length === 0 && complete);
     toggle.hidden = acts.length <= ROWS_SHOWN;
     footer.hidden = toggle.hidden && complete;
     setText(toggle, showsAll ? "Show fewer" : `Show all ${formatCount(acts.length)}`);
@@ -44,6 +45,7 @@ export function makeRecentActs(signal) {
     } catch (error) {
       renderWhenChanged(body, null, () => []);
       panel.showEmpty(errorMessage(error));
+      setEmpty(false);
     }
     dueAtMs = performance.now() + POLL_MS / 2;
   };

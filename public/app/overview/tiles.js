@@ -118,10 +118,10 @@ function kafkaTrafficTile({ requests, receivedBytes, sentBytes }) {
   return { value: formatCompact(requests), note: `requests, ${formatBytes(receivedBytes)} in, ${formatBytes(sentBytes)} out` };
 }
 
-/** A topic counts once. A node of an older version includes its hidden streams. */
-function streamsTile({ streamCount, segmentCount, topicCount, plainStreamCount = streamCount - segmentCount }) {
+/** A topic counts once, and the output of jobs does not count. A node of an older version includes its hidden streams. */
+function streamsTile({ streamCount, segmentCount, topicCount, jobOutputCount = 0, plainStreamCount = streamCount - segmentCount }) {
   const note = topicCount === 0 ? "in the cluster" : `including ${formatNumberOf(topicCount, "topic")}`;
-  return { value: formatCount(plainStreamCount + topicCount), note };
+  return { value: formatCount(plainStreamCount - jobOutputCount + topicCount), note };
 }
 
 function storeTile(samples) {

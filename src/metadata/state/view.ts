@@ -18,6 +18,8 @@ export interface View {
   readonly streamCount: number;
   /** Plain streams, without hidden and deleted ones. */
   readonly listedStreamCount: number;
+  /** Those of them that hold the output of a job. */
+  readonly jobOutputCount: number;
   readonly topics: TopicView;
   /** The highest version of an applied command. A node that does not support it cannot register. */
   readonly commandVersion: number;

@@ -95,6 +95,10 @@ export class MetadataState implements View {
     return this.#streams.counts.listedCount;
   }
 
+  get jobOutputCount(): number {
+    return this.#streams.counts.jobOutputCount;
+  }
+
   streamByName(name: string): StreamEntry | null {
     return this.#streams.byName(name);
   }

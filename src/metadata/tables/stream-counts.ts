@@ -5,6 +5,7 @@
  */
 
 import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { isJobOutputName } from "../../domain/job-output-name.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import { isCompacted } from "../commands/stream-options.ts";
 import type { StreamEntry } from "../state/entries.ts";
@@ -13,6 +14,8 @@ import { needsOwnRecords } from "../state/final-export.ts";
 export class StreamCounts {
   /** The plain streams that users can list. */
   listedCount = 0;
+  /** Those of them that hold the output of a job. */
+  jobOutputCount = 0;
   /** Keyed by the interned name of the stored owner, including ended registrations. */
   readonly #owned = new Map<RegistrationName, number>();
   readonly #transferring = new Set<number>();
@@ -27,7 +30,10 @@ export class StreamCounts {
 
   /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
   change(before: StreamEntry | null, after: StreamEntry | null): void {
-    this.listedCount += Number(isListed(after)) - Number(isListed(before));
+    const listedChange = Number(isListed(after)) - Number(isListed(before));
+    this.listedCount += listedChange;
+    const listed = listedChange > 0 ? after : before;
+    if (listedChange !== 0 && listed !== null && isJobOutputName(listed.name)) this.jobOutputCount += listedChange;
     const oldOwner = countedOwner(before);
     const newOwner = countedOwner(after);
     if (oldOwner !== newOwner) {

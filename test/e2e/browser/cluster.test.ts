@@ -37,7 +37,7 @@ describeInBrowser("several nodes", () => {
       const second = nodes.getByRole("row").filter({ hasText: `http://127.0.0.1:${other.ports.pico}` });
       await second.getByText("live", { exact: true }).waitFor();
       await second.getByText("just now").waitFor();
-      await page.getByText("None since this node started.").waitFor();
+      await page.locator(".all-clear", { hasText: "failovers" }).waitFor();
       // The node table does not overflow on a phone.
       await page.setViewportSize({ width: 390, height: 844 });
       expect(await nodes.locator(".table-scroll").evaluate(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)).toBe(0);

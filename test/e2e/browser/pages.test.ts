@@ -72,6 +72,33 @@ describeInBrowser("pages", () => {
   );
 
   test(
+    "the overview has the totals of jobs, counts no output as a stream, and puts empty panels in one line",
+    async () => {
+      const page = await dashboard.open("");
+      const allClear = page.locator(".all-clear");
+      await allClear.getByText(/^No groups falling behind, growing queues, pending transfers.* failovers/).waitFor();
+      expect(await page.getByRole("heading", { name: /Growing queues|Pending transfers|Ready jobs/ }).count()).toBe(0);
+
+      // A real sample takes 15 s, and a trend takes minutes.
+      const jobs = { queueCount: 3, sampledCount: 2, ready: 1200, leased: 4, delayed: 5, dead: 6, succeeded: 7 };
+      const growing = [{ name: "mail", value: 1200, perMinute: 60 }];
+      await page.route(/history\?kind=queue$/, (route) => route.fulfill({ json: { samples: [], growing, jobs, complete: true } }));
+      await page.route(/history\?kind=group$/, (route) => route.fulfill({ json: { samples: [], growing: [], complete: false } }));
+      await createStream(dashboard.picoUrl, "/mail/output/c-0-0-2");
+      await page.reload();
+      await page.getByRole("region", { name: "Growing queues" }).waitFor();
+      await page.getByText("None known: a node did not respond").waitFor();
+      await allClear.getByText("No pending transfers").waitFor();
+      expect(await page.getByRole("region", { name: "Jobs" }).locator(".tile-value").allTextContents()).toEqual(["1,200", "4", "5", "6"]);
+      expect(await tile(page, "Ready jobs").textContent()).toContain("in 2 of 3 queues");
+      expect(await tile(page, "Streams").locator(".tile-value").textContent()).toBe("5");
+      await fetch(`${dashboard.picoUrl}/mail/output/c-0-0-2`, { method: "DELETE" });
+      await page.close();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "the overview shows how many nodes it omits",
     async () => {
       const page = await dashboard.open("");

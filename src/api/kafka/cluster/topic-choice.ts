@@ -2,11 +2,10 @@
  * Chooses the topics that a list keeps if it cannot have all. A node may hold a stream for each chat and each job beside a few ordinary
  * topics, so the first names in order would be the wrong ones.
  */
-import { parseRef } from "../../../wire/jobs.ts";
+import { isJobOutputName } from "../../../domain/job-output-name.ts";
 
 /** The topics in use leave this part of the room to the others, or a consumer of many would never see a new one. */
 const UNUSED_SHARE_MIN = 1 / 10;
-const OUTPUT_FOLDER = "/output/";
 
 /** Sorts stream names by how much a list needs them. Add them in byte order. */
 export class TopicChoice {
@@ -20,7 +19,7 @@ export class TopicChoice {
 
   /** `usedUntilMs` is the topic's mark (`use-marks.ts`), if it has one. */
   add(name: string, usedUntilMs: number | null): void {
-    if (isJobOutput(name)) this.#jobOutputs.push(name);
+    if (isJobOutputName(name)) this.#jobOutputs.push(name);
     else this.#ordinary.push(name);
     if (usedUntilMs !== null) this.#marked.push({ name, usedUntilMs });
   }
@@ -39,11 +38,6 @@ export class TopicChoice {
     );
     return [...used, ...others, ...jobOutputs];
   }
-}
-
-function isJobOutput(name: string): boolean {
-  const folderAt = name.lastIndexOf(OUTPUT_FOLDER);
-  return folderAt >= 0 && parseRef(name.slice(folderAt + OUTPUT_FOLDER.length)) !== null;
 }
 
 interface Range {

@@ -4,21 +4,30 @@ import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
+import { queueStreamName } from "../../../services/queues/queue-service.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 import type { GroupSampler } from "./group-sampler.ts";
 import { History, type HistoryRow } from "./history.ts";
 import { OutcomeRates } from "./outcome-rates.ts";
-import type { QueueSampler } from "./queue-sampler.ts";
+import type { QueueSample, QueueSampler } from "./queue-sampler.ts";
 
 const GROWING_MAX = 10;
 const DEAD_QUEUES_MAX = 10;
 const SAMPLE_SECONDS = SAMPLE_INTERVAL_MS / 1000;
+const JOB_TOTALS = ["sampledCount", "ready", "leased", "delayed", "dead", "succeeded"] as const;
 
 type Query = { readonly kind: "group" | "queue" | "stream"; readonly name?: string };
 type DeadCount = { readonly name: string; readonly value: number };
-/** An older node sends no `dead`. */
-type Part = { readonly samples: HistoryRow[]; readonly growing: ReturnType<History["growing"]>; readonly dead?: DeadCount[] };
+type JobTotals = Record<(typeof JOB_TOTALS)[number], number>;
+/** An older node sends neither `dead` nor `jobs`. */
+type Part = {
+  readonly samples: HistoryRow[];
+  readonly growing: ReturnType<History["growing"]>;
+  readonly dead?: DeadCount[];
+  readonly jobs?: JobTotals;
+};
+type Whole = Required<Omit<Part, "jobs">> & { readonly jobs?: JobTotals & { readonly queueCount: number }; readonly complete: boolean };
 
 export class HistorySampler {
   readonly #histories = { group: new History(), queue: new History(), stream: new History() };
@@ -48,7 +57,7 @@ export class HistorySampler {
     this.#timer.cancel();
   }
 
-  async read(query: Query): Promise<Required<Part> & { readonly complete: boolean }> {
+  async read(query: Query): Promise<Whole> {
     const { metadata, router } = this.core;
     const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses, commandVersion }) => {
       if (sameRegistration(node, metadata.registration)) return this.#readHere(query);
@@ -65,15 +74,27 @@ export class HistorySampler {
     const samples = [...byTime.values()].sort(([left], [right]) => left - right);
     const growing = parts.flatMap((part) => part?.growing ?? []).sort((left, right) => right.perMinute - left.perMinute);
     const dead = mostDead(parts.flatMap((part) => part?.dead ?? []));
-    return { samples, growing: growing.slice(0, GROWING_MAX), dead, complete: !parts.includes(null) };
+    const whole = { samples, growing: growing.slice(0, GROWING_MAX), dead, complete: !parts.includes(null) };
+    if (query.kind !== "queue" || query.name) return whole;
+    const queueCount = metadata.view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY).length;
+    return { ...whole, jobs: { queueCount, ...sumOf(parts.flatMap((part) => part?.jobs ?? [])) } };
   }
 
   #readHere({ kind, name }: Query): Part {
     const history = this.#histories[kind];
     const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs());
-    const queues = kind === "queue" && !name ? this.queues.withDeadLetters() : [];
-    const dead = mostDead(queues.map((sample) => ({ name: sample.queue, value: sample.dead })));
-    return { samples: history.rowsOf(name ?? ""), growing: kind === "group" ? this.groups.withFewIdle(growing) : growing, dead };
+    const queues = kind === "queue" && !name ? this.queues.all() : [];
+    const dead = mostDead(queues.filter((sample) => sample.dead > 0).map((sample) => ({ name: sample.queue, value: sample.dead })));
+    const jobs = sumOf(queues.filter((sample) => this.#isStillHere(sample)).map((sample) => ({ ...sample, sampledCount: 1 })));
+    return { samples: history.rowsOf(name ?? ""), growing: kind === "group" ? this.groups.withFewIdle(growing) : growing, dead, jobs };
+  }
+
+  /** The sample of a queue that has moved stays until its next check, and must not be counted on both nodes. */
+  #isStillHere({ queue }: QueueSample): boolean {
+    const { view, registration } = this.core.metadata;
+    const entry = view.streamByName(queueStreamName(queue));
+    const owner = entry === null ? undefined : view.ownerOf(entry)?.owner;
+    return owner !== undefined && sameRegistration(owner.name, registration);
   }
 
   /** All nodes sample at the same times, so that the rates of a topic's partitions add up. */
@@ -97,6 +118,12 @@ export class HistorySampler {
       this.#timer = this.#schedule();
     });
   }
+}
+
+function sumOf(parts: readonly Partial<JobTotals>[]): JobTotals {
+  const sum = { sampledCount: 0, ready: 0, leased: 0, delayed: 0, dead: 0, succeeded: 0 };
+  for (const part of parts) for (const name of JOB_TOTALS) sum[name] += part[name] ?? 0;
+  return sum;
 }
 
 /** After a move, two nodes may have a count of the same queue. */

@@ -59,14 +59,14 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
     return { queues: this.samples, isTruncated: this.isTruncated };
   }
 
-  /** The queues that had dead letters at their latest check, including those without metrics. */
-  withDeadLetters(): QueueSample[] {
+  /** The latest check of each queue that still exists, including those without metrics. */
+  all(): QueueSample[] {
     const checked = Array.from(this.#checked.values(), ({ sample }) => sample);
     // A checked queue's entry in `samples` may show an earlier count, as the baseline for alerts.
     const first = this.samples.filter(({ queue }) => !this.#checked.has(queueStreamName(queue)));
     const view = this.core()?.metadata.view;
     const exists = (name: string): boolean => view?.listStreams(name, null, 1)[0]?.name === name;
-    return [...first, ...checked].filter(({ queue, dead }) => dead > 0 && exists(queueStreamName(queue)));
+    return [...first, ...checked].filter(({ queue }) => exists(queueStreamName(queue)));
   }
 
   protected async choose({ metadata }: SampledCore): Promise<Chosen> {

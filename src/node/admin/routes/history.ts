@@ -28,6 +28,20 @@ const HistoryResponse = t.Object({
   dead: t.Array(t.Object({ name: t.String(), value: t.Number() }), {
     description: "For `queue` without a name, the ten queues that had the most dead letters when they were last sampled.",
   }),
+  jobs: t.Optional(
+    t.Object(
+      {
+        queueCount: t.Number({ description: "The queues of the cluster." }),
+        sampledCount: t.Number({ description: "Those that the totals include." }),
+        ready: t.Number(),
+        leased: t.Number(),
+        delayed: t.Number(),
+        dead: t.Number(),
+        succeeded: t.Number(),
+      },
+      { description: "For `queue` without a name, the totals of the queues when each was last sampled." },
+    ),
+  ),
   complete: t.Boolean({ description: "False if a node did not respond, or the token is limited to other streams." }),
 });
 

@@ -62,6 +62,7 @@ export const ClusterResponse = t.Object(
     appliedIndex: Count("Last applied row of the command log"),
     streamCount: Count("Streams, including the segments of topics, and deleted streams that are retained for their forks"),
     plainStreamCount: t.Optional(Count("Streams that users created, without topics, their segments and hidden streams")),
+    jobOutputCount: t.Optional(Count("Those of `plainStreamCount` that hold the output of a job")),
     topicCount: Added(Count("Partitioned and elastic topics"), 0),
     segmentCount: Added(Count("Their partitions and segments, active or sealed. Each also counts as a stream"), 0),
     objectCount: Count("Live data objects"),

@@ -187,6 +187,7 @@ function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps
     appliedIndex: view?.appliedIndex ?? 0,
     streamCount: view?.streamCount ?? 0,
     plainStreamCount: view?.listedStreamCount ?? 0,
+    jobOutputCount: view?.jobOutputCount ?? 0,
     topicCount: view?.topics.size ?? 0,
     segmentCount: view?.topics.segmentCount ?? 0,
     objectCount: live,

@@ -113,14 +113,14 @@ test("a queue that is empty at every sample has a history of its successes and f
   for (const sampler of [queues, history]) sampler.stop();
 });
 
-test("the queues with dead letters are listed, most first, until they are redriven or deleted", async () => {
+test("jobs are totalled, and the queues with dead letters are listed, most first, until they are redriven or deleted", async () => {
   const clock = new ManualClock();
   const core = await startMemoryCore(clock);
   const queues = new QueueSampler(clock, silentLog, () => core);
   const history = new HistorySampler(clock, core, new GroupSampler(clock, silentLog, () => core), queues);
   queues.start();
   for (const [name, deadCount] of Object.entries({ few: 1, many: 2, none: 0 })) {
-    await settled(core.queues.create(name, {}));
+    await settled(core.queues.create(name, { leaseMs: 10 * MINUTE_MS }));
     await settled(core.queues.send(name, ["a", "b"].map(record)));
     const { messages } = await settled(core.queues.receive(name, { max: 2, waitMs: 0, leaseMs: null }, new AbortController().signal));
     await settled(core.queues.settle(name, { reject: messages.slice(0, deadCount) }));
@@ -129,11 +129,15 @@ test("the queues with dead letters are listed, most first, until they are redriv
     for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
     return (await history.read({ kind: "queue" })).dead.map(({ name, value }) => `${name} ${value}`);
   };
+  const totals = async () => (await history.read({ kind: "queue" })).jobs;
+  expect(await totals()).toMatchObject({ queueCount: 3, sampledCount: 0 });
   expect(await listAfterSample()).toEqual(["many 2", "few 1"]);
+  expect(await totals()).toEqual({ queueCount: 3, sampledCount: 3, ready: 0, leased: 3, delayed: 0, dead: 3, succeeded: 0 });
   await settled(core.queues.redrive("many"));
   expect(await listAfterSample()).toEqual(["few 1"]);
   await settled(core.queues.delete("few"));
   expect((await history.read({ kind: "queue" })).dead).toEqual([]);
+  expect(await totals()).toMatchObject({ queueCount: 2, sampledCount: 2, ready: 2, leased: 2, dead: 0 });
   for (const sampler of [queues, history]) sampler.stop();
 });
 

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { describeCatalog } from "../../../../src/node/admin/service/catalog.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
+import { outputName } from "../../../../src/services/queues/output-streams.ts";
 import type { CatalogRequest } from "../../../../src/services/streams/listing/catalog.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { append, create, entryOf, NodeGroup, ownerOf } from "../../../services/ownership/node-group.ts";
@@ -87,4 +88,15 @@ test("the count of users' streams leaves out segments, hidden streams and delete
   await settled(node.streams.delete("/deleted"));
   await settled(node.topics.changeStream(entryOf(node, "/grown").streamId, { kind: "grow", partitions: 4 }));
   expect(node.metadata.view.listedStreamCount).toBe(1);
+});
+
+test("the streams with the output of jobs have a count of their own", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  const output = outputName("/jobs", 100, { segmentId: 0, offset: 7, timestampMs: 1_790_000_000_000 });
+  for (const name of [output, "/jobs/output/report"]) await create(node, name);
+  const { view } = node.metadata;
+  expect([view.listedStreamCount, view.jobOutputCount]).toEqual([2, 1]);
+  await settled(node.streams.delete(output));
+  expect([view.listedStreamCount, view.jobOutputCount]).toEqual([1, 0]);
 });
