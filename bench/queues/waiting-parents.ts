@@ -93,7 +93,7 @@ async function measure(name: string, count: number, directory: string): Promise<
 async function fill(client: PicoClient, name: string, count: number): Promise<string[]> {
   const queue = client.queue("jobs");
   const children = client.queue("children");
-  await queue.create();
+  await queue.create({ leaseMs: WAIT_MS_MAX });
   await children.create();
   if ((await queue.describe()).nodeId !== 1) throw new Error("the queue is not on the node that will be killed");
   const refs: string[] = [];
@@ -120,7 +120,7 @@ async function runPlainJob(client: PicoClient): Promise<number> {
   const ref = await queue.send("plain");
   const [message] = await queue.receive({ max: 1, waitMs: 20_000 });
   if (message?.ref !== ref) throw new Error(`expected the plain job ${ref}, but got ${message?.ref}`);
-  await message.ack();
+  await queue.settle({ ack: [message.receipt] });
   return performance.now() - startedAtMs;
 }
 
