@@ -14,10 +14,8 @@ import { parseArgs } from "node:util";
 import { startCpuMeter } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
 import { median, spread } from "../lib/statistics.ts";
-import { baselineSystem, CONCURRENCY, type Job, type JobSystem, jobOf, SYSTEMS } from "./systems.ts";
-
-/** Senders pause at this backlog, so that the worker keeps up. */
-const BACKLOG_MAX = 5000;
+import { runJobs } from "./steady-load.ts";
+import { baselineSystem, type Job, type JobSystem, SYSTEMS } from "./systems.ts";
 
 const { values } = parseArgs({
   options: {
@@ -61,27 +59,6 @@ async function measure(system: JobSystem, send: (job: Job) => Promise<unknown>):
   const cpuSeconds = startCpuMeter(system.serverPid);
   const count = await runJobs(system, send, durationMs);
   return (cpuSeconds() * 1000) / count;
-}
-
-/** Returns the number of jobs, all of which have been acknowledged. */
-async function runJobs(system: JobSystem, send: (job: Job) => Promise<unknown>, forMs: number): Promise<number> {
-  let sentCount = 0;
-  let handledCount = 0;
-  const stop = await system.work(({ id }) => {
-    handledCount += 1;
-    return { id };
-  });
-  const untilMs = performance.now() + forMs;
-  const sendAll = async (): Promise<void> => {
-    while (performance.now() < untilMs) {
-      if (sentCount - handledCount >= BACKLOG_MAX) await Bun.sleep(5);
-      else await send(jobOf(sentCount++));
-    }
-  };
-  await Promise.all(Array.from({ length: CONCURRENCY }, sendAll));
-  while (handledCount < sentCount) await Bun.sleep(1);
-  await stop();
-  return sentCount;
 }
 
 function checkResult({ id }: Job, result: unknown): void {

@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { startPostgres } from "../../scripts/postgres.ts";
+import type { PicoQueue } from "../../src/client/index.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { startRedis } from "../lib/redis.ts";
 import { PEERS_DIRECTORY } from "../lib/subjects.ts";
@@ -74,15 +75,19 @@ async function startPico(fromSource: boolean, isWalInPostgres = false, checkout 
     send: (job) => queue.send(job),
     sendForResult: async (job) => queue.job(await queue.send(job, { output: true })).result(),
     sendMany: (jobs) => Promise.all(jobs.map((job) => queue.send(job))),
-    async work(handle) {
-      const stopping = new AbortController();
-      const stopped = queue.work((message) => handle(message.json()), { concurrency: CONCURRENCY, signal: stopping.signal });
-      return () => {
-        stopping.abort();
-        return stopped;
-      };
-    },
+    work: workOn(queue),
     [Symbol.asyncDispose]: () => started.disposeAsync(),
+  };
+}
+
+export function workOn(queue: PicoQueue<Job>): JobSystem["work"] {
+  return async (handle) => {
+    const stopping = new AbortController();
+    const stopped = queue.work((message) => handle(message.json()), { concurrency: CONCURRENCY, signal: stopping.signal });
+    return () => {
+      stopping.abort();
+      return stopped;
+    };
   };
 }
 
