@@ -83,7 +83,8 @@ export class Upkeep {
     const { intake, deadLetters, stepCleaner, endIfIdle } = this.parts;
     const wasBusy = this.#isBusy;
     intake.followView();
-    endIfIdle(wasBusy);
+    // Following the view may have ended jobs as lost.
+    endIfIdle(wasBusy || this.parts.finished.mustRun);
     if (ended.aborted) return;
     records.clear();
     intake.duplicates.index.prune();

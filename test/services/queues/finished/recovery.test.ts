@@ -1,6 +1,7 @@
 /** Each ending is appended once, through crashes, and through restores in which the queue and its streams have different ages. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../../src/lib/errors.ts";
+import { IDLE_MS } from "../../../../src/services/coordination/base-coordinator.ts";
 import { mustRun } from "../../../../src/services/queues/directory.ts";
 import { Intake } from "../../../../src/services/queues/messages/intake.ts";
 import { settled } from "../../../support/manual-clock.ts";
@@ -34,6 +35,15 @@ test("the queue is marked before a purge returns, and only for as long as it has
   await stage.purge();
   expect(isMarked()).toBe(true);
   await stage.nodes.until("the mark is gone", () => !isMarked(), 90_000);
+});
+
+test("a loss that the queue notices as it is about to leave memory is still appended", async () => {
+  using stage = await Stage.start();
+  await stage.send("a");
+  await stage.advance(IDLE_MS - 1000);
+  await settled(stage.node.cluster.trim(stage.entryOf("/jobs").streamId, 1));
+  await stage.advance(15_000);
+  expect(await stage.endings()).toEqual(["1 lost"]);
 });
 
 test("endings that the restored stream lacks are appended again, but not those that were dropped", async () => {
