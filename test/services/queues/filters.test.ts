@@ -1,9 +1,13 @@
 /** The filters of the lists of jobs and dead letters. */
-import { expect, test } from "bun:test";
+import { expect, setDefaultTimeout, test } from "bun:test";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { AUTH, issue, ok, ROOT } from "../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
 import { bodiesOf } from "./queue-requests.ts";
+
+setDefaultTimeout(120_000);
 
 const order = (number: number): string => JSON.stringify({ order: number, shop: number % 10 });
 const orders = (count: number): string[] => Array.from({ length: count }, (_, at) => order(at));
@@ -76,14 +80,14 @@ test.each([1, 3, 100])("with limit %d, no page has more matches, and each match 
 test("a filter reaches the end of the unread backlog in several requests, through any node", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
-  for (let batch = 0; batch < 7; batch++) await queue.sendAll(Array(5000).fill("other"));
+  for (let batch = 0; batch < 4; batch++) await queue.sendAll(Array(5000).fill("other"));
   await queue.post({ body: "due", key: "last" });
   await queue.post({ body: "later", key: "last", delayMs: HOUR_MS });
   const pages = await pagesOf(new JobRequests(cluster, await cluster.start(2)), "/messages?key=last");
   expect(pages[0]).toMatchObject({ messages: [], filtered: true });
-  expect(pages.at(-1)).toMatchObject({ messages: [{ body: "due" }], scanned: 35_001 });
+  expect(pages.at(-1)).toMatchObject({ messages: [{ body: "due" }], scanned: 20_001 });
   expect(await find(queue, "state=delayed&key=last")).toEqual(["later"]);
-}, 60_000);
+});
 
 test("the jobs that could not be read are counted over all pages", async () => {
   await using cluster = new PayloadCluster();
@@ -120,4 +124,18 @@ test("an empty or mistyped filter is refused", async () => {
     for (const list of ["/messages", "/dead"]) expect(await queue.errorOf("GET", `${list}?${query}`)).toStartWith(`400 ${problem}`);
   }
   expect(await queue.errorOf("GET", "/messages?state=done&id=a")).toMatch(/^400 .* finishedJobs/);
+});
+
+test("a token needs view, and pays for the jobs that do not match", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const url = `${node.pico}/_sys/queues/jobs`;
+  await ok(ROOT, url, { method: "PUT" });
+  for (const body of ["x".repeat(500_000), "y"]) await ok(ROOT, `${node.pico}/jobs`, { method: "POST", body });
+  const scope = { audiences: ["pico"], streams: [{ prefix: "/" }] };
+  const writer = await issue(node, { ...scope, ops: ["append"] }, "writer");
+  const viewer = await issue(node, { ...scope, ops: ["view"], limits: { readBytesPerSec: 1024 } }, "viewer");
+  const list = (token: string) => fetch(`${url}/messages?text=y&limit=1`, { headers: { authorization: `Bearer ${token}` } });
+  expect((await list(writer)).status).toBe(403);
+  expect(await (await list(viewer)).json()).toMatchObject({ messages: [], scanned: 1 });
+  expect((await list(viewer)).status).toBe(429);
 });

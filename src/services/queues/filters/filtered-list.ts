@@ -21,7 +21,7 @@ const REQUEST_PAGES = 64;
 const REQUEST_READ_BYTES = 16 * MIB;
 const MATCH_BYTES = MIB;
 /** The coordinator builds a page without pausing, so this bounds how long a delivery waits for it. */
-const PAGE_JOBS_MAX = 500;
+const PAGE_JOBS_MAX = 250;
 
 export interface Page<Item> {
   readonly messages: readonly Item[];

@@ -59,7 +59,7 @@ export function compileJobFilter(terms: JobFilterTerms, decoder: RecordDecoder |
 }
 
 /** A search accepts these. But here a variable that is not set must not select jobs, because the caller may be about to cancel them. */
-function rejectEmptyTerms({ id, key, text, header, where }: JobFilterTerms): void {
+export function rejectEmptyTerms({ id, key, text, header, where }: JobFilterTerms): void {
   for (const [name, term] of Object.entries({ id, key, text: text?.trim() })) {
     if (term === "") throw invalidField("parameter", name, "left out unless it has a value", term);
   }

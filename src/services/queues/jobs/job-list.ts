@@ -148,13 +148,14 @@ async function readAcrossGaps(
 
 /** Yields the offsets, from `from` on and in order, of the jobs in the wanted state that the queue has *taken* (read into memory). */
 function* takenOffsets({ entries, blocks }: QueueState, wanted: ListedState, streamId: number, from: number): Generator<number> {
-  const runs = Float64Array.from([
-    ...entries.indexes[wanted].runsOf(streamId),
-    ...(wanted === "delayed" ? blocks.index.runsOf(streamId) : []),
-  ]);
-  let offset = from;
-  for (const start of runs.sort()) {
-    for (offset = Math.max(offset, start); offset < start + RUN_OFFSETS; offset++) {
+  let nextOfEntries = -1;
+  let nextOfBlocks = wanted === "delayed" ? -1 : Number.POSITIVE_INFINITY;
+  for (let offset = from; ; ) {
+    if (nextOfEntries < offset) nextOfEntries = entries.indexes[wanted].firstFrom(streamId, offset);
+    if (nextOfBlocks < offset) nextOfBlocks = blocks.index.firstFrom(streamId, offset);
+    offset = Math.min(nextOfEntries, nextOfBlocks);
+    if (offset === Number.POSITIVE_INFINITY) return;
+    for (const runEnd = offset - (offset % RUN_OFFSETS) + RUN_OFFSETS; offset < runEnd; offset++) {
       const entry = entries.find(streamId, offset);
       if (entry !== undefined) {
         if (SHOWN_STATES[entry.state] === wanted) yield offset;

@@ -17,8 +17,20 @@ export class OffsetIndex {
     else if (runs.delete(start) && runs.size === 0) this.#byStream.delete(streamId);
   }
 
-  /** Returns the first offset of each run that has items, in any order. */
-  runsOf(streamId: number): Iterable<number> {
-    return this.#byStream.get(streamId)?.keys() ?? [];
+  /**
+   * Returns the lowest offset from `from` on whose run has items, or infinity. Every page of a list calls it, so it first tries the runs
+   * that follow, and looks at all runs only once that has cost as much.
+   */
+  firstFrom(streamId: number, from: number): number {
+    const runs = this.#byStream.get(streamId);
+    let first = Number.POSITIVE_INFINITY;
+    if (runs === undefined) return first;
+    let start = from - (from % RUN_OFFSETS);
+    for (let tries = 0; tries < runs.size; tries++) {
+      if (runs.has(start)) return Math.max(from, start);
+      start += RUN_OFFSETS;
+    }
+    for (const each of runs.keys()) if (each >= start) first = Math.min(first, each);
+    return first;
   }
 }
