@@ -106,3 +106,29 @@ def test_a_listing_cannot_be_used_as_a_condition(pico, queue):
     for listing in [queue.jobs(), queue.dead_letters(), queue.schedules(), pico.list_queues()]:
         with pytest.raises(TypeError, match=r"list\(listing\)"):
             bool(listing)
+
+
+def test_filters_select_jobs_and_dead_letters(queue):
+    dead = send_dead_letters(queue, [{"shop": 7}, {"shop": 8}])
+    wanted = queue.send({"shop": 7, "name": "A&B"}, id="first", key="anna", headers={"region": "eu"})
+    queue.send({"shop": 8, "name": "A"}, id="second", key="ben")
+    for name, term in {"id": "first", "key": "anna", "text": "a&b", "header": "region=eu", "where": [".shop = 7", ".name ~ a"]}.items():
+        assert [job.ref for job in queue.jobs(**{name: term})] == [wanted]
+    assert [job.ref for job in queue.jobs(where=".shop = 7", page_size=1)] == [wanted, dead[0]]
+    assert [letter.ref for letter in queue.dead_letters(where=".shop = 8")] == [dead[1]]
+
+
+def test_jobs_that_a_filter_cannot_read_are_reported_once(queue, caplog):
+    queue.send_many([b"plain", {"shop": 7}, b"plain", {"shop": 7}])
+    skipped = []
+    assert len(list(queue.jobs(where=".shop = 7", page_size=1, on_skipped=skipped.append))) == 2
+    assert [(each.state, each.reason, each.count) for each in skipped] == [("ready", "not_json", 2)]
+    list(queue.jobs(where=".shop = 7"))
+    assert caplog.text.count("among the ready jobs, the filter skipped 2 records") == 1
+
+
+def test_a_filter_without_a_value_is_rejected_at_the_call(queue):
+    for method in [queue.jobs, queue.dead_letters]:
+        for name, value, error in [("id", None, TypeError), ("key", 7, TypeError), ("text", "", ValueError), ("where", [], ValueError)]:
+            with pytest.raises(error, match=f"the filter {name} is "):
+                method(**{name: value})

@@ -1,4 +1,4 @@
-/** Warns about options that a client's constructor does not know. It cannot reject them, because released versions accepted them. */
+/** Warns about options that the client does not know, where it cannot reject them because released versions accepted them. */
 import { printWarning } from "./environment.ts";
 import type { ClientOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
@@ -24,7 +24,7 @@ export function warnOfUnknownOptions(className: string, options: ClientOptions, 
 }
 
 /** Prints only names, because a value may be a token. */
-function warnOfUnknownNames(owner: string, options: unknown, names: readonly string[]): void {
+export function warnOfUnknownNames(owner: string, options: unknown, names: readonly string[]): void {
   if (typeof options !== "object" || options === null) return;
   for (const name of Object.keys(options)) {
     if (names.includes(name)) continue;

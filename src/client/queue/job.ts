@@ -121,8 +121,8 @@ export class PicoJob<Value = unknown> {
     return (await this.retryAndDescribe(options)) !== null;
   }
 
-  /** Like `retry`, but returns the job as it was before, or null if nothing was changed. @internal */
-  async retryAndDescribe(options: CallOptions = {}): Promise<JobStatus<Value> | null> {
+  /** Like `retry`, but returns the job as it was before, or null if nothing was changed. `onlyIn` is a state that it must have. @internal */
+  async retryAndDescribe(options: CallOptions = {}, onlyIn?: JobState): Promise<JobStatus<Value> | null> {
     const signal = onlySignal("retry", options);
     let first: JsonObject | undefined;
     let mayHaveChanged = false;
@@ -132,6 +132,7 @@ export class PicoJob<Value = unknown> {
       let job = await this.#routes.attempt("GET", this.#path, signal);
       if (typeof job.movedTo === "string") job = await this.#routes.attempt("GET", `/messages/${job.movedTo}`, signal);
       first ??= job;
+      if (onlyIn !== undefined && first.state !== onlyIn) return null;
       if (hasMovedOn(first, job)) return mayHaveChanged ? readJob(first) : null;
       const query = queryOf({ tag: typeof job.retryTag === "string" ? job.retryTag : undefined });
       try {

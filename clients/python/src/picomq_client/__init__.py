@@ -20,6 +20,7 @@ from ._listing import Listing
 from ._new_jobs import NewJob
 from ._outbox import OutboxStatement
 from ._payload import Payload
+from ._queue.filters import SkippedJobs
 from ._queue.jobs import DeadLetter, ListedJob
 from ._queue.queue import Queue
 from ._queue.schedules import QueueSchedule, ScheduleRun
@@ -60,6 +61,7 @@ __all__ = [
     "Record",
     "RetryLater",
     "ScheduleRun",
+    "SkippedJobs",
     "Snooze",
     "Step",
     "Stream",

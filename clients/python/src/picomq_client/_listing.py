@@ -24,14 +24,24 @@ class Listing(Generic[T]):
     """
 
     def __init__(
-        self, transport: Transport, path: str, queries: Sequence[dict[str, object]], member: str, read: Callable[[Any], T]
+        self,
+        transport: Transport,
+        path: str,
+        queries: Sequence[dict[str, object]],
+        member: str,
+        read: Callable[[Any], T],
+        check_page: Callable[[dict[str, object], Document], None] | None = None,
     ) -> None:
-        """Lists all pages of each query in turn. `member` names the items in a page, and `read` converts one of them."""
+        """Lists all pages of each query in turn. `member` names the items in a page, and `read` converts one of them.
+
+        `check_page` gets the query and the page before any of its items is returned.
+        """
         self._transport = transport
         self._path = path
         self._queries = deque(queries)
         self._member = member
         self._read = read
+        self._check_page = check_page
         self._cursor: str | None = None
         self._items: deque[T] = deque()
 
@@ -65,6 +75,8 @@ class Listing(Generic[T]):
         return self._transport.call(request, lambda response: response.document(self._member))
 
     def _take(self, page: Document) -> None:
+        if self._check_page is not None:
+            self._check_page(self._queries[0], page)
         self._items = deque(map(self._read, page[self._member]))
         self._cursor = page.get("next")
         if self._cursor is None:

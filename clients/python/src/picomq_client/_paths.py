@@ -44,9 +44,9 @@ def job_path(queue: str, ref: str) -> str:
 
 
 def query(parameters: dict[str, object]) -> str:
-    """Returns `?a=1&b=2`, without the parameters that are None."""
+    """Returns `?a=1&b=2`, without the parameters that are None. A list repeats its parameter."""
     given = {name: value for name, value in parameters.items() if value is not None}
-    return f"?{urllib.parse.urlencode(given, quote_via=urllib.parse.quote)}" if given else ""
+    return f"?{urllib.parse.urlencode(given, doseq=True, quote_via=urllib.parse.quote)}" if given else ""
 
 
 def _segment(noun: str, name: str, example: str) -> str:

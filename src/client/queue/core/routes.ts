@@ -209,17 +209,6 @@ export class QueueRoutes {
     );
   }
 
-  async deadLetters(
-    limit: number | undefined,
-    cursor: string | undefined,
-    signal: Signal,
-  ): Promise<{ letters: DeadLetter[]; next?: string }> {
-    return this.#call(this.#request("GET", `/dead${queryOf({ limit, cursor })}`, signal), (document) => {
-      const letters = readObjects(document, "messages").map(withRef(readDeadLetter));
-      return typeof document.next === "string" ? { letters, next: document.next } : { letters };
-    });
-  }
-
   async redrive(signal: Signal): Promise<number> {
     return this.#call(this.#request("POST", "/redrive", signal, {}), (document) => readInteger(document, "redriven"));
   }
@@ -421,6 +410,10 @@ function sendOutcomes<Result>(request: QueueSettlement, send: (body: QueueSettle
     const withoutSteps = (failures: typeof retry): typeof retry => failures.map(({ failedStep: _, ...rest }) => rest);
     return send({ ...request, retry: withoutSteps(retry), reject: withoutSteps(reject) });
   });
+}
+
+export function readDeadLetters(items: readonly JsonObject[]): DeadLetter[] {
+  return items.map(withRef(readDeadLetter));
 }
 
 function readDeadLetter(item: JsonObject): DeadLetter {

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from types import EllipsisType
 from typing import Generic, Literal
 
 from .._concurrency.loops import awaitable
@@ -15,6 +17,7 @@ from .._listing import Listing, checked_page_size
 from .._records import Record
 from .._value_types import Body, Body_co
 from .base import QueueBase
+from .filters import Filters, SkippedJobs
 
 UNFINISHED_STATES = ("ready", "leased", "delayed", "dead")
 
@@ -54,29 +57,62 @@ class DeadLetter(Record[Body_co]):
 
 class JobMethods(QueueBase, Generic[Body]):
     def jobs(
-        self, *, state: Literal["ready", "leased", "delayed", "dead", "done"] | None = None, page_size: int | None = None
+        self,
+        *,
+        state: Literal["ready", "leased", "delayed", "dead", "done"] | None = None,
+        page_size: int | None = None,
+        id: str | EllipsisType = ...,
+        key: str | EllipsisType = ...,
+        text: str | EllipsisType = ...,
+        header: str | list[str] | EllipsisType = ...,
+        where: str | list[str] | EllipsisType = ...,
+        on_skipped: Callable[[SkippedJobs], object] | None = None,
     ) -> Listing[ListedJob[Body]]:
         """Lists jobs without leasing them. Use the result with `for`, or with `async for`.
+
+        A job must match all the filters that are given. One that is None or empty is an error, and so is any with `state="done"`. If the
+        server is too old to filter, iterating raises `PicoError` with the code `unsupported`.
 
         Args:
             state: By default, it lists each state but `done` in turn. `done` lists the ends that the queue remembers, latest first.
             page_size: The most jobs that one request fetches, 100 by default and at most 1,000.
+            id: The `id` that the job was sent with.
+            key: The whole key.
+            text: Text in the key, a header or the body, in any case.
+            header: `name` or `name=value`, or a list of them.
+            where: A condition on the JSON body, such as `.order = 4711`, or a list of them.
+            on_skipped: Called with the last page of each state, once for each reason why the filters could not read some jobs. By
+                default, a warning is logged.
         """
         if state not in (None, *UNFINISHED_STATES, "done"):
             raise ValueError(f"state is {state!r}; pass {', '.join(map(repr, UNFINISHED_STATES))} or 'done'")
         limit = checked_page_size(page_size)
         states = UNFINISHED_STATES if state is None else (state,)
         read = functools.partial(_read_listed_job, self._transport)
-        return Listing(self._transport, f"{self._path}/messages", [{"state": each, "limit": limit} for each in states], "messages", read)
+        filters = Filters(on_skipped, id=id, key=key, text=text, header=header, where=where)
+        queries: list[dict[str, object]] = [{"state": each, "limit": limit, **filters.parameters} for each in states]
+        return Listing(self._transport, f"{self._path}/messages", queries, "messages", read, filters.check_page)
 
-    def dead_letters(self, *, page_size: int | None = None) -> Listing[DeadLetter[Body]]:
-        """Lists the dead letters, oldest first. Use the result with `for`, or with `async for`.
+    def dead_letters(
+        self,
+        *,
+        page_size: int | None = None,
+        id: str | EllipsisType = ...,
+        key: str | EllipsisType = ...,
+        text: str | EllipsisType = ...,
+        header: str | list[str] | EllipsisType = ...,
+        where: str | list[str] | EllipsisType = ...,
+        on_skipped: Callable[[SkippedJobs], object] | None = None,
+    ) -> Listing[DeadLetter[Body]]:
+        """Lists the dead letters, oldest first. Use the result with `for`, or with `async for`. It takes the same filters as `jobs`.
 
         Args:
             page_size: The most letters that one request fetches, 100 by default and at most 1,000.
         """
         read = functools.partial(DeadLetter, self._transport)
-        return Listing(self._transport, f"{self._path}/dead", [{"limit": checked_page_size(page_size)}], "messages", read)
+        filters = Filters(on_skipped, id=id, key=key, text=text, header=header, where=where)
+        query: dict[str, object] = {"limit": checked_page_size(page_size), **filters.parameters}
+        return Listing(self._transport, f"{self._path}/dead", [query], "messages", read, filters.check_page)
 
     def redrive(self) -> int:
         """Makes all dead letters jobs again, with fresh attempts, and returns their number.
