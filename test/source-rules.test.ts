@@ -174,6 +174,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/group",
   "cli/subscription",
   "cli/append",
+  "cli/queue/filters",
   "cli/queue",
   "cli/export",
   "cli/import/input",

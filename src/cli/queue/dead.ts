@@ -2,10 +2,13 @@
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { DeadLetter } from "../../client/queue/core/message.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
+import { RETRY_FLAG } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
+import { JOB_FILTER_FLAGS, noteSkipped, readJobFilters } from "./filters/filter-flags.ts";
+import { changeMatches } from "./job-command.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
 export const QUEUE_DEAD_COMMAND: CommandDefinition = {
@@ -19,6 +22,7 @@ export const QUEUE_DEAD_COMMAND: CommandDefinition = {
   flags: [
     defineCallFlag("--json", null, "print one JSON object per line, with the key and headers", null),
     defineCallFlag("--limit", "NUMBER", "print at most this many", "all"),
+    ...JOB_FILTER_FLAGS,
   ],
   isClient: true,
   examples: [
@@ -28,8 +32,9 @@ export const QUEUE_DEAD_COMMAND: CommandDefinition = {
   run(call) {
     let left = call.values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;
     const format = call.values.isOn("--json") ? toJson : toLine;
+    const filters = readJobFilters(call.values);
     return withQueue(call, async ({ queue }) => {
-      for await (const letter of queue.deadLetters()) {
+      for await (const letter of queue.deadLetters({ ...filters, onSkipped: noteSkipped(call.self) })) {
         await printLines(call.self, [format(letter)]);
         if (--left === 0) break;
       }
@@ -39,13 +44,23 @@ export const QUEUE_DEAD_COMMAND: CommandDefinition = {
 
 export const QUEUE_REDRIVE_COMMAND: CommandDefinition = {
   name: "redrive",
-  summary: "deliver all dead letters again",
-  description: ['Makes every dead letter a message again, with fresh attempts. Prints their number on stderr, as in "redriven=3".'],
+  summary: "deliver dead letters again",
+  description: [
+    'Makes every dead letter a message again, with fresh attempts. Prints their number on stderr, as in "redriven=3".',
+    "With filters, it redrives only the letters that match, and prints the reference of each.",
+  ],
   operands: [QUEUE_OPERAND],
-  flags: [],
+  flags: [...JOB_FILTER_FLAGS, { ...RETRY_FLAG, help: `with a filter: ${RETRY_FLAG.help}` }],
   isClient: true,
-  examples: [{ line: "pico queue redrive emails", description: "retry the dead letters after a fix" }],
-  run: (call) => withQueue(call, async ({ queue }) => call.self.errors.write(`redriven=${await queue.redrive()}\n`)),
+  examples: [
+    { line: "pico queue redrive emails", description: "retry the dead letters after a fix" },
+    { line: "pico queue redrive emails --where '.shop = 7'", description: "retry only those of one shop" },
+  ],
+  run(call) {
+    const filters = readJobFilters(call.values);
+    if (filters !== null) return changeMatches(call, { change: "redriven", filters, state: "dead" });
+    return withQueue(call, async ({ queue }) => call.self.errors.write(`redriven=${await queue.redrive()}\n`));
+  },
 };
 
 function toLine({ label, deadAtMs, attempts, error, body }: DeadLetter): string {

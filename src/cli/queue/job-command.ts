@@ -1,14 +1,13 @@
-/** What the `pico queue` commands with the operands QUEUE and REF share. */
+/** What the `pico queue` commands share that act on the job of a reference, or on those that filters find. */
 import type { PicoJob } from "../../client/queue/job.ts";
 import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
-import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { MatchChanger, type Selection } from "./filters/change-matches.ts";
+import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
-export const JOB_OPERANDS: readonly OperandDefinition[] = [
-  QUEUE_OPERAND,
-  { name: "REF", help: "the job's reference, from pico queue jobs or pico queue send --ref" },
-];
+export const REF_OPERAND: OperandDefinition = { name: "REF", help: "the job's reference, from pico queue jobs or pico queue send --ref" };
+export const JOB_OPERANDS: readonly OperandDefinition[] = [QUEUE_OPERAND, REF_OPERAND];
 
 type UseJob = (job: PicoJob, call: CommandCall) => unknown;
 
@@ -29,4 +28,14 @@ export function forOneJob(name: string, summary: string, text: string, use: UseJ
     examples: [{ line: `pico queue ${name} emails "$ref"`, description: summary }],
     run: (call) => withJob(call, use, retryMs),
   };
+}
+
+/** Cancels or redrives the jobs that filters find. Resolves with the exit code. */
+export async function changeMatches(call: CommandCall, selection: Selection): Promise<number> {
+  let exitCode = 0;
+  const change = async ({ queue }: OpenQueue): Promise<void> => {
+    exitCode = await new MatchChanger(call.self, queue, selection).run();
+  };
+  await withQueue(call, change, new OutageNotice(call.self, readRetryMs(call.values)));
+  return exitCode;
 }

@@ -1,7 +1,6 @@
 /** The `pico queue` commands for single jobs. */
-import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import { JobError } from "../../client/queue/core/job-error.ts";
-import type { JobStatus, PicoJob } from "../../client/queue/job.ts";
+import type { PicoJob } from "../../client/queue/job.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { LISTED_STATES } from "../../wire/jobs.ts";
@@ -11,8 +10,12 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
+import { parseTime } from "../streams/read-flags.ts";
 import { compactJson } from "./exact-json.ts";
-import { forOneJob } from "./job-command.ts";
+import { JOB_FILTER_FLAGS, noteNoMatch, noteSkipped, readJobFilters } from "./filters/filter-flags.ts";
+import { findFinishedJobs } from "./filters/finished-search.ts";
+import { changeMatches, forOneJob, REF_OPERAND, withJob } from "./job-command.ts";
+import { printFinishedJob, printJob } from "./job-lines.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
 const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job, with the key and headers", null);
@@ -27,10 +30,15 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
   {
     name: "jobs",
     summary: "list jobs without leasing them",
-    description: [COLUMNS],
+    description: [
+      COLUMNS,
+      "A job must match all filters. With --state done, they search the stream of the queue's --finished-jobs, oldest first.",
+    ],
     operands: [QUEUE_OPERAND],
     flags: [
       defineCallFlag("--state", "STATE", `one of ${STATES.join(", ")}`, "all but done"),
+      ...JOB_FILTER_FLAGS,
+      defineCallFlag("--since", "TIME", "with --state done and a filter: search from this time on, given as for pico read", null),
       defineCallFlag("--limit", "NUMBER", "print at most this many", "all"),
       JSON_FLAG,
     ],
@@ -38,25 +46,35 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     examples: [
       { line: "pico queue jobs emails --state delayed", description: "show what waits for a retry, and why" },
       { line: "pico queue jobs emails --state done --limit 10", description: "show how the latest ten jobs ended" },
+      { line: "pico queue jobs emails --where '.order = 4711'", description: "find the unfinished jobs and dead letters of one order" },
     ],
-    run(call) {
-      let left = call.values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;
-      const state = call.values.choice("--state", STATES);
-      return withQueue(call, async ({ queue }) => {
-        for await (const job of queue.jobs(state === null ? {} : { state })) {
-          await printJob(call, job);
-          if (--left === 0) break;
-        }
-      });
-    },
+    run: listJobs,
   },
   {
     ...forOneJob("job", "print one job", COLUMNS, describeJob),
     flags: [JSON_FLAG, RETRY_FLAG],
   },
-  forOneJob("cancel", "cancel a job, or discard a dead letter", "A running job loses its lease.", async (job, { self }) => {
-    self.errors.write(`cancelled=${await job.cancel()}\n`);
-  }),
+  {
+    name: "cancel",
+    summary: "cancel jobs, or discard dead letters",
+    description: [
+      "A running job loses its lease.",
+      "With filters instead of REF, it cancels what pico queue jobs lists with the same flags, which includes dead letters. It prints " +
+        'the reference of each, and their number on stderr, as in "cancelled=3".',
+    ],
+    operands: [QUEUE_OPERAND, { ...REF_OPERAND, isOptional: true }],
+    flags: [
+      ...JOB_FILTER_FLAGS,
+      defineCallFlag("--state", "STATE", `with a filter: one of ${LISTED_STATES.join(", ")}`, "all"),
+      RETRY_FLAG,
+    ],
+    isClient: true,
+    examples: [
+      { line: 'pico queue cancel emails "$ref"', description: "cancel a job, or discard a dead letter" },
+      { line: "pico queue cancel emails --state delayed --key anna", description: "cancel the reminders for one customer" },
+    ],
+    run: cancelJobs,
+  },
   forOneJob("retry", "run a delayed job now, or redrive a dead letter", RETRY_TEXT, retryJob),
   {
     ...forOneJob("result", "wait for a job's result", "", printResult, OFFSET_MAX),
@@ -68,6 +86,58 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     flags: [{ ...RETRY_FLAG, defaultText: "no limit" }],
   },
 ];
+
+function listJobs(call: CommandCall): Promise<number> {
+  const { self, values } = call;
+  const limit = values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;
+  const state = values.choice("--state", STATES);
+  const filters = readJobFilters(values);
+  const since = values.text("--since");
+  if (state === "done" && filters !== null) {
+    const sinceMs = since === null ? undefined : parseTime(since, self.clock.nowMs());
+    return withQueue(call, (open) =>
+      printUpTo(limit, findFinishedJobs(self, open, filters, sinceMs), (job) => printFinishedJob(call, job)),
+    );
+  }
+  if (since !== null)
+    throw new PicoError("settings", "--since needs --state done and a filter; add them, or leave it out", { flag: "--since" });
+  return withQueue(call, async ({ queue }) => {
+    const jobs = queue.jobs({ ...filters, ...(state !== null && { state }), onSkipped: noteSkipped(self) });
+    const count = await printUpTo(limit, jobs, (job) => printJob(call, job));
+    if (filters === null || count > 0) return;
+    const note =
+      state === null
+        ? "no unfinished job or dead letter matches; add --state done to look among the finished jobs"
+        : `no ${state} job matches; leave out --state to look in the other states, or use --state done for the finished jobs`;
+    noteNoMatch(self, filters, note);
+  });
+}
+
+/** Returns the number of jobs that it has printed. */
+async function printUpTo<Job>(limit: number, jobs: AsyncIterable<Job>, print: (job: Job) => Promise<unknown>): Promise<number> {
+  let count = 0;
+  for await (const job of jobs) {
+    await print(job);
+    if (++count === limit) break;
+  }
+  return count;
+}
+
+function cancelJobs(call: CommandCall): Promise<number> {
+  const [, ref] = call.operands;
+  const filters = readJobFilters(call.values);
+  const state = call.values.choice("--state", LISTED_STATES);
+  if (ref === undefined) {
+    if (filters !== null) return changeMatches(call, { change: "cancelled", filters, state });
+    throw new PicoError("settings", "missing required argument 'REF'; give a job's reference, or a filter such as --id", { flag: "REF" });
+  }
+  if (filters !== null || state !== null) {
+    throw new PicoError("settings", `REF ${JSON.stringify(ref)} cannot be combined with a filter or --state; use one of them`, {
+      flag: "REF",
+    });
+  }
+  return withJob(call, async (job) => call.self.errors.write(`cancelled=${await job.cancel()}\n`));
+}
 
 async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
   try {
@@ -108,47 +178,4 @@ async function retryJob(job: PicoJob, { self }: CommandCall): Promise<void> {
   if (before?.wait?.type !== "wait") return;
   const names = (before.waits ?? [before.wait]).filter(({ type }) => type === "wait").map(({ name }) => JSON.stringify(name));
   printNote(self, `this has timed out the wait for ${names.join(", ")}; to answer a wait instead, use pico queue signal`);
-}
-
-function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknown> {
-  return printLines(self, [values.isOn("--json") ? toJson(job) : toLine(job)]);
-}
-
-function toJson(job: JobStatus): string {
-  const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message } = job;
-  const { isSnoozed: snoozed, wait, waits, lost, movedTo } = job;
-  const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
-  const payload = message?.payload ?? undefined;
-  return JSON.stringify({
-    ref,
-    state,
-    attempts,
-    dueAt,
-    error,
-    outcome,
-    endedAt,
-    duplicateOf,
-    ...record,
-    payload,
-    snoozed,
-    wait,
-    waits,
-    lost,
-    movedTo,
-    failedStep: job.failedStep,
-    call: job.call,
-    children: job.children,
-    parent: job.parent,
-  });
-}
-
-function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait }: JobStatus): string {
-  const columns = [ref, state, attempts, timeOrDash(dueAtMs), escapeField(error ?? "-"), escapeField(message?.body ?? "-")];
-  if (outcome !== undefined || wait !== undefined) columns.push(outcome ?? "-", timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
-  if (wait !== undefined) columns.push(wait.type, escapeField(wait.name), timeOrDash(wait.untilMs));
-  return columns.join("\t");
-}
-
-function timeOrDash(ms: number | null): string {
-  return ms === null ? "-" : new Date(ms).toISOString();
 }

@@ -65,7 +65,7 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
   let page: SearchPage = { next: "", skipped: 0, records: [] };
   let hasMatch = false;
   while (page.next !== null) {
-    page = await fetchPage(transport, path, page.next);
+    page = await fetchSearchPage(transport, path, page.next);
     const records = page.records.map((item) =>
       item.segment === undefined || part !== null ? readJsonRecord(item) : new TopicRecord(item.segment, readJsonRecord(item)),
     );
@@ -82,7 +82,7 @@ function searchPathOf({ operands, values }: CommandCall): string {
   return withQuery(`/_sys/search${pathOf(parseStreamOperand(operands[0] ?? ""))}`, { ...readPart(values) });
 }
 
-async function fetchPage(transport: Transport, path: string, cursor: string): Promise<SearchPage> {
+export async function fetchSearchPage(transport: Transport, path: string, cursor: string): Promise<SearchPage> {
   const { body } = await transport.request({ method: "GET", path: withQuery(path, { cursor }), isRepeatable: true });
   return JSON.parse(utf8Decoder.decode(body));
 }
@@ -105,7 +105,7 @@ async function reportOpenTransaction(call: CommandCall, settings: ClientSettings
   const path = withQuery(searchPathOf(call), { since: AFTER_ALL_RECORDS });
   let page: SearchPage = { next: "", skipped: 0, records: [] };
   try {
-    while (page.next !== null) page = await fetchPage(transport, path, page.next);
+    while (page.next !== null) page = await fetchSearchPage(transport, path, page.next);
   } catch (error) {
     // The records are printed, also by a node that is too old to search or has since gone down.
     if (isStreamError(error)) return;

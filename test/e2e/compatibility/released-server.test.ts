@@ -3,8 +3,9 @@ import { expect, setDefaultTimeout, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { ANY_PORTS } from "../../support/child-server.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { startServer } from "./checkout.ts";
-import { extractRelease, FIFTH_RELEASE, isReleaseThere } from "./release.ts";
+import { mustRun, pythonWithSources } from "../python/environments.ts";
+import { runPico, startServer, THIS_CHECKOUT } from "./checkout.ts";
+import { extractRelease, FIFTH_RELEASE, isReleaseThere, SIXTH_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
@@ -22,4 +23,37 @@ test.skipIf(!isReleaseThere())("with 0.5.0, a worker stops at its first step, sa
   expect(chargeCount).toBe(0);
   expect(await queue.describe()).toMatchObject({ ready: 1, leased: 0, dead: 0, failed: 0 });
   expect(await queue.receive()).toMatchObject([{ ref, attempt: 1 }]);
+});
+
+const FILTERS_IN_PYTHON = `
+import sys
+from picomq_client import Client, PicoError
+
+queue = Client(sys.argv[1]).queue("orders")
+for method in [queue.jobs, queue.dead_letters]:
+    try:
+        sys.exit(f"the list has yielded {next(method(id='other'))}")
+    except PicoError as error:
+        assert error.code == "unsupported", error
+`;
+
+test.skipIf(!isReleaseThere())("0.6.0 ignores filters, so both clients and the commands refuse its lists", async () => {
+  await using folder = await makeTemporaryFolder();
+  using release = await extractRelease(SIXTH_RELEASE);
+  await using server = await startServer(release.checkout, ["--data-dir", folder.path, ...ANY_PORTS]);
+  const queue = new PicoClient({ url: server.pico }).queue("orders");
+  await queue.create({ leaseMs: 600_000 });
+  await queue.send("dead");
+  await queue.settle({ reject: (await queue.receive()).map(({ receipt }) => ({ receipt, error: "bad" })) });
+  await queue.send("ready");
+
+  for (const list of [queue.jobs({ id: "other" }), queue.deadLetters({ id: "other" })]) {
+    expect(await list.next().catch((error: unknown) => error)).toMatchObject({ code: "unsupported" });
+  }
+  await mustRun([...(await pythonWithSources("compatibility")), "-c", FILTERS_IN_PYTHON, server.pico]);
+  for (const command of ["cancel", "redrive"]) {
+    const result = await runPico(THIS_CHECKOUT, ["queue", command, "orders", "--id", "other", "--endpoint", server.pico]);
+    expect(result).toMatchObject({ exitCode: 1, stdout: "", stderr: expect.stringContaining("the server cannot filter jobs") });
+  }
+  expect(await Array.fromAsync(queue.jobs())).toMatchObject([{ state: "ready" }, { state: "dead" }]);
 });

@@ -79,6 +79,10 @@ test("searches decoded records, and passes none by in silence", async () => {
     .append([framed(id, "tea"), framed(id, "jam"), framed(id)].map((body) => ({ key: framed(keyId, "k"), body })));
   const { output, errors } = await succeed("read /avro --key k --where .item=jam --raw");
   expect([output, errors]).toEqual(['{"item":"jam"}\n', expect.stringContaining("skipped 1 ")]);
+
+  await succeed("queue create avro");
+  const jobs = await succeed("queue jobs avro --key k --where .item=jam --json");
+  expect([JSON.parse(jobs.output).seq, jobs.errors]).toEqual([1, expect.stringContaining("skipped 1 ")]);
 });
 
 test("says how many records it could not read, and why, over all of its requests", async () => {

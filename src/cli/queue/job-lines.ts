@@ -1,0 +1,77 @@
+/** Prints jobs, as columns or as JSON. */
+import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
+import type { JobStatus } from "../../client/queue/job.ts";
+import type { CommandCall } from "../framework/command-definition.ts";
+import { escapeField } from "../output/escaped-bytes.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { compactJson } from "./exact-json.ts";
+import type { FinishedJob } from "./filters/finished-search.ts";
+
+export function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknown> {
+  return printLines(self, [values.isOn("--json") ? toJson(job) : toLine(job)]);
+}
+
+function toJson(job: JobStatus): string {
+  const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message } = job;
+  const { isSnoozed: snoozed, wait, waits, lost, movedTo } = job;
+  const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
+  const payload = message?.payload ?? undefined;
+  return JSON.stringify({
+    ref,
+    state,
+    attempts,
+    dueAt,
+    error,
+    outcome,
+    endedAt,
+    duplicateOf,
+    ...record,
+    payload,
+    snoozed,
+    wait,
+    waits,
+    lost,
+    movedTo,
+    failedStep: job.failedStep,
+    call: job.call,
+    children: job.children,
+    parent: job.parent,
+  });
+}
+
+function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait }: JobStatus): string {
+  const columns = [ref, state, attempts, timeOrDash(dueAtMs), escapeField(error ?? "-"), escapeField(message?.body ?? "-")];
+  if (outcome !== undefined || wait !== undefined) columns.push(outcome ?? "-", timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
+  if (wait !== undefined) columns.push(wait.type, escapeField(wait.name), timeOrDash(wait.untilMs));
+  return columns.join("\t");
+}
+
+/** Prints it like a job that is done, but with its record. The JSON also has its start and its result. */
+export function printFinishedJob({ self, values }: CommandCall, job: FinishedJob): Promise<unknown> {
+  return printLines(self, [values.isOn("--json") ? finishedToJson(job) : finishedToLine(job)]);
+}
+
+function finishedToJson(job: FinishedJob): string {
+  const { ref, attempts, error = null, outcome, startedAtMs: startedAt, endedAtMs: endedAt, duplicateOf, resultJson } = job;
+  const record: object = JSON.parse(encodePicoJsonRecord(job.record));
+  const json = JSON.stringify({ ref, state: "done", attempts, dueAt: null, error, outcome, startedAt, endedAt, duplicateOf, ...record });
+  return resultJson === undefined ? json : `${json.slice(0, -1)},"result":${compactJson(resultJson)}}`;
+}
+
+function finishedToLine({ ref, attempts, error = "-", record, outcome, endedAtMs, duplicateOf = "-" }: FinishedJob): string {
+  return [
+    ref,
+    "done",
+    attempts,
+    "-",
+    escapeField(error),
+    escapeField(record.body ?? "-"),
+    outcome,
+    timeOrDash(endedAtMs),
+    duplicateOf,
+  ].join("\t");
+}
+
+function timeOrDash(ms: number | null): string {
+  return ms === null ? "-" : new Date(ms).toISOString();
+}

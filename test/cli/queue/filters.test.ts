@@ -1,0 +1,176 @@
+/** The filters of `pico queue`, and of the client that it uses. */
+import { afterAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
+import { runProgram } from "../../../src/cli/program.ts";
+import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
+import { type FaultRule, PASS } from "../../client/case-stage.ts";
+import { FaultProxy } from "../../client/fault-proxy.ts";
+import { eventually } from "../../support/eventually.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { FakeProcess } from "../fake-process.ts";
+
+setDefaultTimeout(120_000);
+
+const HOUR_MS = 3_600_000;
+const node = await MemoryNode.start();
+const client = new PicoClient({ url: node.pico });
+afterAll(() => node[Symbol.asyncDispose]());
+
+/** Sends Ctrl-C to the latest command. */
+let interrupt = (): void => {};
+
+async function pico(line: string, rule: FaultRule = () => PASS, overrides: object = {}) {
+  const proxy = await FaultProxy.start(node.pico, rule);
+  const onStopSignal = (listener: () => void): void => {
+    interrupt = listener;
+  };
+  const self = Object.assign(new FakeProcess({ environment: { PICO_ENDPOINT: proxy.url } }), { onStopSignal }, overrides);
+  const exitCode = await runProgram(["queue", ...line.split(" ")], self).finally(() => proxy.close());
+  return { exitCode, output: self.outputText, refs: [...(self.outputText.match(/^\S+/gm) ?? [])], errors: self.errorText };
+}
+
+async function create(name: string, settings: object = {}): Promise<PicoQueue> {
+  const queue = client.queue(name);
+  await queue.create({ leaseMs: HOUR_MS, ...settings });
+  return queue;
+}
+
+async function rejectAll(queue: PicoQueue): Promise<void> {
+  await queue.settle({ reject: (await queue.receive({ max: 100 })).map(({ receipt }) => ({ receipt, error: "bad" })) });
+}
+
+/** The three dead letters have one key, so a redrive takes them in turn. */
+async function createWithLetters(name: string) {
+  const queue = await create(name);
+  const refs = await Promise.all([7, 8, 7].map((shop) => queue.send({ shop }, { key: "anna" })));
+  await rejectAll(queue);
+  return { queue, refs };
+}
+
+test("the lists take each filter, and say what they have skipped and where else to look", async () => {
+  const { queue, refs } = await createWithLetters("listed");
+  const wanted = await queue.send({ shop: 8, name: "A&B" }, { id: "first", key: "ben", headers: [{ name: "region", value: "eu" }] });
+  await queue.send(Buffer.from("plain"));
+  for (const filter of ["--id first", "--key ben", "--text a&b", "--header region=eu", "--where .name~a --where .shop=8"]) {
+    expect((await pico(`jobs listed ${filter}`)).refs).toEqual([wanted]);
+  }
+  expect(await pico("jobs listed --where .shop=8")).toMatchObject({
+    refs: [wanted, refs[1]],
+    errors: expect.stringContaining("among the ready jobs, the filter skipped 1 record: the body is not JSON"),
+  });
+  expect(JSON.parse((await pico("dead listed --where .shop=8 --json")).output).ref).toBe(refs[1]);
+  expect((await pico("jobs listed --text shop=8")).errors).toMatch(/add --state done.*use --where '?.shop=8/s);
+  expect(await pico("jobs listed --state done --id first")).toMatchObject({
+    exitCode: 1,
+    errors: expect.stringContaining("pico queue set listed --finished-jobs /listed/finished"),
+  });
+});
+
+test("the client refuses a filter without a value, and by default warns once of the jobs that it has skipped", async () => {
+  const queue = await create("checked");
+  for (const filters of [{ id: undefined }, { key: "" }, { text: 7 }, { where: [] }, { header: ["a", null] }, { id: "a", wher: ".a=1" }]) {
+    for (const list of [queue.jobs(filters), queue.deadLetters(filters)])
+      await expect(list.next()).rejects.toThrow(/the filter \w+ is|no option/);
+  }
+  for (const body of ["plain", '{"shop":7}', "plain", '{"shop":7}']) await queue.send(Buffer.from(body));
+  using warn = spyOn(console, "warn").mockReturnValue();
+  expect(await Array.fromAsync(queue.jobs({ where: ".shop = 7", pageSize: 1 }))).toHaveLength(2);
+  await queue.deadLetters({ wher: ".shop = 7" }).next();
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("skipped 2 records")], [expect.stringContaining('no option "wher"')]]);
+});
+
+test("a command with a doubtful selection changes nothing", async () => {
+  const { queue, refs } = await createWithLetters("doubtful");
+  for (const flags of ["", " --state dead", " --key=", " --text x --text shop", " --where .shop!=", ` ${refs[0]} --key anna`]) {
+    expect((await pico(`cancel doubtful${flags}`)).exitCode).not.toBe(0);
+  }
+  expect((await pico("redrive doubtful --where=")).exitCode).not.toBe(0);
+  expect(await queue.describe()).toMatchObject({ dead: 3 });
+});
+
+test("a redrive takes each match once and in its key's order, although the jobs die again", async () => {
+  const { queue, refs } = await createWithLetters("redriven");
+  const result = await pico("redrive redriven --where .shop=7", () => rejectAll(queue).then(() => PASS));
+  expect(result).toMatchObject({ exitCode: 0, refs: [refs[0], refs[2]], errors: "redriven=2\n" });
+  expect(await queue.describe()).toMatchObject({ ready: 1, dead: 2 });
+});
+
+test("a redrive does not wake a job that someone else has redriven meanwhile", async () => {
+  const { queue, refs } = await createWithLetters("raced");
+  const { errors } = await pico("redrive raced --where .shop=8", async ({ target }) => {
+    if (!target.endsWith(refs[1])) return PASS;
+    await queue.job(refs[1]).retry();
+    await queue.settle({ snooze: (await queue.receive()).map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) });
+    return PASS;
+  });
+  expect(errors).toBe("redriven=0\npico: 1 of 1 matching jobs had already left the dead letters\n");
+  expect(await queue.describe()).toMatchObject({ delayed: 1 });
+});
+
+test("a cancel finds a job whose delay ends between the lists of two states, and goes on if its output is closed", async () => {
+  const { queue, refs } = await createWithLetters("cancelled");
+  const waking = await queue.send({ shop: 7 }, { delayMs: HOUR_MS });
+  const result = await pico("cancel cancelled --where .shop=7", async ({ target }) => {
+    if (target.includes("state=leased")) await queue.job(waking).retry();
+    return PASS;
+  });
+  expect([result.refs.sort(), result.errors]).toEqual([[refs[0], refs[2], waking], "cancelled=3\n"]);
+
+  await Promise.all(Array.from({ length: 40 }, () => queue.send({ shop: 8 })));
+  const output = { write: () => Promise.reject(new OutputClosed()) };
+  expect((await pico("cancel cancelled --state ready --where .shop=8", undefined, { output })).errors).toBe("cancelled=40\n");
+  expect(await queue.describe()).toMatchObject({ ready: 0, delayed: 0, dead: 1 });
+});
+
+test("an interrupt waits for the job in progress, and prints what was done", async () => {
+  const { queue, refs } = await createWithLetters("interrupted");
+  const result = await pico("redrive interrupted --key anna", ({ method }) => {
+    if (method === "POST") interrupt();
+    return PASS;
+  });
+  const errors = "redriven=1\npico: 2 of 3 matching jobs had not been reached when the command stopped\n";
+  expect(result).toMatchObject({ exitCode: 130, refs: [refs[0]], errors });
+  expect(await queue.describe()).toMatchObject({ ready: 1, dead: 2 });
+});
+
+test("a failure stops the command, which prints what was done", async () => {
+  const { refs } = await createWithLetters("failing");
+  const conflict = { kind: "answer", status: 409, body: '{"error":"conflict","message":"no room"}' } as const;
+  const result = await pico("redrive failing --key anna", ({ target }) => (target.includes(`${refs[1]}/retry`) ? conflict : PASS));
+  expect(result).toMatchObject({ exitCode: 1, refs: [refs[0]] });
+  expect(result.errors).toMatch(/^redriven=1\n.*1 of 3 .* request failed\n.*1 of 3 .* not been reached.*\n.*no room/);
+});
+
+test("with --state done, the filters apply to this queue's finished jobs as they were sent", async () => {
+  const queue = await create("orders", { finishedJobs: "/finished" });
+  const other = await create("refunds", { finishedJobs: "/finished" });
+  const body = '{"order":9007199254740993,"the items":[{"name":"tea and jam"}]}';
+  const options = { id: "first", key: "anna", headers: [{ name: "region", value: "eu" }], output: true };
+  const wanted = await queue.send(Buffer.from(body), options);
+  const plain = await queue.send(Buffer.from("plain text"));
+  await queue.send("x".repeat(1_100_000));
+  await other.send(Buffer.from(body), options);
+  for (const each of [queue, other]) await each.work(() => "paid", { untilEmpty: true });
+  await eventually(
+    "the ends are appended",
+    async () => (await Array.fromAsync(client.topic("/finished").records({ live: "off" }))).length === 4,
+  );
+
+  const find = (filter: string) => pico(`jobs orders --state done ${filter}`);
+  for (const filter of [
+    "--id first",
+    "--key anna --since 1d",
+    "--text JAM",
+    "--header region",
+    '--where .order>1&&."the\\u0020items"[0].name~"tea"',
+  ]) {
+    expect((await find(filter)).refs).toEqual([wanted]);
+  }
+  expect(JSON.parse((await find("--id first --json")).output)).toMatchObject({ ref: wanted, outcome: "succeeded", body, result: "paid" });
+  expect((await find("--text plain")).output).toStartWith(`${plain}\tdone\t1\t-\t-\tplain text\tsucceeded\t`);
+  for (const filter of ["--text succeeded", "--where .attempts=1"]) {
+    expect(await find(filter)).toMatchObject({ output: "", errors: expect.stringMatching(/body of 1 of the jobs.*no job in \/finished/s) });
+  }
+  expect((await find("--id first --since 2999-01-01T00:00:00Z")).output).toBe("");
+  expect((await find("--header pico-output")).errors).toContain("keeps no pico-* headers");
+});
