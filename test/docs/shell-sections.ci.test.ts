@@ -48,6 +48,7 @@ testOnNode("only the selected dead letters are redriven", async (machine) => {
 
   await expectAsShown(machine, "guides/dead-letters.md", "Redriving some of them");
   expect((await refunds.job(selected).describe()).state).toBe("ready");
+  await expectAsShown(machine, "guides/dead-letters.md", "Redriving by error");
 });
 
 testOnNode("a waiting workflow is found and approved", async (machine) => {

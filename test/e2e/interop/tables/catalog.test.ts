@@ -8,16 +8,18 @@ import { formatToken, generateToken } from "../../../../src/domain/auth/token-fo
 import { systemRandom } from "../../../../src/lib/random.ts";
 import { readColumns } from "../../../../src/services/export/formats/column-list.ts";
 import { cleanEnvironment } from "../../../support/clean-environment.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { freePorts, NodeProcess } from "../../cluster/node-process.ts";
 import { program } from "../../cluster/test-node.ts";
 import { run } from "../files/python.ts";
-import { installPyIceberg, READERS, readTable } from "./readers.ts";
+import { installPyIceberg, installReader, READERS, readTable } from "./readers.ts";
 import { ADDED_COLUMNS, bodyOf, COLUMNS, expectationsOf } from "./rows.ts";
 
 const GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/tables.md")).text();
 const CATALOG_GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/table-catalog.md")).text();
+const JOBS_GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/finished-jobs.md")).text();
 const BATCH_RECORDS = 100;
 const START_MS_MAX = 120_000;
 
@@ -31,6 +33,16 @@ async function startNode(directory: string, flags: readonly string[]) {
   return { url: `http://127.0.0.1:${ports.pico}`, [Symbol.asyncDispose]: async () => void (await node.kill()) };
 }
 
+/** Returns what the commands have written to stdout and stderr. */
+async function runInShell(commands: string, directory: string, url: string): Promise<string> {
+  writeFileSync(join(directory, "pico"), `#!/bin/sh\nexec "${program.join('" "')}" "$@"\n`, { mode: 0o755 });
+  const env = { ...cleanEnvironment(), PATH: `${directory}:${process.env.PATH}`, PICO_ENDPOINT: url };
+  const shell = Bun.spawn(["bash", "-ec", `exec 2>&1\n${commands}`], { env });
+  const output = await shell.stdout.text();
+  expect(await shell.exited, output).toBe(0);
+  return output;
+}
+
 test("the guide leads from kcat to PyIceberg", async () => {
   await using folder = await makeTemporaryFolder();
   const kafka = `127.0.0.1:${await freePort()}`;
@@ -41,9 +53,7 @@ test("the guide leads from kcat to PyIceberg", async () => {
       .replace("http://127.0.0.1:4437", node.url);
   // The rest needs DuckDB's shell.
   const [commands = ""] = blockOf(GUIDE, "sh").split(/^duckdb/m);
-  writeFileSync(join(folder.path, "pico"), `#!/bin/sh\nexec "${program.join('" "')}" "$@"\n`, { mode: 0o755 });
-  const env = { ...cleanEnvironment(), PATH: `${folder.path}:${process.env.PATH}`, PICO_ENDPOINT: node.url };
-  const output = await Bun.spawn(["bash", "-ec", `exec 2>&1\n${commands}`], { env }).stdout.text();
+  const output = await runInShell(commands, folder.path, node.url);
   const linesOf = (text: string): string[] => text.replaceAll(/\/[0-9a-f]{8}-\d+$/gm, "/ID").split("\n");
   const shown = linesOf(commands).flatMap((line) => (line.startsWith("#> ") ? [line.slice("#> ".length)] : []));
   expect(shown).toHaveLength(2);
@@ -51,6 +61,30 @@ test("the guide leads from kcat to PyIceberg", async () => {
   expect(await run([await installPyIceberg(), "-c", blockOf(CATALOG_GUIDE, "python")])).toContain(
     'value: [["{"page":"/pricing","user":{"id":7}',
   );
+});
+
+test("the guide to finished jobs leads from the setting to DuckDB", async () => {
+  await using folder = await makeTemporaryFolder();
+  await using node = await startNode(folder.path, []);
+  const [setUp = "", ...commands] = Array.from(JOBS_GUIDE.matchAll(/^```sh\n(.*?)^```$/gms), ([, block = ""]) => block);
+  await runInShell(setUp, folder.path, node.url);
+  const stream = new PicoClient({ url: node.url }).topic("/orders/finished");
+  const readJobs = () => Array.fromAsync(stream.records({ live: "off" }), (record) => record.json());
+  await eventually("the four jobs are in the stream", async () => (await readJobs()).length === 4);
+  const output = await runInShell(commands.join(""), folder.path, node.url);
+  expect(output.split("\n", 2).map((line) => `#> ${line.trim()}`)).toEqual(JOBS_GUIDE.match(/^#> .*/gm));
+
+  const query = /^```sql\n(.*?)^```$/ms.exec(JOBS_GUIDE)?.[1]?.replace("http://127.0.0.1:4437", node.url) ?? "";
+  const rows = await run(["env", "TZ=UTC", await installReader("duckdb"), join(import.meta.dir, "query_catalog.py"), query]);
+  // The jobs may have run around midnight.
+  const byDay = Map.groupBy(await readJobs(), ({ endedAtMs }) => new Date(endedAtMs).toISOString().split("T")[0]);
+  const expected = Array.from(byDay, ([day, jobs]) => ({
+    day,
+    jobs: jobs.length,
+    failure_rate: jobs.filter(({ body }) => body.order === 4711).length / jobs.length,
+    p95_ms: Math.max(...jobs.map(({ startedAtMs, endedAtMs }) => endedAtMs - startedAtMs)),
+  }));
+  expect(JSON.parse(rows)).toEqual(expected);
 });
 
 describeOnMinio("with a token, after a kill", (minio) => {

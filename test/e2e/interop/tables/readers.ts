@@ -32,6 +32,10 @@ export function installPyIceberg(): Promise<string> {
   return installPython("pyiceberg-python", join(import.meta.dir, "requirements.txt"));
 }
 
+export function installReader(reader: "duckdb" | "spark"): Promise<string> {
+  return installPython(`${reader}-iceberg-python`, join(import.meta.dir, `requirements-${reader}.txt`));
+}
+
 async function commandOf(reader: Reader): Promise<string[]> {
   if (reader === "java") {
     const classPath = join(await jarsOf("iceberg", ARTIFACTS), "*");
@@ -39,7 +43,7 @@ async function commandOf(reader: Reader): Promise<string[]> {
   }
   const script = [join(import.meta.dir, "read_table.py"), reader];
   if (reader === "pyiceberg") return [await installPyIceberg(), ...script];
-  const python = await installPython(`${reader}-iceberg-python`, join(import.meta.dir, `requirements-${reader}.txt`));
+  const python = await installReader(reader);
   return reader === "spark"
     ? ["env", `ICEBERG_JARS=${await jarsOf("iceberg-spark", SPARK_ARTIFACTS)}`, python, ...script]
     : [python, ...script];
