@@ -7,13 +7,15 @@ import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import { breakSince, isRestoreOrAcceptedLoss, mayHaveLostRecords } from "../../coordination/history-break.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
+import { firstOriginOfEntry } from "../endings/ending-job.ts";
 import { queueOfStream } from "../queue-service.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
 import type { QueueRecord } from "../state/record.ts";
 import { QueueState } from "../state/state.ts";
-import { stepStreamPrefix } from "../steps/step-format.ts";
+import { stepStreamName, stepStreamPrefix } from "../steps/step-format.ts";
 import { wakeAll } from "../steps/waits.ts";
 import { forgetPurgePoints } from "../trimming/purge-points.ts";
 import { openQueueLog } from "./queue-log.ts";
@@ -73,11 +75,24 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   if (mayHaveMissedCalls && metadata.view.listStreams(stepStreamPrefix(log.streamId), null, 1).length > 0) {
     state.configure({ ...state.config, hasCalls: true });
   }
-  if (isRestoreOrAcceptedLoss(historyBreak) || state.config.isWakingAll) {
+  const isRestored = isRestoreOrAcceptedLoss(historyBreak) || (historyBreak !== "none" && hasLostCalls(metadata.view, log.streamId, state));
+  if (isRestored || state.config.isWakingAll) {
     for (const _ of wakeAll(state, time.nowMs())) await store();
   }
   await store();
   return { log, state, ledger, time, versions };
+}
+
+/**
+ * A restore with other tools looks like a crash, but lacks the streams that were created during the backup. A call has no timeout, so a
+ * parent whose steps are among them would sleep although nothing follows its children.
+ */
+function hasLostCalls(view: View, queueId: number, state: QueueState): boolean {
+  if (!state.config.hasCalls) return false;
+  return state.entries.all().some((entry) => {
+    const first = entry.isSnoozed && entry.traits?.call !== undefined ? firstOriginOfEntry(state, entry) : null;
+    return first !== null && view.streamByName(stepStreamName(queueId, first)) === null;
+  });
 }
 
 function settingsLost(streamName: string): PicoError {
