@@ -1,4 +1,5 @@
 /** Compares all that a queue shows with the model: its counts, its lists, each job's lookup, and what a job's followers see. */
+import { checkFamily } from "./calls/steps.ts";
 import { expectEqual, fail } from "./difference.ts";
 import { checkSteps, checkWait } from "./job-steps.ts";
 import { ENDS } from "./rules.ts";
@@ -7,7 +8,8 @@ const LISTED = ["ready", "leased", "delayed", "dead"];
 
 export async function checkCounts(api, queue) {
   const description = await api.call("GET", "");
-  expectEqual("a queue is not stalled", queue.name, description.stalled, null);
+  const mayBeStalled = api.node.failingAppends !== null && queue.settings.finishedJobs !== null;
+  if (!mayBeStalled) expectEqual("a queue is not stalled", queue.name, description.stalled, null);
   for (const state of LISTED) expectEqual(`the count of ${state}`, queue.name, description[state], queue.inState(state).length);
   for (const [total, count] of Object.entries(queue.totals)) expectEqual(`the total of ${total}`, queue.name, description[total], count);
 }
@@ -33,6 +35,7 @@ export async function checkLookup(api, queue, job) {
   if (!mayNotKnowOfLoss) expectEqual("whether a job shows as lost", subject, found.lost === true, job.end === "lost");
   if (!queue.hasOldCopies) expectEqual("where a job has moved", subject, found.movedTo, queue.movedCopyOf(job)?.ref);
   checkWait(queue, job, found);
+  checkFamily(queue, job, found);
   const mayBeForgotten = outcome === null && queue.steps.ownerOf(job) === null;
   if (job.duplicateOf !== undefined && !mayBeForgotten)
     expectEqual("a duplicate's original", subject, found.duplicateOf, job.duplicateOf.ref);
@@ -47,7 +50,7 @@ export async function checkWaiter(api, queue, job) {
     fail("a job keeps its reports", `${job.name} in "${queue.name}" has ${reportCount} of ${followed.reportCount}`);
   }
   if (hasLeftAsLetter(queue, followed) && end?.type === "dead") return;
-  expectEqual(`the waiter of a ${job.end ?? job.state} job`, `${job.name} in "${queue.name}"`, end?.type ?? null, endOf(queue, job));
+  expectEqual(`the waiter of a ${job.end ?? job.state} job`, `${job.name} in "${queue.name}"`, end?.type ?? null, queue.endOfOutput(job));
 }
 
 /** What a page gets that reads the job's output stream, which does not involve the queue. */
@@ -62,7 +65,7 @@ export async function checkPage(api, queue, job) {
   expectEqual(`the output of a ${job.end ?? job.state} job stays`, subject, status, 200);
   const last = body.length === 0 ? null : JSON.parse(body.at(-1).body);
   const law = `the page of a ${queue.isDeleted ? "deleted queue's" : (job.end ?? job.state)} job`;
-  const expected = endOf(queue, job);
+  const expected = queue.endOfOutput(job);
   const isClosed = headers.get("pico-closed") === "true";
   if (expected === null) {
     if (isClosed) fail(law, `${subject} has not ended, but its stream is closed with ${JSON.stringify(last)}`);
@@ -99,12 +102,4 @@ function hasLeftAsLetter(queue, job) {
 
 function outcomeOf(queue, { end }) {
   return end === null || queue.settings.historyMax === 0 ? null : ENDS[end].outcome;
-}
-
-/** Returns the type of the event that ends a job's output, or null if it has not ended. */
-function endOf(queue, job) {
-  const followed = job.original ?? job;
-  if (followed.hasResult && !followed.hasOutputExpired) return "result";
-  const state = queue.isDeleted ? "done" : queue.stateOf(followed);
-  return { dead: "dead", done: "removed" }[state] ?? null;
 }

@@ -20,7 +20,7 @@ export const JOB_STEPS = {
     if (response === null) return;
     expectEqual("no step starts after a cancel or a lost lease", job.name, response.status, expected.status);
     expectEqual("whether a step is stored", job.name, response.stored, expected.stored);
-    expectEqual("a stored value never changes", job.name, withoutTimes(response.steps), expected.steps);
+    expectEqual("a stored value never changes", job.name, withoutAdditions(response.steps), expected.steps);
   },
 
   async signal(session, { api, queue, job }, { name, value }) {
@@ -31,11 +31,15 @@ export const JOB_STEPS = {
   },
 };
 
+export async function readSteps(api, job) {
+  const { steps } = await api.call("GET", `/messages/${job.ref}/steps`);
+  return withoutAdditions(steps);
+}
+
 export async function checkSteps(api, queue, job) {
   if (queue.hasOldCopies) return;
-  const { steps } = await api.call("GET", `/messages/${job.ref}/steps`);
   const law = `the steps of a ${job.end ?? job.state} job`;
-  expectEqual(law, `${job.name} in "${queue.name}"`, withoutTimes(steps), queue.steps.recordsOf(job));
+  expectEqual(law, `${job.name} in "${queue.name}"`, await readSteps(api, job), queue.steps.recordsOf(job));
 }
 
 /** `found` is the job's lookup. A queue learns what a job waits for from its worker's requests. */
@@ -67,6 +71,9 @@ export async function checkStoredSteps(session) {
   }
 }
 
-function withoutTimes(steps) {
-  return steps.map(({ atMs: _atMs, ...step }) => step);
+/** The server adds a time to each record, and the id of the children's queue to a call. */
+function withoutAdditions(steps) {
+  return steps.map(({ atMs: _atMs, ...step }) =>
+    step.type === "call" ? { ...step, value: { queue: step.value.queue, refs: step.value.refs } } : step,
+  );
 }

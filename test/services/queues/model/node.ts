@@ -4,6 +4,7 @@ import { SqsStats } from "../../../../src/api/sqs/server/stats.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../../src/domain/limits.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
+import { PicoError, unavailable } from "../../../../src/lib/errors.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings } from "../../../../src/node/core/options.ts";
@@ -51,44 +52,65 @@ class CrashingWal extends WalStoreWrapper {
   }
 }
 
-export class ModelNode {
+/** What the nodes of a cluster share. */
+export class Site {
   readonly clock = new WatchedClock();
+  readonly store = new MemoryObjectStore(this.clock);
+  database = new MemoryDatabase(this.clock);
+  /** The transport between the nodes, if there are several. */
+  peers = undefined;
+  startCount = 0;
+}
+
+export class ModelNode {
   /** The node crashes at this many more edges of WAL writes. Each write has two: before it is stored, and after. */
   crashesIn = Number.POSITIVE_INFINITY;
   isDown = true;
   /** From now on until the next start, no write of the WAL is stored or gets a response. */
   isWalStalled = false;
-  readonly #store = new MemoryObjectStore(this.clock);
-  readonly #database = new MemoryDatabase(this.clock);
-  #starts = 0;
+  /** The queues' appends to this `stream` fail, also after a restart. With `isStored`, they do so after the records are stored. */
+  failingAppends = null;
   #edges = 0;
   #core;
   #listeners;
   #stopping;
   #failure = null;
 
-  constructor(private readonly settings: Partial<NodeCoreSettings> = {}) {}
+  constructor(
+    private readonly settings: Partial<NodeCoreSettings> = {},
+    private readonly site = new Site(),
+  ) {}
+
+  get clock() {
+    return this.site.clock;
+  }
+
+  get core() {
+    return this.#core;
+  }
 
   async start() {
-    const { clock } = this;
+    const { clock, site } = this;
     this.crashesIn = Number.POSITIVE_INFINITY;
     this.isDown = false;
     this.isWalStalled = false;
-    this.#starts += 1;
+    site.startCount += 1;
     clock.stall(START_MS);
     this.#stopping = new AbortController();
-    const random = new SeededRandom(this.#starts);
+    const random = new SeededRandom(site.startCount);
     const core = await NodeCore.open({
       clock,
       random,
       log: silentLog,
-      sql: new MemorySqlStore(this.#database),
-      store: this.#store,
-      wal: new CrashingWal(new ObjectWal(this.#store, "c"), () => this.#passEdge()),
+      sql: new MemorySqlStore(site.database),
+      store: site.store,
+      wal: new CrashingWal(new ObjectWal(site.store, "c"), () => this.#passEdge()),
       settings: coreSettings(this.settings),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
+      peers: site.peers,
     });
     this.#core = core;
+    this.#interceptAppends(core.cluster);
     const fail = (error) => {
       this.#failure ??= error;
     };
@@ -97,7 +119,18 @@ export class ModelNode {
     const base = testContext(core.streams, this.#stopping.signal, { clock, router, committed });
     const context = { ...base, random, topics, payloads, queues, groups, files, holds, onInvariantBroken: fail };
     this.#listeners = { pico: createPicoListener(context), sqs: buildSqsListener(core, context, REQUEST_BYTES_DEFAULT, new SqsStats()) };
-    await this.finish(core.start(NO_ADDRESSES));
+    const pico = site.peers === undefined ? null : `http://node-${this.settings.nodeId}`;
+    await this.finish(core.start({ ...NO_ADDRESSES, pico }));
+  }
+
+  #interceptAppends(cluster) {
+    const append = cluster.append.bind(cluster);
+    cluster.append = async (name, ...rest) => {
+      if (name !== this.failingAppends?.stream) return append(name, ...rest);
+      if (!this.failingAppends.isStored) throw unavailable("the owner is not responding");
+      await append(name, ...rest);
+      throw new PicoError("unknown_outcome", "the response was lost");
+    };
   }
 
   /** Changes whenever a stream may have. */
@@ -117,6 +150,13 @@ export class ModelNode {
   stepStreamOf(queue, ref) {
     const { streamId } = this.#core.metadata.view.streamByName(`queue ${queue}`);
     return `steps ${streamId.toString(36)}${ref.slice(ref.indexOf("-"))}`;
+  }
+
+  /** Works for a hidden stream too, and involves no queue. Returns 0 if the stream does not exist. */
+  async tailOf(name) {
+    const { metadata, cluster } = this.#core;
+    const entry = metadata.view.streamByName(name);
+    return entry === null ? 0 : (await this.finish(cluster.tails([entry.streamId]))).get(entry.streamId);
   }
 
   async upload() {
@@ -171,6 +211,12 @@ export class ModelNode {
     this.clock.stall(durationMs);
     await this.clock.advance(0);
     await this.settle();
+  }
+
+  /** Like `jump`, but throws as a request does if the node crashes. */
+  async pass(durationMs) {
+    await this.jump(durationMs);
+    if (this.isDown) throw new Crashed();
   }
 
   #passEdge() {

@@ -57,7 +57,12 @@ export const SET_UPS = [
   { source: "topic", ordered: true, retention: true, letters: "trims" },
 ];
 
-export const MORE_SET_UPS = [{ source: "own" }, { source: "stream", letters: "trims" }, { source: "own", twin: "shared letters" }];
+export const MORE_SET_UPS = [
+  { source: "own" },
+  { source: "stream", letters: "trims" },
+  { source: "own", twin: "shared letters" },
+  { source: "own", letters: "trims", finished: "stream" },
+];
 
 /** Yields each place with each ending, with and without a restart between them. */
 export function* placesAndEndings(setUp) {

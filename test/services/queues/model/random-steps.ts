@@ -1,4 +1,6 @@
 /** Chooses the next step of a random sequence. It looks at the model, so that most steps meet a job in a state where they matter. */
+import { planFamily } from "./calls/random-families.ts";
+import { FINISHED_STREAMS } from "./finished/rules.ts";
 import { HOUR_MS, LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
 
 /** The model lets a job's output expire only in a weekend, so the waits must add up to less than a day. */
@@ -49,6 +51,13 @@ const WEIGHTS = {
   await: 1,
   check: 1,
   checkStoredSteps: 1,
+  purgeUnread: 3,
+  setFinished: 6,
+  appendFinished: 10,
+  blockFinished: 6,
+  unblockFinished: 2,
+  checkFinished: 3,
+  family: 40,
 };
 const WEIGHTS_SUM = Object.values(WEIGHTS).reduce((sum, weight) => sum + weight);
 
@@ -62,7 +71,12 @@ const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", 
 const OF_JOBS = ["signal", "follow", "cancel", "runNow", "trim", "lookUp", "await"];
 const OF_GROUP = ["joinGroup", "commit", "leaveGroup", "deleteGroup"];
 const OF_THINNING = ["churn", "loseAck"];
+const OF_FINISHED = ["purgeUnread", "setFinished", "appendFinished", "blockFinished", "unblockFinished", "checkFinished"];
 const MAY_CRASH = [
+  "call",
+  "purgeUnread",
+  "setFinished",
+  "appendFinished",
   "commit",
   "send",
   "receive",
@@ -93,9 +107,12 @@ export class RandomSteps {
       const step = this.#planned.shift() ?? this.#tryStep();
       if (step === null) continue;
       if (step.do === "send" && this.#planned.length === 0) this.#planned = this.#sequelsOf(step).filter(() => !this.#oneIn(8));
-      const crashAt = MAY_CRASH.includes(step.do) && this.#oneIn(12) ? 1 + this.random.below(6) : undefined;
+      const { finished, calls } = this.session.setUp;
+      const mayCrash = MAY_CRASH.includes(step.do);
+      const crashAt = mayCrash && this.#oneIn(step.do === "appendFinished" ? 2 : 12) ? 1 + this.random.below(6) : undefined;
+      const thenCrashes = mayCrash && (finished || calls) ? this.#sometimes(12, true) : undefined;
       // Through JSON, the step loses the members that are undefined.
-      return JSON.parse(JSON.stringify({ ...step, crashAt }));
+      return JSON.parse(JSON.stringify({ ...step, crashAt, thenCrashes }));
     }
   }
 
@@ -142,7 +159,7 @@ export class RandomSteps {
       return left < 0;
     });
     const { queues } = this.session.world;
-    const isOfMain = ["send", "churn", "schedule", ...OF_GROUP].includes(kind) || !this.#oneIn(3);
+    const isOfMain = ["send", "churn", "family", "schedule", ...OF_GROUP].includes(kind) || !this.#oneIn(3);
     const queue = isOfMain ? queues.get("jobs") : random.pick([...queues.values()]);
     const members = this.#membersOf(kind, queue);
     return members === null ? null : { do: kind, queue: queue.name === "jobs" ? undefined : queue.name, ...members };
@@ -153,6 +170,9 @@ export class RandomSteps {
     const via = queue.settings.ordered ? undefined : this.#sometimes(8, "sqs");
     if (OF_GROUP.includes(kind) && !this.session.setUp.group) return null;
     if (OF_THINNING.includes(kind) && !this.session.setUp.thins) return null;
+    if (OF_FINISHED.includes(kind) && !this.session.setUp.finished) return null;
+    // The docs leave open when a parent or a child has ended whose letter a dead-letter queue has taken.
+    if (this.session.setUp.calls && (queue.name === "letters" || kind === "moveBack")) return null;
     if (kind === "exchange") return this.#exchange(queue);
     if (OF_DELIVERIES.includes(kind)) return this.#settlement(kind, queue);
     if (OF_JOBS.includes(kind)) {
@@ -165,6 +185,12 @@ export class RandomSteps {
         return this.#send(via);
       case "churn":
         return this.#churn();
+      case "family":
+        return this.session.setUp.calls ? this.#family(queue) : null;
+      case "setFinished":
+        return { stream: random.pick([null, ...FINISHED_STREAMS].filter((stream) => stream !== queue.settings.finishedJobs)) };
+      case "blockFinished":
+        return { isStored: this.#sometimes(3, true) };
       case "resend":
         return this.session.senders.waiting.length > 0 ? {} : null;
       case "commit":
@@ -209,8 +235,23 @@ export class RandomSteps {
     return { do: "send", name: job, key: "a", delayMs: toSleep.length === 0 ? VERY_LONG_MS : undefined };
   }
 
-  #send(via) {
+  /** Plans a call by a running job or a new one, and returns the first step. */
+  #family(queue) {
+    const running = queue.inState("leased").find(() => this.#oneIn(2));
+    const job = running?.name ?? this.#nextName();
+    const start = running === undefined ? [{ do: "send", name: job }, { do: "receive" }] : [];
+    this.#planned = [...start, ...planFamily(this.random, { job }, () => this.#nextName())];
+    return this.#planned.shift();
+  }
+
+  /** A job's name is also its body. A finished job's record embeds a body that is JSON, and must not embed one that only looks like it. */
+  #nextBody() {
     const name = this.#nextName();
+    return this.session.setUp.finished ? this.random.pick([name, name, `["${name}"]`, `"${name}","outcome":"forged"`]) : name;
+  }
+
+  #send(via) {
+    const name = this.#nextBody();
     if (via !== undefined) return { name, via };
     const id = this.#sometimes(2, "x", "y");
     const unique = this.#sometimes(6, "u");
@@ -267,6 +308,6 @@ export class RandomSteps {
       { paused: !settings.paused },
     ];
     const deadLetters = settings.deadLetters === usual ? "/other-dead" : usual;
-    return this.random.pick(name === "jobs" ? [...changes, { deadLetters }, { deadLetters }] : changes);
+    return this.random.pick(name === "jobs" && !this.session.setUp.calls ? [...changes, { deadLetters }, { deadLetters }] : changes);
   }
 }

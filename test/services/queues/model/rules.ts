@@ -131,6 +131,14 @@ export class QueueModel {
     return others.filter(isInSameRing).filter(mayBeLater).length >= this.settings.historyMax;
   }
 
+  /** Returns the type of the event that ends a job's output, or null if it has not ended. */
+  endOfOutput(job) {
+    const followed = job.original ?? job;
+    if (followed.hasResult && !followed.hasOutputExpired) return "result";
+    const state = this.isDeleted ? "done" : this.stateOf(followed);
+    return { dead: "dead", done: "removed" }[state] ?? null;
+  }
+
   isSnoozed(job) {
     return this.stateOf(job) === "delayed" && job.delivery?.isSnoozed === true;
   }
@@ -190,9 +198,11 @@ export class QueueModel {
   }
 
   /** Returns the status of the report. A result counts even if the job has been delivered again. */
-  report(job, delivery, isResult) {
+  report(job, delivery, result) {
+    const isResult = result !== undefined;
     if (isResult ? !this.isOfCurrentRun(job, delivery) : job.delivery !== delivery) return "stale";
     job.hasResult ||= isResult;
+    job.result ??= result;
     return job.hasResult ? "finished" : "running";
   }
 
@@ -348,7 +358,10 @@ export class QueueModel {
     if (job.isWithdrawn) this.#end(job, "withdrawn");
     else if (job.hasResult) this.#end(job, "succeeded");
     else if (job.record.isRemoved) this.#end(job, "lost");
-    else Object.assign(job, { state: "dead", isFinished: true, delivery: null, unique: null, letter: null });
+    else {
+      this.world.finished.noteEnd(this, job, "dead");
+      Object.assign(job, { state: "dead", isFinished: true, delivery: null, unique: null, letter: null });
+    }
   }
 
   #end(job, kind) {
@@ -357,6 +370,7 @@ export class QueueModel {
       this.keyHolds.set(job.delivery, { key: job.key, untilMs: Math.min(job.dueAtMs, this.world.nowMs + KEY_HOLD_MS_MAX) });
     }
     const end = job.hasResult && ENDS[kind].resultWins ? "succeeded" : kind;
+    this.world.finished.noteEnd(this, job, end);
     Object.assign(job, { state: "done", isFinished: true, end, endedAtMs: this.world.nowMs, delivery: null, unique: null });
     if (end in this.totals) this.totals[end] += 1;
     if (!ENDS[end].freesId) return;

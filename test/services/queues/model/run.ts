@@ -1,13 +1,17 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--no-table | --half-table | --every-set-up]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|cluster] [--no-table | --half-table | --every-set-up]
  *
- * The table runs in two set-ups, or in five with `--every-set-up`. It has each place with each ending twice, with and without a restart
+ * The table runs in two set-ups, or in six with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.
+ *
+ * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, or three nodes.
  */
 import { parseArgs } from "node:util";
 import { closeSuite } from "../../../support/test-report.ts";
+import { FAMILY_ENDINGS, WITH_CALLS } from "./calls/endings.ts";
+import { RESTORE_SET_UPS, restoreSequences } from "./cluster/restores.ts";
 import { MORE_SET_UPS, placesAndEndings, SET_UPS } from "./places.ts";
 import { coverage, formatFailure, runSeed, runSteps, shorten } from "./search.ts";
 
@@ -15,6 +19,7 @@ const { values } = parseArgs({
   options: {
     seeds: { type: "string", default: "300" },
     from: { type: "string", default: "1" },
+    with: { type: "string" },
     "no-table": { type: "boolean" },
     "half-table": { type: "boolean" },
     "every-set-up": { type: "boolean" },
@@ -46,13 +51,20 @@ for (const [setUpIndex, setUp] of setUps.entries()) {
   const table = [...placesAndEndings(setUp)];
   for (const { name, steps } of values["half-table"] ? table.filter(isInTurn) : table) await judge(name, await runSteps(setUp, steps));
 }
+if (values["every-set-up"]) {
+  for (const { name, steps } of FAMILY_ENDINGS.flat()) await judge(name, await runSteps(WITH_CALLS, steps));
+  for (const setUp of RESTORE_SET_UPS) {
+    for (const { name, steps } of restoreSequences()) await judge(name, await runSteps(setUp, steps));
+  }
+}
+const withFlag = values.with === undefined ? "" : ` --with ${values.with}`;
 const first = Number(values.from);
 for (let seed = first; seed < first + Number(values.seeds); seed++) {
   await judge(
-    `seed ${seed}; repeat it with: bun test/services/queues/model/run.ts --no-table --from ${seed} --seeds 1`,
-    await runSeed(seed),
+    `seed ${seed}; repeat it with: bun test/services/queues/model/run.ts --no-table --from ${seed} --seeds 1${withFlag}`,
+    await runSeed(seed, values.with),
   );
 }
 console.log(`the source was thinned in ${coverage.thinnedCount} sequences`);
-if (Number(values.seeds) >= SEEDS_FOR_THINNING && coverage.thinnedCount === 0) failed += 1;
+if (values.with === undefined && Number(values.seeds) >= SEEDS_FOR_THINNING && coverage.thinnedCount === 0) failed += 1;
 process.exit(closeSuite(passed, failed));

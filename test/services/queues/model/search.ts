@@ -1,11 +1,15 @@
 /** Runs sequences, and shortens one that finds a difference. */
 import { SeededRandom } from "../../../support/seeded-random.ts";
+import { randomClusterSequence } from "./cluster/random-steps.ts";
+import { ClusterSession } from "./cluster/session.ts";
 import { Difference } from "./difference.ts";
 import { RandomSteps } from "./random-steps.ts";
 import { Session } from "./session.ts";
 import { randomSetUp } from "./set-ups.ts";
 
 const STEPS_PER_SEED = 30;
+/** One seed in this many runs on three nodes. */
+const SEEDS_PER_CLUSTER = 20;
 
 /** Counts the sequences of this process in which thinning has removed a record. */
 export const coverage = { thinnedCount: 0 };
@@ -16,9 +20,14 @@ export function runSteps(setUp, steps) {
   return run(setUp, () => () => left.shift());
 }
 
-export function runSeed(seed) {
+/** `wanted` is "finished" or "calls" for a set-up with that feature, or "cluster" for a sequence on three nodes. */
+export function runSeed(seed, wanted = undefined) {
   const random = new SeededRandom(seed);
-  return run(randomSetUp(random), (session) => {
+  if (wanted === "cluster" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === 0)) {
+    const { setUp, steps } = randomClusterSequence(random);
+    return runSteps(setUp, steps);
+  }
+  return run(randomSetUp(random, wanted), (session) => {
     const steps = new RandomSteps(random, session);
     let count = 0;
     return () => (count++ < STEPS_PER_SEED ? steps.next() : undefined);
@@ -26,7 +35,7 @@ export function runSeed(seed) {
 }
 
 async function run(setUp, sourceOf) {
-  const session = new Session(setUp);
+  const session = setUp.cluster ? new ClusterSession(setUp) : new Session(setUp);
   const nextStep = sourceOf(session);
   const steps = [];
   try {
@@ -42,7 +51,7 @@ async function run(setUp, sourceOf) {
     return { setUp, steps, law: isDifference ? error.law : "an error", message: isDifference ? error.message : error.stack };
   } finally {
     session.node.crash();
-    if (session.world.streams.get("/jobs")?.records.some(({ isThinned }) => isThinned)) coverage.thinnedCount += 1;
+    if (session.world?.streams.get("/jobs")?.records.some(({ isThinned }) => isThinned)) coverage.thinnedCount += 1;
   }
 }
 
@@ -60,7 +69,8 @@ export async function shorten(failure) {
       if (index < shortest.steps.length) await attempt(shortest.setUp, shortest.steps.toSpliced(index, 1));
     }
   }
-  for (const name of Object.keys(without(shortest.setUp, "source"))) await attempt(without(shortest.setUp, name), shortest.steps);
+  const parts = Object.keys(shortest.setUp).filter((name) => !["source", "cluster"].includes(name));
+  for (const name of parts) await attempt(without(shortest.setUp, name), shortest.steps);
   for (let index = 0; index < shortest.steps.length; index++) {
     const options = Object.keys(shortest.steps[index]).filter(
       (name) => !["do", "name", "job", "settings", "state", "forMs", "value"].includes(name),

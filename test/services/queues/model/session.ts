@@ -1,5 +1,6 @@
 /** Runs one sequence of steps on a new node and a new model. */
 import { QueueApi } from "./api.ts";
+import { followCalls } from "./calls/steps.ts";
 import { checkEverything } from "./checks.ts";
 import { expectEqual } from "./difference.ts";
 import { checkSourceIsTrimmed } from "./group-steps.ts";
@@ -56,9 +57,12 @@ export class Session {
     const isRepeatable = !(queue.movesLetters && step.do === "redrive" && queue.inState("dead").some(({ isInvalid }) => isInvalid));
     this.#crashAt = changesTwoQueues || !isRepeatable ? undefined : step.crashAt;
     await STEPS[step.do](this, { api: this.api(queue.name), queue, job }, step);
+    // This comes before the node has had time for what follows from the step.
+    if (step.thenCrashes) await STEPS.crash(this);
     await node.jump(1);
     await world.observe();
     expectEqual("a send or a move appends its record", "the missing records", world.expected, []);
+    await followCalls(this);
   }
 
   /**
@@ -92,8 +96,9 @@ export class Session {
   /** Checks everything. Then it finishes all jobs, to see that each is delivered, and that nothing else is. */
   async finish() {
     await this.senders.resend();
+    await this.#checkFinished();
     // "twin" comes last, because it also gets the jobs that are sent to "jobs" here.
-    const queues = ["letters", "jobs", "twin"].flatMap((name) => this.world.queues.get(name) ?? []);
+    const queues = ["letters", "children", "jobs", "twin"].flatMap((name) => this.world.queues.get(name) ?? []);
     await this.#readInvalidJobs();
     if (this.setUp.thins) await checkSourceIsThinned(this);
     for (const queue of queues) await checkEverything(this.api(queue.name), queue);
@@ -114,9 +119,15 @@ export class Session {
       await this.run({ do: "receive", queue: queue.name });
       await this.run({ do: "describe", queue: queue.name });
     }
+    await this.#checkFinished();
     if (this.setUp.historyMax !== undefined) await this.run({ do: "check" });
     if (this.setUp.group) await checkSourceIsTrimmed(this);
     await checkStoredSteps(this);
+  }
+
+  async #checkFinished() {
+    await STEPS.unblockFinished(this);
+    if (this.setUp.finished) await this.run({ do: "checkFinished" });
   }
 
   async #sendEachIdAgain(queue) {

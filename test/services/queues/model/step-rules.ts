@@ -43,7 +43,7 @@ export class StepModel {
     const first = this.firstOf(job);
     const records = this.recordsOf(first);
     const isRunning = job.state === "leased" && job.delivery === delivery;
-    const stored = step !== undefined && from === records.length && this.ownerOf(first) !== null && (isRunning || step.type === "step");
+    const stored = step !== undefined && from === records.length && this.ownerOf(first) !== null && (isRunning || !needsLease(step));
     const steps = stored ? [] : records.slice(from);
     if (stored) records.push(step);
     if (stored && job.delivery === delivery) job.attempts = Math.min(job.attempts, 1);
@@ -58,10 +58,14 @@ export class StepModel {
     const end = records.find((each) => each.name === name && ENDS_OF_WAITS.includes(each.type));
     if (owner === null || (end !== undefined && end.value !== value)) return false;
     if (end === undefined) records.push({ type: "signal", name, value });
-    if (!records.some((each) => each.name === name && each.ms !== undefined)) return true;
-    if (owner.state === "leased") owner.delivery.isWoken = true;
-    else if (this.queue.isSnoozed(owner)) owner.dueAtMs = this.queue.world.nowMs;
+    if (records.some((each) => each.name === name && each.ms !== undefined)) this.wake(owner);
     return true;
+  }
+
+  /** Ends the job's snooze or, if it is running, its next one. */
+  wake(job) {
+    if (job.state === "leased") job.delivery.isWoken = true;
+    else if (this.queue.isSnoozed(job)) job.dueAtMs = this.queue.world.nowMs;
   }
 
   /** Returns the first start of each wait that has not ended. */
@@ -81,4 +85,9 @@ export class StepModel {
     if (job.state !== "dead") return job.state !== "done";
     return job.letter?.stream.name !== this.queue.settings.deadLetters || this.queue.copyOf(job)?.isFinished !== true;
   }
+}
+
+/** A step has had its effect, and a call has sent its children. A later round of a call sends none. */
+function needsLease({ type, name }) {
+  return type === "call" ? name.includes("(redriven") : type !== "step";
 }

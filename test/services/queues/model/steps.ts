@@ -4,16 +4,18 @@
  *
  * `session.send` returns null if the node crashed before it responded. It has then repeated the request, as a client would.
  */
+import { Intake } from "../../../../src/services/queues/messages/intake.ts";
+import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { succeeded } from "./api.ts";
+import { CALL_STEPS, followCalls } from "./calls/steps.ts";
 import { checkCounts, checkEverything, checkList, checkLookup, checkPage, checkWaiter } from "./checks.ts";
 import { expectEqual, fail } from "./difference.ts";
+import { FINISHED_STEPS } from "./finished/steps.ts";
 import { GROUP_STEPS } from "./group-steps.ts";
 import { checkStoredSteps, JOB_STEPS } from "./job-steps.ts";
-import { createQueue, HOUR_MS } from "./set-ups.ts";
+import { createQueue, HOUR_MS, UPKEEP_MS } from "./set-ups.ts";
 import { SLEEPER_STEPS } from "./sleeper-steps.ts";
 
-/** A queue does its upkeep, such as trimming, every 10 s. */
-const UPKEEP_MS = 11_000;
 /** One pause is shorter than a minute, and two are longer. */
 const PAUSE_MS = 40_000;
 const LEASE_LEFT_MS = PAUSE_MS / 2;
@@ -29,9 +31,14 @@ const HOLIDAY_MS = 4 * WEEKEND_MS;
 const EXPIRY_ROUND_MS = 1100;
 
 export const STEPS = {
-  async send(session, { api, queue }, { name, via, header, ageMs, losesResponse, ...options }) {
+  /** `parent` is the name of the job, in "jobs" or "children", whose reference goes into the header `pico-parent`. */
+  async send(session, { api, queue }, { name, via, header, parent, ageMs, losesResponse, ...options }) {
     const { node, world } = session;
     const headers = header === undefined ? [] : [{ name: header[0], value: header[1] }];
+    for (const { jobs, steps } of ["jobs", "children"].flatMap((each) => world.queues.get(each) ?? [])) {
+      const job = jobs.find((each) => each.name === parent);
+      if (job !== undefined) headers.push({ name: "pico-parent", value: steps.firstOf(job).ref });
+    }
     const { key, delayMs, unique, attemptsMax, output } = options;
     const id = ageMs === undefined ? options.id : undefined;
     // The outbox sends a row of this age in the same way.
@@ -104,9 +111,11 @@ export const STEPS = {
   extend: settling("extend", (receipt, leaseMs) => ({ receipt, leaseMs })),
   checkLease: settling("check", (receipt) => receipt),
 
-  report: reporting({ progress: [50] }),
-  result: reporting({ result: "done" }),
+  report: reporting(() => ({ progress: [50] })),
+  result: reporting((job, { attempt }) => ({ result: `${job.name} in attempt ${attempt}` })),
 
+  ...CALL_STEPS,
+  ...FINISHED_STEPS,
   ...GROUP_STEPS,
   ...JOB_STEPS,
   ...SLEEPER_STEPS,
@@ -155,6 +164,15 @@ export const STEPS = {
     const response = await session.send(() => (via === "sqs" ? api.sqs("PurgeQueue") : api.call("POST", "/purge")));
     const count = queue.purge();
     if (response !== null && via !== "sqs") expectEqual("the response to a purge", queue.name, response.purged, count);
+  },
+
+  /** The queue does not look ahead, so it treats the jobs that it has not read yet like those in a deep backlog. */
+  async purgeUnread(session, subjects) {
+    // A redriven job that is purged unread gets no outcome.
+    if (subjects.queue.unfinished.some(({ record, origin }) => record !== origin)) return;
+    await session.readWhatDependsOnReading();
+    const restore = patchMethod(Intake.prototype, "lookAhead", () => async () => {});
+    await STEPS.purge(session, subjects, {}).finally(restore);
   },
 
   async purgeDead(session, { api, queue }) {
@@ -214,6 +232,7 @@ export const STEPS = {
     await api.call("DELETE", `?keepSource=${keepSource}`);
     world.queues.delete(queue.name);
     queue.isDeleted = true;
+    world.finished.noteDelete(queue, { canAppend: session.node.failingAppends === null });
     // The letters in a dead-letter queue are its messages, and go with it.
     const redriven = [...world.queues.values()].flatMap(({ unfinished }) => unfinished.map(({ record }) => record));
     await world.observe((record) => !redriven.includes(record) && queue.jobs.some(({ origin }) => origin === record));
@@ -243,6 +262,7 @@ export const STEPS = {
       if (world.group !== null) await node.jump(UPKEEP_MS);
       for (const queue of world.queues.values()) queue.expireLeases();
       await world.observe();
+      await followCalls(session);
     }
   },
 
@@ -251,7 +271,7 @@ export const STEPS = {
    * `isReadEarly`, the pages of the other jobs come back before the node's background work has seen their streams. With `isHoliday`,
    * eight days pass.
    */
-  async weekend(session, _subjects, { isStopped, isReadEarly, isHoliday }) {
+  async weekend(session, subjects, { isStopped, isReadEarly, isHoliday }) {
     const { node, world } = session;
     for (let hour = 0; hour < HOURS_UNTIL_QUIET; hour++) await STEPS.wait(session);
     await session.readWhatDependsOnReading();
@@ -270,6 +290,11 @@ export const STEPS = {
     }
     for (const _round of [1, 2, 3]) await node.jump(EXPIRY_ROUND_MS);
     await world.observe();
+    // An output stays until its result has been copied to the finished jobs, and then expires like the others.
+    if (node.failingAppends !== null) {
+      await STEPS.unblockFinished(session);
+      await STEPS.weekend(session, subjects, {});
+    }
     for (const queue of world.queues.values()) queue.expireOutputs();
   },
 
@@ -316,12 +341,13 @@ function settling(action, itemOf) {
   };
 }
 
-function reporting(members) {
+function reporting(membersOf) {
   return async (session, { api, queue, job }, step) => {
     const delivery = deliveryOf(job, step);
     if (!job.hasOutput || delivery.receipt === undefined) return;
+    const members = membersOf(job, delivery);
     const response = await session.send(() => api.call("POST", `/messages/${job.ref}/output`, { receipt: delivery.receipt, ...members }));
-    const status = queue.report(job, delivery, "result" in members);
+    const status = queue.report(job, delivery, members.result);
     if (response === null) return;
     expectEqual("the status of a report", job.name, response.status, status);
     if (status === "running") job.reportCount += 1;

@@ -3,7 +3,9 @@
  * queue. Every new record must have a reason, though, and so must every record that is trimmed or thinned away.
  */
 import { succeeded } from "./api.ts";
+import { CallModel } from "./calls/rules.ts";
 import { expectEqual, fail } from "./difference.ts";
+import { FINISHED_STREAMS, FinishedModel } from "./finished/rules.ts";
 import { QueueModel } from "./rules.ts";
 
 export class World {
@@ -13,6 +15,10 @@ export class World {
   expected = [];
   /** The `GroupModel` of the consumer group on the source of "jobs", while there is one. */
   group = null;
+  finished = new FinishedModel();
+  calls = new CallModel();
+  /** The records that the queues have trimmed or thinned away since the streams of finished jobs were last observed. */
+  #removedByQueues = [];
   #observedVersion = null;
 
   constructor(readonly node) {}
@@ -48,10 +54,21 @@ export class World {
   async observe(mayRemove = (_record) => false) {
     if (this.#observedVersion === this.node.version) return;
     this.#observedVersion = this.node.version;
-    for (const stream of this.streams.values()) {
+    // A parent that a redrive has moved has not ended, although its copy is still to be observed.
+    if (this.expected.length === 0) this.calls.update();
+    const { sources, finished = [] } = Object.groupBy(this.streams.values(), ({ name }) =>
+      FINISHED_STREAMS.includes(name) ? "finished" : "sources",
+    );
+    for (const stream of sources) {
       for (const part of stream.parts) await this.#observePart(stream, part, mayRemove);
     }
     for (const queue of this.queues.values()) queue.noteRemovals();
+    this.calls.update();
+    // These come last, because the model learns of some endings from the other streams.
+    for (const stream of finished) {
+      for (const part of stream.parts) await this.#observePart(stream, part, mayRemove);
+    }
+    for (const record of this.#removedByQueues.splice(0)) this.finished.checkNotNeeded(record);
   }
 
   async #observePart(stream, part, mayRemove) {
@@ -68,7 +85,8 @@ export class World {
       if (read !== undefined) {
         expectEqual("a record never changes", record.body, contentOf(read), record.content);
       } else if (record.offset < start || record.offset >= from) {
-        if (!mayRemove(record) && this.nowMs - record.timestamp <= stream.retentionMs) this.#checkNotNeeded(record);
+        record.isRemovedByUser = mayRemove(record) || this.nowMs - record.timestamp > stream.retentionMs;
+        if (!record.isRemovedByUser) this.#checkNotNeeded(record);
         record.isRemoved = true;
         record.isThinned = record.offset >= start;
       }
@@ -90,6 +108,7 @@ export class World {
   }
 
   #checkNotNeeded(record) {
+    this.#removedByQueues.push(record);
     if (record.stream.name === "/jobs" && this.group?.mustHold(record))
       fail("a trim waits for a consumer group", `/jobs has lost ${record.body}`);
     for (const queue of this.queues.values()) {
@@ -119,6 +138,7 @@ export class World {
     stream.records.push(record);
     const index = this.expected.findIndex((expected) => expected.stream === stream.name && expected.body === body);
     if (index >= 0) this.expected.splice(index, 1);
+    else if (FINISHED_STREAMS.includes(stream.name)) this.finished.add(record);
     else if ("pico-dead-queue" in byName) this.#addLetter(record);
     else if (!isRepeatedMove(record)) this.#addTick(record);
     for (const queue of this.queues.values()) if (queue.settings.source === stream.name) queue.add(record);

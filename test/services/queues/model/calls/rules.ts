@@ -1,0 +1,115 @@
+/**
+ * What the docs say about child jobs. A parent's end cancels its children at once in the model, and the node then gets time to follow.
+ * The ends of children may be stored in any order, so they are observed, and each must be one that its child has had.
+ */
+import { fail } from "../difference.ts";
+
+export class CallModel {
+  /** The jobs that have stored a call, and can still run. */
+  parents = [];
+  /** The parents that have ended since the node last had time to follow. */
+  endedParents = [];
+
+  /** `first` is the parent as it was first sent, and `stream` is the hidden stream of its steps. */
+  add(queue, first, stream, { name, childQueue, jobs }) {
+    if (this.parentOf(first) === undefined) this.parents.push(new Parent(queue, first, stream));
+    const children = jobs.map((job, index) => ({ call: name, index, queue: childQueue, job, endsSoFar: [], storedEnd: null }));
+    const parent = this.parentOf(first);
+    // A worker whose sends were cut short has stored a partial call, which the whole one replaces.
+    parent.children = [...parent.children.filter(({ call }) => !call.startsWith(`${name} (partial`)), ...children];
+  }
+
+  parentOf(first) {
+    return this.parents.find((parent) => parent.first === first);
+  }
+
+  /** Call whenever a job may have ended. */
+  update() {
+    for (;;) {
+      const ended = this.parents.find(({ job }) => job === null);
+      if (ended === undefined) break;
+      this.parents = this.parents.filter((parent) => parent !== ended);
+      this.endedParents.push(ended);
+      // A child whose result has arrived has ended, even if its worker has yet to acknowledge it.
+      const withoutResult = ended.children.filter(({ storedEnd }) => storedEnd?.type !== "result");
+      for (const { queue, job } of withoutResult) cancelIfOwn(ended.first, queue, job);
+    }
+    for (const child of this.parents.flatMap(({ openChildren }) => openChildren)) {
+      const end = endOf(child);
+      if (end !== null && end.type !== child.endsSoFar.at(-1)?.type) child.endsSoFar.push(end);
+    }
+  }
+}
+
+class Parent {
+  /** Those of all its calls. */
+  children = [];
+
+  constructor(
+    readonly queue,
+    readonly first,
+    readonly stream,
+  ) {}
+
+  /** The job itself, or the copy that a redrive has made. Null once it has ended. */
+  get job() {
+    return this.queue.isDeleted ? null : this.queue.steps.ownerOf(this.first);
+  }
+
+  get records() {
+    return this.queue.steps.recordsOf(this.first);
+  }
+
+  get openChildren() {
+    return this.children.filter(({ storedEnd }) => storedEnd === null);
+  }
+
+  /** Even a dead parent must get these ends now, because a child's output may have expired by the time of a redrive. */
+  get overdueChildren() {
+    return this.openChildren.filter((child) => endOf(child) !== null);
+  }
+
+  /** What a lookup shows. A child that is in a later round counts only there. */
+  get counts() {
+    const latest = [...new Map(this.children.map(({ job, storedEnd }) => [job, storedEnd?.type ?? "open"])).values()];
+    const count = (type) => latest.filter((each) => each === type).length;
+    return { succeeded: count("result"), dead: count("dead"), removed: count("removed"), open: count("open") };
+  }
+
+  /** The node has appended this record to the parent's steps. */
+  addEnd(record) {
+    const { type, name, value } = record;
+    const subject = `${this.first.name} has got ${JSON.stringify(record)}`;
+    const child = this.openChildren.find(({ call, index }) => type === "ended" && call === name && index === value.index);
+    if (child === undefined) fail("a child has one end", subject);
+    if (!child.endsSoFar.some((end) => end.type === value.end.type && end.value === value.end.value)) {
+      fail("a parent gets its child's end", `${subject}, but ${child.job.name} has had ${JSON.stringify(child.endsSoFar)}`);
+    }
+    child.storedEnd = value.end;
+    this.records.push(record);
+    if (!this.openChildren.some(({ call }) => call === name)) this.queue.steps.wake(this.job);
+  }
+}
+
+/** Returns the job that runs for a child: the original of a duplicate, or the copy that a redrive has made. */
+export function runningJobOf(queue, child) {
+  const original = child.duplicateOf ?? child;
+  return queue.movedCopyOf(original) ?? original;
+}
+
+export function isOwnChild(parent, child) {
+  return (child.duplicateOf ?? child).origin.headers["pico-parent"] === parent.ref;
+}
+
+export function cancelIfOwn(parent, queue, child) {
+  const job = runningJobOf(queue, child);
+  // Without the record of a running job, its queue cannot see whose child it is.
+  if (queue.isDeleted || job.record.isRemoved) return;
+  if (isOwnChild(parent, child) && queue.unfinished.includes(job)) queue.cancel(job);
+}
+
+/** A child's end is what a read of its output says. */
+function endOf({ queue, job }) {
+  const type = queue.endOfOutput(job);
+  return type === null ? null : { type, value: type === "result" ? (job.original ?? job).result : undefined };
+}

@@ -1,0 +1,54 @@
+/** A sample of the table in `endings.ts`, all of which `run.ts` has. Planted faults show that the model would notice them. */
+import { expect, test } from "bun:test";
+import { ChildCanceller } from "../../../../../src/services/queues/children/child-canceller.ts";
+import { ParentScan } from "../../../../../src/services/queues/children/parent-scan.ts";
+import { Jobs } from "../../../../../src/services/queues/jobs/jobs.ts";
+import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
+import { formatFailure, runSteps } from "../search.ts";
+import { call, FAMILY_ENDINGS, onChild, onParent, SLEEP, START, sendChild, WITH_CALLS } from "./endings.ts";
+
+const CALL = [...START, sendChild("c"), call("c")];
+
+/** Every third ending, each with another crash. */
+const SAMPLE = FAMILY_ENDINGS.flatMap((each, index) => (index % 3 === 0 ? each[index % each.length] : []));
+
+const SEQUENCES = {
+  ...Object.fromEntries(SAMPLE.map(({ name, steps }) => [name, steps])),
+  "a parent that is cancelled during its sends cancels its children": [...START, sendChild("c"), ...onParent("cancel"), call("c")],
+  "a running child whose record is gone is left to its worker": [...CALL, ...onChild("receive", "trim"), ...onParent("cancel")],
+  "a dead parent gets its child's result after a crash": [...CALL, ...onParent("reject", "crash"), ...onChild("receive", "result")],
+};
+
+test.each(Object.entries(SEQUENCES))("%s", async (_name, steps) => {
+  const failure = await runSteps(WITH_CALLS, steps);
+  expect(failure && formatFailure(failure)).toBeNull();
+});
+
+const forgetParents = () => patchMethod(ParentScan.prototype, "request", () => () => {});
+const cancelNoChild = () => patchMethod(ChildCanceller.prototype, "cancel", () => async () => {});
+const ignoreHeader = () =>
+  patchMethod(
+    Jobs.prototype,
+    "cancelIf",
+    (cancelIf) =>
+      function (origin) {
+        return cancelIf.call(this, origin, () => true);
+      },
+  );
+
+const DUPLICATE = [...START, sendChild("original", { id: "x", parent: undefined }), sendChild("c", { id: "x" }), call("c")];
+
+test.each([
+  [
+    "forgets its parents in a crash",
+    forgetParents,
+    [...CALL, SLEEP, ...onChild("crash", "cancel")],
+    "a parent never waits for a child that has ended",
+  ],
+  ["cancels no children", cancelNoChild, [...CALL, ...onParent("ack")], "a parent's end cancels its unfinished children"],
+  ["cancels the original of any duplicate", ignoreHeader, [...DUPLICATE, ...onParent("cancel")], "a parent cancels only its own children"],
+])("the model notices if a queue %s", async (_name, install, steps, law) => {
+  const uninstall = install();
+  const failure = await runSteps(WITH_CALLS, steps).finally(uninstall);
+  expect(failure?.law).toBe(law);
+});
