@@ -52,10 +52,12 @@ console.log(renderTable(rows));
 
 async function measure(name: string, count: number, directory: string): Promise<string[]> {
   await using bucket = await CloudBucket.start();
+  const stores = ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", bucket.uri];
   await using cluster = await LocalCluster.start({
     nodeCount: 2,
     fromSource: values.source,
-    flagsOf: () => ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", bucket.uri],
+    // The second node is a standby, so that balancing gives it nothing before the failover.
+    flagsOf: (nodeId) => [...stores, "--slots", nodeId === 1 ? "1" : "0"],
     flags: ["--memory-limit", "512MiB", "--routing", "proxy"],
   });
   const [first, second] = cluster.nodes;
@@ -95,7 +97,6 @@ async function fill(client: PicoClient, name: string, count: number): Promise<st
   const children = client.queue("children");
   await queue.create({ leaseMs: WAIT_MS_MAX });
   await children.create();
-  if ((await queue.describe()).nodeId !== 1) throw new Error("the queue is not on the node that will be killed");
   const refs: string[] = [];
   while (refs.length < count) {
     refs.push(...(await Promise.all(Array.from({ length: Math.min(BATCH, count - refs.length) }, (_, index) => queue.send(index)))));
