@@ -9,9 +9,9 @@ import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
 import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls.js";
-import { makeJobs } from "./jobs.js";
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
+import { makeJobs } from "./panel/jobs.js";
 
 /** The columns of the nodes' samples. */
 const HISTORY_FIELDS = ["ready", "leased", "delayed", "oldestAgeMs", "succeededPerMinute", "failedPerMinute"];

@@ -1,12 +1,12 @@
 /** One job in the list: a summary with its buttons, which opens to show its steps, body, error, headers and output. */
-import { openDialog, showToast } from "../dialogs.js";
-import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../format.js";
-import { errorMessage } from "../requests.js";
-import { changeJob, readJobOutput } from "./api.js";
+import { openDialog, showToast } from "../../dialogs.js";
+import { element, renderWhenChanged, setText } from "../../dom.js";
+import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../../format.js";
+import { errorMessage } from "../../requests.js";
+import { changeJob, readJobOutput } from "../api.js";
+import { showOutcome } from "../outcomes.js";
 import { makeTimeline } from "./job-steps.js";
 import { confirmTimeout, describeWait, openSignalDialog, readOpenWaits, showDelayReason, waitsForSignal } from "./job-wait.js";
-import { showOutcome } from "./outcomes.js";
 
 const PREVIEW_CHARACTERS = 200;
 const TEXT_CHARACTERS_MAX = 20_000;

@@ -1,8 +1,8 @@
 /** Why a delayed job waits, and the dialogs that end its wait for a signal. */
-import { openDialog, showToast } from "../dialogs.js";
-import { element, field, setState, setText } from "../dom.js";
-import { formatDuration, formatMoment } from "../format.js";
-import { findJob, signalJob } from "./api.js";
+import { openDialog, showToast } from "../../dialogs.js";
+import { element, field, setState, setText } from "../../dom.js";
+import { formatDuration, formatMoment } from "../../format.js";
+import { findJob, signalJob } from "../api.js";
 
 /** A wait without a timeout is stored as one of 100 years. */
 const ENDLESS_MS = 50 * 365 * 86_400_000;

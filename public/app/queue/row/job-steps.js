@@ -1,8 +1,8 @@
 /** The timeline of a job's steps, sleeps, waits and signals. */
-import { element, setText } from "../dom.js";
-import { formatMoment } from "../format.js";
-import { errorMessage } from "../requests.js";
-import { readJobSteps } from "./api.js";
+import { element, setText } from "../../dom.js";
+import { formatMoment } from "../../format.js";
+import { errorMessage } from "../../requests.js";
+import { readJobSteps } from "../api.js";
 import { formatEnd } from "./job-wait.js";
 
 const VALUE_CHARACTERS_MAX = 500;

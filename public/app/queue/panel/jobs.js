@@ -1,11 +1,11 @@
 /** The panel of a queue's jobs: a tab for each state, a page at a time, a search by reference, and buttons for all jobs of a tab. */
-import { confirmByName, openDialog, showToast } from "../dialogs.js";
-import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatCount, formatNumberOf } from "../format.js";
-import { errorMessage } from "../requests.js";
-import { changeAllJobs, findJob, listJobs, purgeQueue, redriveQueue } from "./api.js";
-import { makeJobRow } from "./job-row.js";
-import { waitsForSignal } from "./job-wait.js";
+import { confirmByName, openDialog, showToast } from "../../dialogs.js";
+import { element, renderWhenChanged, setText } from "../../dom.js";
+import { formatCount, formatNumberOf } from "../../format.js";
+import { errorMessage } from "../../requests.js";
+import { changeAllJobs, findJob, listJobs, purgeQueue, redriveQueue } from "../api.js";
+import { makeJobRow } from "../row/job-row.js";
+import { waitsForSignal } from "../row/job-wait.js";
 import { makeFocusedList } from "./list-focus.js";
 
 const PAGE_JOBS = 25;
