@@ -47,6 +47,13 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
       updateButton();
     }
   });
+  // The second click of a double click that opened the dialog must neither confirm nor close it.
+  const ignoreRepeat = (event) => {
+    if (event.detail < 2 || ![dialog, action, cancel].includes(event.target)) return;
+    event.preventDefault();
+    event.stopImmediatePropagation();
+  };
+  dialog.addEventListener("click", ignoreRepeat, { capture: true });
   // Close on a click outside the box. A click inside has a different target.
   dialog.addEventListener("click", (event) => {
     if (event.target === dialog) dialog.close();

@@ -62,6 +62,18 @@ export async function sendForText(path, options = {}) {
   return { response, text };
 }
 
+/** Repeats a request for as long as the token is over a limit. */
+export async function waitingOutLimits(request) {
+  while (true) {
+    try {
+      return await request();
+    } catch (error) {
+      if (!(error instanceof RequestError) || error.status !== 429) throw error;
+      await new Promise((resolve) => setTimeout(resolve, 1000 * Number(error.headers.get("retry-after") ?? 1)));
+    }
+  }
+}
+
 /** Builds a `RequestError` from a JSON or plain-text error response, or from the status if the body is empty. */
 export function responseError(response, text) {
   let code = null;

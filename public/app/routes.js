@@ -8,6 +8,8 @@
  *   #/streams/orders?text=lyon&since=…      a search; it also takes `key`, `header` and `until`
  *   #/queues?prefix=a&cursor=…              list of work queues
  *   #/queues/emails                         one queue; its whole name is percent-encoded
+ *   #/queues/emails?tab=dead&search=lyon    one tab of its jobs, with a search
+ *   #/queues/emails?job=…                   one job, by its reference
  *   #/groups?prefix=a&cursor=…              list of consumer groups
  *   #/groups/billing                        one group; its whole name is percent-encoded
  *   #/subscriptions?cursor=…                list of subscriptions
@@ -34,8 +36,8 @@ export function streamsHref(parameters = {}) {
   return `#/streams${encodeQuery(parameters)}`;
 }
 
-export function queueHref(name) {
-  return `#/queues/${encodeURIComponent(name)}`;
+export function queueHref(name, parameters = {}) {
+  return `#/queues/${encodeURIComponent(name)}${encodeQuery(parameters)}`;
 }
 
 export function queuesHref(parameters = {}) {
@@ -58,9 +60,10 @@ export function subscriptionsHref(parameters = {}) {
   return `#/subscriptions${encodeQuery(parameters)}`;
 }
 
-/** Leaves out the parameters that have no value. */
+/** Leaves out the parameters that have no value. An array repeats its parameter. */
 export function encodeQuery(parameters) {
-  const given = Object.entries(parameters).filter(([, value]) => value !== null && value !== undefined && value !== "");
+  const pairs = Object.entries(parameters).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
+  const given = pairs.filter(([, value]) => value !== null && value !== undefined && value !== "");
   return given.length === 0 ? "" : `?${new URLSearchParams(given)}`;
 }
 
@@ -82,7 +85,9 @@ export function parseRoute(hash) {
   const [, page, encodedName] = /^\/(group|queue)s\/(.*)$/s.exec(path) ?? [];
   if (page !== undefined) {
     const name = decodeOrNull(encodedName);
-    return name === null ? { page: "unknown", path } : { page, name };
+    if (name === null) return { page: "unknown", path };
+    if (page === "group") return { page, name };
+    return { page, name, tab: parameters.get("tab") ?? "", search: search.trim(), job: parameters.get("job") ?? "" };
   }
   if (!path.startsWith("/streams/")) return { page: "unknown", path };
   const name = decodeOrNull(path.slice("/streams".length));

@@ -1,6 +1,7 @@
 /** The dashboard's calls that concern work queues. Any node serves them for any queue. */
 import { sendForJson, sendForText } from "../requests.js";
 import { encodeQuery } from "../routes.js";
+import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 import { parseExactJson } from "./exact-json.js";
 
 const QUEUES_PATH = "/pico/_sys/queues";
@@ -17,9 +18,20 @@ export async function describeQueue(name, signal) {
   return status === 404 ? null : value;
 }
 
-/** Returns `{ messages, next? }`, oldest first. Done jobs come latest first. */
-export async function listJobs(name, { state, cursor, limit, signal }) {
-  return (await sendForJson(`${queuePath(name)}/messages${encodeQuery({ state, cursor, limit })}`, { signal })).value;
+/** Returns `{ messages, next? }`, oldest first. Done jobs come latest first. A `filter` adds `scanned` and `omissions`, as totals so far. */
+export async function listJobs(name, { state, filter, cursor, limit, signal }) {
+  const path = `${queuePath(name)}/messages${encodeQuery({ state, ...filter, cursor, limit })}`;
+  if (filter === undefined) return (await sendForJson(path, { signal })).value;
+  const { value: page } = await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS });
+  // A node of 0.6.0 ignores the filter, so a bulk button would act on every job.
+  if (page.filtered !== true)
+    throw new Error("A node of an older release has ignored the search. Upgrade all nodes, or find the job by its reference.");
+  return page;
+}
+
+/** Returns its reference. */
+export async function sendJob(name, job) {
+  return (await sendJson("POST", `${queuePath(name)}/messages`, job)).ref;
 }
 
 export async function findJob(name, ref, signal) {
@@ -33,11 +45,15 @@ export async function readJobOutput(name, ref, signal) {
   return value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));
 }
 
-/** Returns `{ steps, next, more }`. A step that has a `value` has it as `valueJson` instead, in which numbers keep all their digits. */
+/** Returns `{ steps, next, more }`. A step's `valueJson`, and the `resultJson` of a child's end, keep all the digits of their numbers. */
 export async function readJobSteps(name, ref, from, signal) {
   const { value: page, text } = await sendForJson(`${jobPath(name, ref)}/steps${encodeQuery({ from })}`, { signal });
   const exact = parseExactJson(text);
-  const steps = page.steps.map(({ value: _rounded, ...step }, at) => ({ ...step, valueJson: JSON.stringify(exact.steps[at].value) }));
+  const steps = page.steps.map((step, at) => {
+    const { value } = exact.steps[at];
+    if (step.type === "call") return step;
+    return step.type === "ended" ? { ...step, resultJson: JSON.stringify(value.end.value) } : { ...step, valueJson: JSON.stringify(value) };
+  });
   return { ...page, steps };
 }
 
@@ -48,36 +64,35 @@ export async function signalJob(name, ref, signalName, valueJson) {
   return (await sendForJson(`${jobPath(name, ref)}/signals`, request)).value.accepted;
 }
 
-/** `action` is "cancel" or "retry". A retry applies only if the job is still as it was listed. Returns `{ changed, previousState }`. */
+/**
+ * `action` is "cancel" or "retry". A retry, or the discarding of a dead letter, applies only if the job is still as it was listed.
+ * Returns `{ changed, previousState }`.
+ */
 export async function changeJob(name, job, action) {
   const path = jobPath(name, job.ref);
-  if (action === "cancel") return (await sendForJson(path, { method: "DELETE" })).value;
-  // Jobs have no tags while a node of 0.6.0 is live.
-  if (job.retryTag === undefined) {
+  // A cancel takes no tag, and would remove a letter that has been redriven. Jobs have no tags while a node of 0.6.0 is live.
+  const needsLookup = action === "cancel" ? job.state === "dead" : job.retryTag === undefined;
+  if (needsLookup) {
     const now = await findJob(name, job.ref);
     const hasMovedOn = now.state !== job.state || now.dueAt !== job.dueAt || now.deadAt !== job.deadAt;
     if (hasMovedOn) return { changed: false, previousState: now.state };
   }
+  if (action === "cancel") return (await sendForJson(path, { method: "DELETE" })).value;
   return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
 }
 
-/** Lists the jobs first, so that those which arrive during the changes are left alone. Returns how many it has changed. */
-export async function changeAllJobs(name, state, action, isWanted = () => true) {
+/** Returns what a change needs to know of each job in a state. */
+export async function listAllJobs(name, state, signal) {
   const jobs = [];
   for (let cursor = ""; cursor !== undefined; ) {
-    const { messages, next } = await listJobs(name, { state, cursor, limit: 1000 });
-    const withoutBodies = messages.filter(isWanted).map(({ ref, dueAt, deadAt, retryTag }) => ({ ref, state, dueAt, deadAt, retryTag }));
-    if (jobs.push(...withoutBodies) > CHANGES_MAX) {
-      throw new Error(`more than ${CHANGES_MAX} jobs are ${state}, so none was changed; purge the queue, or use the client`);
+    const { messages, next } = await listJobs(name, { state, cursor, limit: 1000, signal });
+    jobs.push(...messages.map(({ ref, dueAt, deadAt, retryTag, wait, call }) => ({ ref, state, dueAt, deadAt, retryTag, wait, call })));
+    if (jobs.length > CHANGES_MAX) {
+      throw new Error(`more than ${CHANGES_MAX} jobs are ${state}, so none was changed; search for some of them, or purge the queue`);
     }
     cursor = next;
   }
-  let count = 0;
-  const work = async () => {
-    while (jobs.length > 0) if ((await changeJob(name, jobs.shift(), action)).changed) count += 1;
-  };
-  await Promise.all([work(), work(), work()]);
-  return count;
+  return jobs;
 }
 
 function jobPath(name, ref) {

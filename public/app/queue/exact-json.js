@@ -1,4 +1,4 @@
-/** Parses the values of steps and results for display. */
+/** Reads JSON without rounding its numbers. */
 
 /** Results, and the steps that 0.6.0 has stored, may be deep enough to overflow the stack. */
 const DEPTH_MAX = 300;
@@ -32,4 +32,28 @@ function withoutDeepParts(text) {
     }
   }
   return [...kept, text.slice(keptFrom)].join('"…"');
+}
+
+/** Returns the text of each member of an object by name, with any white space around it. `text` must be a valid JSON object. */
+export function memberTextsOf(text) {
+  const members = new Map();
+  let name = null;
+  let start = text.indexOf("{") + 1;
+  let depth = 0;
+  let isInString = false;
+  for (let at = start; at < text.length; at++) {
+    const character = text[at];
+    if (character === "\\") at += 1;
+    if (character === '"') isInString = !isInString;
+    if (isInString) continue;
+    if (depth === 0 && character === ":") {
+      name = JSON.parse(text.slice(start, at));
+      start = at + 1;
+    } else if (depth === 0 && (character === "," || character === "}")) {
+      if (name !== null) members.set(name, text.slice(start, at));
+      start = at + 1;
+    } else if (character === "[" || character === "{") depth += 1;
+    else if (character === "]" || character === "}") depth -= 1;
+  }
+  return members;
 }

@@ -1,8 +1,8 @@
 /** The page for one work queue: its counts, its charts, its jobs and its schedules, refreshed on each poll of the node feed. */
 import { makeChart } from "../charts.js";
 import { confirmByName, showToast } from "../dialogs.js";
-import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatBytes, formatCompact, formatCount, formatDuration, formatNumberOf, NO_VALUE } from "../format.js";
+import { element, renderWhenChanged, setState, setText } from "../dom.js";
+import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatMoment, formatNumberOf, NO_VALUE } from "../format.js";
 import { plotHistory } from "../history.js";
 import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
@@ -12,21 +12,26 @@ import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
 import { makeJobs } from "./panel/jobs.js";
+import { openSendDialog } from "./sending.js";
 
 /** The columns of the nodes' samples. */
 const HISTORY_FIELDS = ["ready", "leased", "delayed", "oldestAgeMs", "succeededPerMinute", "failedPerMinute"];
+/** Ready jobs that no worker has asked for in this time get a warning colour. */
+const WORKER_SILENCE_MS = 60_000;
 
-export function showQueue(root, { name }, { feed, signal }) {
+export function showQueue(root, route, { feed, signal, navigate }) {
+  const { name } = route;
   const tags = element("p", { class: "tags" });
   const problem = element("p", { class: "form-problem", role: "alert" });
   const warnings = element("div", { class: "panel-column", hidden: true });
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
   const charts = makeCharts(signal);
-  const jobs = makeJobs(name, () => refresh(), signal);
+  const jobs = makeJobs(route, { refresh: () => refresh(), navigate, signal });
+  const send = element("button", { type: "button", hidden: true, onclick: () => openSendDialog(name, refresh) }, "Send job");
   const pause = makePause(name, () => refresh());
   const protection = makeProtection(name, () => refresh());
   const limits = makeLimits(name, () => refresh());
-  const schedules = makeSchedules(name, jobs.find, signal);
+  const schedules = makeSchedules(name, jobs.showJob, signal);
   const purge = purgePanel(name, () => refresh());
   const chartRow = element(
     "div",
@@ -35,12 +40,13 @@ export function showQueue(root, { name }, { feed, signal }) {
   );
   const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, schedules.node, limits.node, purge);
   const missing = missingPanel();
-  root.append(queueHead(name, tags, [protection.node, pause.node]), problem, present, missing);
+  root.append(queueHead(name, tags, [send, protection.node, pause.node]), problem, present, missing);
 
   const plot = plotHistory({ kind: "queue", name }, HISTORY_FIELDS, charts, { feed, signal });
   const ratesOf = makeOutcomeRates();
   const show = (queue) => {
     present.hidden = queue === null;
+    send.hidden = queue === null;
     pause.show(queue);
     protection.show(queue);
     missing.hidden = queue !== null;
@@ -52,7 +58,7 @@ export function showQueue(root, { name }, { feed, signal }) {
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
     renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));
-    tiles.replaceChildren(...statTiles(queue));
+    tiles.replaceChildren(...statTiles(queue, Date.now()));
     jobs.show(queue);
   };
 
@@ -71,8 +77,17 @@ export function showQueue(root, { name }, { feed, signal }) {
     if (feed.link === "live") void refresh();
     else plot(null);
   }, signal);
+  let shownRef = "";
+  const update = (wanted) => {
+    // One job has the page to itself, so that a link to it needs no scrolling.
+    for (const part of [tiles, chartRow, schedules.node, limits.node, purge]) part.hidden = wanted.job !== "";
+    if (wanted.job !== "" && wanted.job !== shownRef) window.scrollTo(0, 0);
+    shownRef = wanted.job;
+    jobs.follow(wanted);
+  };
+  update(route);
   void refresh();
-  return { title: `Queue ${name}` };
+  return { title: `Queue ${name}`, update };
 }
 
 function makeCharts(signal) {
@@ -98,9 +113,10 @@ function queueHead(name, tags, buttons) {
   return element("div", { class: "page-head with-action" }, heading, element("div", { class: "acts" }, buttons));
 }
 
-function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax, protected: isProtected }) {
+function settingTags(queue) {
+  const { source, finishedJobs, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax } = queue;
   const texts = [
-    isProtected && "protected",
+    queue.protected && "protected",
     ordered && "ordered by key",
     `lease ${formatDuration(leaseMs)}`,
     attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),
@@ -111,6 +127,7 @@ function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoff
   return [
     element("a", { class: "tag mono", href: streamHref(source), title: "The source" }, source),
     ...texts.filter(Boolean).map((text) => element("span", { class: "tag" }, text)),
+    ...(finishedJobs ? [element("a", { class: "tag", href: streamHref(finishedJobs) }, `finished jobs in ${finishedJobs}`)] : []),
   ];
 }
 
@@ -133,7 +150,7 @@ function warningsOf({ paused, stalled, lost, held, slowestReader }) {
   ].filter(Boolean);
 }
 
-function statTiles(queue) {
+function statTiles(queue, nowMs) {
   return [
     statTile("Ready", formatCount(queue?.ready)),
     ...(queue?.ordered || queue?.keyConcurrencyMax ? [statTile("Blocked by key", formatCount(queue.blocked))] : []),
@@ -141,7 +158,17 @@ function statTiles(queue) {
     statTile("Delayed", formatCount(queue?.delayed)),
     statTile("Dead", formatCount(queue?.dead)),
     statTile("Oldest", queue === null ? NO_VALUE : formatOldest(queue)),
+    ...(queue?.lastReceiveAtMs === undefined ? [] : [workerTile(queue, nowMs)]),
   ];
+}
+
+/** A coordinator knows only of the requests since it loaded the queue. A worker that is busy with its jobs does not ask for more. */
+function workerTile({ lastReceiveAtMs, coordinatedSinceMs, ready, leased }, nowMs) {
+  const silentMs = nowMs - (lastReceiveAtMs ?? coordinatedSinceMs);
+  const tile = statTile("A worker last asked", lastReceiveAtMs === null ? "none seen" : formatAge(silentMs));
+  if (lastReceiveAtMs === null) tile.append(element("p", { class: "tile-note" }, `since ${formatMoment(coordinatedSinceMs, nowMs)}`));
+  if (ready > 0 && leased === 0 && (lastReceiveAtMs === null || silentMs > WORKER_SILENCE_MS)) setState(tile, "warn");
+  return tile;
 }
 
 function purgePanel(name, refresh) {

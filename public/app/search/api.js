@@ -1,19 +1,12 @@
 /** Searches, which the nodes run. */
-import { RequestError, sendForJson } from "../requests.js";
+import { sendForJson, waitingOutLimits } from "../requests.js";
 import { encodeName, encodeQuery } from "../routes.js";
 import { timeParameter, WRITE_TIMEOUT_MS } from "../streams-api.js";
 
 /** Returns the next part of a search as `{ records, searched, total, skipped, omissions, next }`. Waits while the token is over a limit. */
 export async function searchPage(name, parameters, signal) {
   const path = `/pico/_sys/search${encodeName(name)}${encodeQuery(parameters)}`;
-  while (true) {
-    try {
-      return (await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS })).value;
-    } catch (error) {
-      if (!(error instanceof RequestError) || error.status !== 429) throw error;
-      await new Promise((resolve) => setTimeout(resolve, 1000 * Number(error.headers.get("retry-after") ?? 1)));
-    }
-  }
+  return (await waitingOutLimits(() => sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS }))).value;
 }
 
 /** Returns those of `records` that match, by searching the time that they span. `onOmission` hears of those that could not be read. */

@@ -10,6 +10,8 @@ const BARE_CONDITION = /^(?:\$\.)?([\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=
 /** A path, and a word or a colon where its operator should be. */
 const WORD_OPERATOR = /^\$?(\.[\p{L}_@][^\s:=!<>~]*)(?::\s*|\s+is\s+(not\s+)?)(\S.*)/iu;
 
+export const isCondition = (text) => CONDITION.test(text);
+
 /** It belongs to a page, and so outlasts a change of tab. It is also in the address, to outlast a reload and to be shared. */
 export class RecordFilter {
   values = { text: "", key: "", header: "", since: "", until: "" };
@@ -17,7 +19,7 @@ export class RecordFilter {
   /** The parameters of a search, or null if there is nothing to match. */
   get terms() {
     const { text, key, header } = this.values;
-    return text + key + header === "" ? null : { key, header, [CONDITION.test(text) ? "where" : "text"]: text };
+    return text + key + header === "" ? null : { key, header, [isCondition(text) ? "where" : "text"]: text };
   }
 
   /** The parameters for the range of time, or null if it has no bounds. */
@@ -63,7 +65,7 @@ function toLocalTime(text) {
 
 /** Returns what to type if a text was probably meant as a condition, or else null. */
 function remedyFor(text) {
-  if (CONDITION.test(text)) return null;
+  if (isCondition(text)) return null;
   const [, path, not, value] = WORD_OPERATOR.exec(text) ?? [];
   if (path !== undefined) return `use an operator: ${path} ${not ? "!=" : "="} ${value}`;
   const [, condition] = BARE_CONDITION.exec(text) ?? [];

@@ -75,7 +75,7 @@ describeInBrowser("the jobs of a queue", () => {
       await fetch(`${dashboard.picoUrl}/trimmed`, { method: "POST", headers: { "pico-trim-seq": "1" } });
       const page = await dashboard.open("#/queues/trimmed");
       await page.getByText("removed 1 unfinished message from the source").waitFor();
-      await page.getByLabel("Find by reference").fill(ref);
+      await page.getByLabel("Find jobs").fill(ref);
       await page.getByText("removed this job before it had finished").waitFor();
       expect(await page.locator(".job .tag").allTextContents()).toEqual(["lost"]);
     },
@@ -152,7 +152,7 @@ describeInBrowser("the jobs of a queue", () => {
       await fetch(`${dashboard.picoUrl}/_sys/queues/finishing/messages/${unwanted.ref}`, { method: "DELETE" });
       await page.getByRole("img", { name: /^Attempts per minute: succeeded[1-9].*, failed[1-9]/ }).waitFor();
 
-      await page.getByRole("button", { name: "Finished" }).click();
+      await page.getByRole("link", { name: "Finished" }).click();
       await rowOf(page, "cancelled").waitFor();
       expect(await page.locator(".job .tag").allTextContents()).toEqual(["cancelled", "succeeded"]);
       await rowOf(page, "succeeded").getByText("2 attempts").click();
@@ -161,7 +161,7 @@ describeInBrowser("the jobs of a queue", () => {
 
       const purgedRef = await queue.send("purged");
       await queue.purge();
-      await page.getByLabel("Find by reference").fill(purgedRef);
+      await page.getByLabel("Find jobs").fill(purgedRef);
       await page.locator(".job .tag", { hasText: "purged" }).waitFor();
     },
     TEST_MS_MAX,
@@ -191,7 +191,7 @@ describeInBrowser("the jobs of a queue", () => {
       const page = await dashboard.open("#/queues/workflows", context);
       await page.getByText('waits for the signal "approval" until').waitFor();
       await page.getByText('sleeps in "rest" until').waitFor();
-      expect(await page.locator(".job .tag").allTextContents()).toEqual(["waiting", "sleeping"]);
+      expect(await page.locator(".job .tag").allTextContents()).toEqual(["needs signal", "sleeping"]);
       await page.getByRole("button", { name: "Run all" }).click();
       await page.getByRole("button", { name: "Run", exact: true }).click();
       await page.getByText("Ended the wait of 1 delayed job, and left 1 job waiting for a signal").waitFor();
@@ -290,6 +290,7 @@ describeInBrowser("the jobs of a queue", () => {
       await schedules.getByRole("button", { name: "dead" }).click();
       await rowOf(page, "the disk is full").getByText("state: dead").waitFor();
 
+      await page.goBack();
       await schedules.getByRole("button", { name: "Edit" }).click();
       await page.getByLabel("Cron expression").fill("@monthly");
       await page.getByRole("button", { name: "Save" }).click();

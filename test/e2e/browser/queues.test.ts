@@ -49,14 +49,14 @@ describeInBrowser("work queues", () => {
       await click("Discard");
       await click("Remove the job");
       await tile("Dead", 25);
-      await click("Delayed (1)");
+      await page.getByRole("link", { name: "Delayed (1)" }).click();
       await click("Run all");
       await click("Run");
       await tile("Ready", 5);
-      await page.getByLabel("Find by reference").fill(failed[26]?.ref ?? "");
+      await page.getByLabel("Find jobs").fill(failed[26]?.ref ?? "");
       await page.locator(".job .tag", { hasText: "cancelled" }).waitFor();
-      await click("Dead (25)");
-      await click("Redrive all");
+      await page.getByRole("link", { name: "Dead (25)" }).click();
+      await click("Redrive all 25");
       await page.getByRole("dialog").getByRole("button", { name: "Redrive", exact: true }).click();
       await Promise.all([tile("Ready", 30), tile("Dead", 0), page.getByText("None. A job appears here").waitFor()]);
       await page.getByRole("button", { name: "Purge" }).click();

@@ -1,160 +1,176 @@
-/** The panel of a queue's jobs: a tab for each state, a page at a time, a search by reference, and buttons for all jobs of a tab. */
-import { confirmByName, openDialog, showToast } from "../../dialogs.js";
+/**
+ * The panel of a queue's jobs. The URL chooses its *view*: a tab's list, the matches of a search, or one job.
+ *
+ * A view has `start()`, `content()` and, if it follows the queue, `poll()`. It calls `render` when its content changes. The content is
+ * `{ jobs, error, isLoading, back, forward }`, where the last two turn the page or are null. With a search, it also has `search` and `resume`.
+ */
 import { element, renderWhenChanged, setText } from "../../dom.js";
-import { formatCount, formatNumberOf } from "../../format.js";
-import { errorMessage } from "../../requests.js";
-import { changeAllJobs, findJob, listJobs, purgeQueue, redriveQueue } from "../api.js";
+import { errorMessage, isDenied } from "../../requests.js";
+import { queueHref } from "../../routes.js";
+import { parseRef } from "../refs.js";
 import { makeJobRow } from "../row/job-row.js";
-import { waitsForSignal } from "../row/job-wait.js";
+import { TabSearches } from "../search/tab-searches.js";
+import { makeBulkActions } from "./bulk-actions.js";
+import { offerNodes } from "./finished-offer.js";
+import { openJobView } from "./job-view.js";
 import { makeFocusedList } from "./list-focus.js";
+import { openListView } from "./list-view.js";
+import { makeSearchBox } from "./search-box.js";
+import { makeSearchBar, openSearchView } from "./search-view.js";
+import { makeTabs, stateOfTab, TABS } from "./tabs.js";
 
-const PAGE_JOBS = 25;
-const TABS = {
-  ready: { label: "Ready", emptyText: "No job waits for a worker." },
-  leased: { label: "Leased", emptyText: "No job is running." },
-  delayed: { label: "Delayed", emptyText: "No job waits for a delay, a retry or a signal." },
-  dead: { label: "Dead", emptyText: "None. A job appears here after its last attempt fails." },
-  done: { label: "Finished", emptyText: "None. The latest jobs that succeeded, were cancelled or were duplicates appear here." },
-};
-const RUN_ALL_TEXT = "They become ready one by one, so keep this page open. Sleeps end now. Jobs that wait for a signal keep waiting.";
-const NO_HISTORY = "The queue remembers no finished jobs, because its historyMax is 0.";
+/** The queue's own list of finished jobs has nothing that a filter could match. */
+const NO_VIEW = { start: () => {}, content: () => ({ jobs: [], error: null, isLoading: false, back: null, forward: null }) };
 
-/** `refresh` reloads the queue after an action. Returns `{ node, show(queue), find(ref) }`. */
-export function makeJobs(name, refresh, signal) {
-  let state = null;
-  /** The state of the rows, which differs from `state` while a tab loads. */
-  let shownState = null;
-  let hasHistory = true;
-  /** The cursors of the pages up to the one that is shown. */
-  let cursors = [""];
-  let next;
+/** `refresh` reloads the queue after an action. Returns `{ node, show(queue), follow(route), showJob(ref) }`. */
+export function makeJobs(firstRoute, { refresh, navigate, signal }) {
+  const { name } = firstRoute;
+  let route = firstRoute;
+  let queue = null;
+  /** The tab for a URL that names none. It is chosen once, so that it stays while the counts change. */
+  let defaultState = null;
+  let isStreamDenied = false;
+  let searches = null;
+  let view = NO_VIEW;
+  let viewAbort = new AbortController();
   /** Rows outlive a reload, so that an open one stays open. */
   let rows = new Map();
-  let loading = null;
 
-  const turn = (wanted, pages) => {
-    state = wanted;
-    cursors = pages;
-    search.value = "";
-    void load();
+  const currentState = () => stateOfTab(route.tab) ?? defaultState;
+  const currentStream = () => (isStreamDenied ? null : (queue.finishedJobs ?? null));
+  const showJob = (ref) => navigate(queueHref(name, { job: ref }));
+  const restart = () => {
+    searches?.clear();
+    openView();
   };
-  const tabs = new Map(Object.entries(TABS).map(([each, { label }]) => [each, button(label, null, () => turn(each, [""]))]));
-  const back = button("Older", null, () => turn(state, cursors.slice(0, -1)));
-  const forward = button("Newer", null, () => turn(state, [...cursors, next]));
-  const search = element("input", {
-    type: "search",
-    placeholder: "Find by reference",
-    "aria-label": "Find by reference",
-    oninput: () => load(),
-  });
-  const actions = element("div", { class: "acts" });
+  const onSearch = (text) => {
+    if (text === (route.job || route.search)) restart();
+    else if (parseRef(text) !== null) showJob(text);
+    else navigate(queueHref(name, { tab: TABS[currentState()]?.tab, search: text }));
+  };
+  /** The jobs have left their tab for another one, whose matches are now out of date. Finished jobs stay where they are. */
+  const onChanged = async (jobs) => {
+    const state = route.job === "" ? currentState() : null;
+    searches.clear(state);
+    if (state !== "done") searches.get(state)?.remove(jobs);
+    render();
+    await refresh();
+  };
+
+  const tabs = makeTabs(name);
+  const searchBox = makeSearchBox(onSearch);
+  const searchBar = makeSearchBar(restart);
+  const bulkActions = makeBulkActions(name, onChanged, signal);
+  const offer = element("div", { class: "job-offer", hidden: true });
   const problem = element("p", { class: "form-problem", role: "alert" });
   const list = element("div", { class: "jobs" });
   const empty = element("p", { class: "empty-line" }, "Waiting for the node");
-  const node = element(
-    "section",
-    { class: "panel job-panel", "aria-label": "Jobs" },
-    element("nav", { class: "tabs", "aria-label": "States" }, ...tabs.values()),
-    element("div", { class: "job-tools" }, search, actions),
-    problem,
-    list,
-    empty,
-    element("div", { class: "acts" }, back, forward),
-  );
-  const showRows = makeFocusedList(node, list, () => tabs.get(state), signal);
+  const back = element("button", { type: "button", hidden: true });
+  const forward = element("button", { type: "button", hidden: true });
+  const tools = element("div", { class: "job-tools" }, searchBox.node, bulkActions.node);
+  const parts = [tabs.node, tools, offer, searchBar.node, problem, list, empty, element("div", { class: "acts" }, back, forward)];
+  const node = element("section", { class: "panel job-panel", "aria-label": "Jobs" }, parts);
+  const showRows = makeFocusedList(node, list, () => tabs.linkOf(currentState()), signal);
 
-  const render = (page, isSearch) => {
-    const isLatestFirst = state === "done";
-    const emptyText = state === "done" && !hasHistory ? NO_HISTORY : TABS[state].emptyText;
-    shownState = state;
-    next = page?.next;
-    const jobs = page?.messages ?? [];
-    rows = new Map(jobs.map(({ ref }) => [ref, rows.get(ref) ?? makeJobRow(name, refresh, signal)]));
-    for (const job of jobs) rows.get(job.ref).show(job, isSearch);
-    renderWhenChanged(actions, state, () => buttonsForAll(name, state, refresh));
-    for (const [each, tab] of tabs) tab.setAttribute("aria-pressed", String(each === state && !isSearch));
-    setText(empty, next === undefined ? emptyText : "None in this part of the queue.");
-    setText(back, isLatestFirst ? "Newer" : "Older");
-    setText(forward, isLatestFirst ? "Older" : "Newer");
-    empty.hidden = isSearch || page === undefined || rows.size > 0;
-    actions.hidden = isSearch || rows.size === 0;
-    back.hidden = isSearch || cursors.length === 1;
-    forward.hidden = next === undefined;
+  const renderCounts = (content) => {
+    const state = route.job === "" ? currentState() : null;
+    tabs.show(state, queue, searches);
+    bulkActions.show(state === null ? null : selectionOf(content, state, route.search, queue));
+  };
+  const render = () => {
+    if (signal.aborted) return;
+    const content = view.content();
+    const isOneJob = route.job !== "";
+    const state = isOneJob ? content.jobs[0]?.state : currentState();
+    if (state === "done" && isDenied(content.search?.error)) {
+      isStreamDenied = true;
+      return openView();
+    }
+    renderCounts(content);
+    searchBar.show(content, isOneJob || route.search !== "");
+    offer.hidden = state !== "done" || searches.stream !== null;
+    renderWhenChanged(offer, [queue.source, queue.finishedJobs], () => offerNodes(name, queue, refresh));
+    setText(problem, content.error === null ? "" : errorMessage(content.error));
+    empty.hidden = content.isLoading || content.jobs.length > 0;
+    setText(empty, empty.hidden ? "" : emptyTextOf(content, state, route.search, queue));
+    showPageButton(back, state === "done" ? "Newer" : "Older", content.back);
+    showPageButton(forward, state === "done" ? "Older" : "Newer", content.forward);
+    const keyOf = (job) => (isOneJob ? job.ref : (job.position ?? job.ref));
+    const rowOf = (job) => rows.get(keyOf(job)) ?? makeJobRow(name, { isAlone: isOneJob, onChanged, signal: viewAbort.signal });
+    rows = new Map(content.jobs.map((job) => [keyOf(job), rowOf(job)]));
+    for (const job of content.jobs) rows.get(keyOf(job)).show(job);
     showRows(Array.from(rows.values(), (row) => row.node));
   };
-  const load = async () => {
-    const ref = search.value.trim();
-    const request =
-      ref === ""
-        ? listJobs(name, { state, cursor: cursors.at(-1), limit: PAGE_JOBS, signal })
-        : findJob(name, ref, signal).then((job) => ({ messages: [job] }));
-    loading = request;
-    const [{ value: page, reason }] = await Promise.allSettled([request]);
-    if (loading !== request || signal.aborted) return;
-    loading = null;
-    setText(problem, page === undefined ? errorMessage(reason) : "");
-    if (page?.messages.length === 0 && page.next === undefined && cursors.length > 1) turn(state, [""]);
-    else if (page !== undefined || ref !== "" || state !== shownState) render(page, ref !== "");
-  };
-  const show = (queue) => {
-    state ??= ["dead", "leased", "ready", "delayed"].find((each) => queue[each] > 0) ?? "ready";
-    hasHistory = queue.historyMax !== 0;
-    for (const [each, tab] of tabs) if (each !== "done") setText(tab, `${TABS[each].label} (${formatCount(queue[each])})`);
-    if (loading === null) void load();
-  };
-  const find = (ref) => {
-    search.value = ref;
-    search.focus();
-    void load();
-  };
-  return { node, show, find };
-}
 
-function button(label, kind, onclick) {
-  return element("button", { type: "button", class: kind, onclick }, label);
-}
-
-function buttonsForAll(name, state, refresh) {
-  if (state === "done") return [];
-  const noun = state === "dead" ? "dead letter" : `${state} job`;
-  const submitting = (done, act) => async () => {
-    showToast(`${done} ${formatNumberOf(await act(), noun)}`);
-    await refresh();
+  const makeView = () => {
+    const state = currentState();
+    const common = { name, render, signal: viewAbort.signal };
+    if (route.job !== "") {
+      const redirect = (owner) => navigate(queueHref(owner, { job: route.job }), { replace: true });
+      return openJobView({ ...common, ref: route.job, stream: searches.stream, redirect });
+    }
+    if (searches.covers(state)) return openSearchView({ ...common, search: searches.open(state, queue), isFiltered: route.search !== "" });
+    return route.search === "" ? openListView({ ...common, state }) : NO_VIEW;
   };
-  const repeat = (verb, text, submit) =>
-    button(`${verb} all`, "primary", () =>
-      openDialog({ title: `${verb} all ${noun}s`, content: element("p", {}, text), submitLabel: verb, submit }),
-    );
-  const remove = (verb, consequence, submit) =>
-    button(`${verb} all`, "danger", () =>
-      confirmByName({ title: `${verb} all ${noun}s`, name, noun: "queue", consequence, submitLabel: `${verb} permanently`, submit }),
-    );
-  if (state === "dead") {
-    const redrive = submitting("Redrove", () => redriveQueue(name));
-    const discard = submitting("Discarded", () => purgeQueue(name, true));
-    return [
-      repeat("Redrive", "Each is delivered again, with fresh attempts. Fix the cause of the errors first.", redrive),
-      remove("Discard", "They can then no longer be redriven.", discard),
-    ];
-  }
-  const run = async () => {
-    showToast(await runAll(name));
-    await refresh();
+  const openView = () => {
+    if (queue === null) return;
+    viewAbort.abort();
+    viewAbort = new AbortController();
+    const query = route.job === "" ? route.search : (searches?.query ?? "");
+    // The plain list of finished jobs is cheap, and should be up to date when it is opened.
+    if (query === "" || query !== searches?.query || currentStream() !== searches.stream) {
+      searches?.clear();
+      searches = new TabSearches({ name, query, stream: currentStream(), onChange: render });
+    }
+    rows = new Map();
+    view = makeView();
+    void view.start();
+    if (route.job === "") void searches.preview(queue);
+    render();
   };
-  const cancel = submitting("Cancelled", () => changeAllJobs(name, state, "cancel"));
-  return [
-    ...(state === "delayed" ? [repeat("Run", RUN_ALL_TEXT, run)] : []),
-    remove("Cancel", "They are cancelled one by one, so keep this page open. Purge empties a large queue faster.", cancel),
-  ];
-}
 
-/** Leaves the jobs that wait for a signal, because a retry would time out their waits. Returns what to tell the user. */
-async function runAll(name) {
-  let waitingCount = 0;
-  const count = await changeAllJobs(name, "delayed", "retry", (job) => {
-    if (waitsForSignal(job)) waitingCount += 1;
-    return !waitsForSignal(job);
+  const show = (current) => {
+    if (current.finishedJobs !== queue?.finishedJobs) isStreamDenied = false;
+    queue = current;
+    defaultState ??= ["dead", "leased", "ready", "delayed"].find((state) => queue[state] > 0) ?? "ready";
+    if (currentStream() !== searches?.stream) return openView();
+    renderCounts(view.content());
+    view.poll?.();
+  };
+  const follow = (wanted) => {
+    // A browser reports one navigation with two events.
+    if (JSON.stringify(wanted) === JSON.stringify(route)) return;
+    route = wanted;
+    searchBox.show(route.job || route.search);
+    openView();
+  };
+  searchBox.show(route.job || route.search);
+  signal.addEventListener("abort", () => {
+    viewAbort.abort();
+    searches?.clear();
   });
-  const done = `Ended the wait of ${formatNumberOf(count, "delayed job")}`;
-  return waitingCount === 0 ? done : `${done}, and left ${formatNumberOf(waitingCount, "job")} waiting for a signal`;
+  return { node, show, follow, showJob };
+}
+
+function showPageButton(button, label, turn) {
+  setText(button, label);
+  button.hidden = turn === null;
+  button.onclick = turn;
+}
+
+/** Returns what the bulk buttons act on, or null for nothing. */
+function selectionOf({ jobs, search }, state, query, queue) {
+  if (jobs.length === 0) return null;
+  if (query !== "") return { state, matches: search.jobs, isRunning: search.isRunning };
+  if (state === "done") return null;
+  return { state, count: queue[state] };
+}
+
+function emptyTextOf({ search, forward }, state, query, { historyMax, finishedJobs }) {
+  if (query !== "") return search === undefined ? "Only a reference can find a finished job here." : "No job in this tab matches.";
+  if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
+  if (forward !== null) return "None in this part of the queue.";
+  return state === "done" && historyMax === 0
+    ? "The queue remembers no finished jobs, because its historyMax is 0."
+    : TABS[state].emptyText;
 }

@@ -1,22 +1,26 @@
-/** One job in the list: a summary with its buttons, which opens to show its steps, body, error, headers and output. */
+/** One job in the list: a summary with its buttons, which opens to show its steps, body, result, error, headers and output. */
 import { openDialog, showToast } from "../../dialogs.js";
 import { element, renderWhenChanged, setText } from "../../dom.js";
-import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../../format.js";
+import { indentJson } from "../../record-body.js";
 import { errorMessage } from "../../requests.js";
+import { queueHref } from "../../routes.js";
 import { changeJob, readJobOutput } from "../api.js";
 import { showOutcome } from "../outcomes.js";
+import { parseRef } from "../refs.js";
+import { canSendAgain, openSendAgainDialog } from "../sending.js";
+import { bodyOf, detailsOf, errorLineOf, factsOf, headerOf } from "./job-facts.js";
 import { makeTimeline } from "./job-steps.js";
 import { confirmTimeout, describeWait, openSignalDialog, readOpenWaits, showDelayReason, waitsForSignal } from "./job-wait.js";
 
 const PREVIEW_CHARACTERS = 200;
 const TEXT_CHARACTERS_MAX = 20_000;
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
-const UNKNOWN_END = "The queue no longer holds this job, and does not remember how it ended.";
-const LOST = "Retention, a trim or a delete removed this job before it had finished.";
 
-/** Returns `{ node, show(job, isOpen) }`. */
-export function makeJobRow(name, refresh, signal) {
+/** `isAlone` is true in the view of one job. `onChanged` gets the jobs that a button has acted on. Returns `{ node, show(job) }`. */
+export function makeJobRow(name, { isAlone, onChanged, signal }) {
   let job;
+  const refresh = () => onChanged([job]);
+  const links = element("p", { class: "job-links" });
   const tag = element("span", { class: "tag", hidden: true });
   const preview = element("span", { class: "job-preview mono" });
   const facts = element("span", { class: "job-facts" });
@@ -27,14 +31,16 @@ export function makeJobRow(name, refresh, signal) {
   const sections = {
     waits: makeSection("Open waits"),
     body: makeSection("Body"),
+    result: makeSection("Result"),
     error: makeSection("Last error"),
     details: makeSection("Details and headers"),
     output: makeSection("Latest output"),
   };
   const details = element(
     "details",
-    { ontoggle: () => showDetails() },
+    { open: isAlone, ontoggle: () => showDetails() },
     element("summary", {}, tag, preview, facts, error, bar),
+    links,
     timeline.node,
     Object.values(sections).map(({ node }) => node),
   );
@@ -62,11 +68,15 @@ export function makeJobRow(name, refresh, signal) {
     });
   };
   const makeButtons = () => {
+    if (job.state === "done") {
+      const onclick = () => openSendAgainDialog(name, job, refresh);
+      return canSendAgain(job) ? [element("button", { type: "button", onclick }, "Send again")] : [];
+    }
     const verb = job.state === "dead" ? "Discard" : "Cancel";
     const cancel = () =>
       openDialog({
         title: `${verb} job ${job.seq}`,
-        content: element("p", {}, "It is removed permanently. A worker that has it loses its lease."),
+        content: element("p", {}, "It is removed permanently, with any unfinished children. A worker that has it loses its lease."),
         submitLabel: "Remove the job",
         isDanger: true,
         submit: () => change("cancel", "The job is removed"),
@@ -80,8 +90,8 @@ export function makeJobRow(name, refresh, signal) {
       ];
     }
     return [
-      job.state in RETRY_LABELS && element("button", { type: "button", onclick: retry }, RETRY_LABELS[job.state]),
-      job.state !== "done" && element("button", { type: "button", onclick: cancel }, verb),
+      canRetry(job) && element("button", { type: "button", onclick: retry }, RETRY_LABELS[job.state]),
+      element("button", { type: "button", onclick: cancel }, verb),
     ].filter(Boolean);
   };
   let isReading = false;
@@ -107,26 +117,30 @@ export function makeJobRow(name, refresh, signal) {
     if (details.open) {
       void timeline.show(job);
       if (!isReadingWaits) void showWaits();
-      sections.body.show(isDone ? "" : indented(bodyOf(job)));
+      sections.body.show(indented(bodyOf(job) ?? ""));
+      sections.result.show(job.isResultOmitted ? "The result was too large to keep." : indented(job.resultJson ?? ""));
+      const related = relatedJobsOf(job, isAlone);
+      renderWhenChanged(links, related, () =>
+        related.map(({ label, ref }) => element("a", { href: queueHref(name, { job: ref }) }, label)),
+      );
       sections.error.show(job.error ?? "");
       sections.details.show(detailsOf(job));
     }
-    const mayHaveOutput = isDone || job.headers?.some((header) => header.name === "pico-output");
+    // The record of a finished job has its result.
+    const mayHaveOutput = isDone ? job.position === undefined || job.isResultOmitted : headerOf(job, "pico-output") !== undefined;
     if (mayHaveOutput && !isReading && (details.open || job.state === "leased")) void showOutput();
   };
-  const show = (current, isOpen) => {
-    const isDone = current.state === "done";
+  const show = (current) => {
+    if (current === job) return;
     job = current;
-    details.open ||= isOpen;
-    if (isDone) {
-      tag.hidden = false;
-      showOutcome(tag, job.outcome ?? (job.lost ? "lost" : "done"));
-    } else showDelayReason(tag, job);
-    setText(preview, isDone ? job.ref : bodyOf(job).slice(0, PREVIEW_CHARACTERS));
-    setText(facts, isDone ? factsOfEnd(job, Date.now()) : factsOf(job, Date.now()));
-    setText(error, job.error?.split("\n")[0] ?? "");
+    tag.hidden = !isAlone && job.state !== "done" && job.state !== "delayed";
+    if (job.state === "delayed") showDelayReason(tag, job);
+    else showOutcome(tag, tag.hidden ? "" : (job.outcome ?? (job.lost ? "lost" : job.state)));
+    setText(preview, (bodyOf(job) ?? job.ref ?? "").slice(0, PREVIEW_CHARACTERS));
+    setText(facts, factsOf(job, Date.now()));
+    setText(error, errorLineOf(job));
     if (job.state !== "leased") bar.hidden = true;
-    renderWhenChanged(buttons, [job.state, waitsForSignal(job) && job.wait.name], makeButtons);
+    renderWhenChanged(buttons, [job.state, waitsForSignal(job) && job.wait.name, canRetry(job), canSendAgain(job)], makeButtons);
     showDetails();
   };
   return { node: element("div", { class: "job" }, details, buttons), show };
@@ -143,58 +157,24 @@ function makeSection(title) {
   return { node, show };
 }
 
-function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt, wait }, nowMs) {
-  const facts = [
-    segment === undefined ? `#${seq}` : `#${segment}:${seq}`,
-    key !== undefined && `key ${key}`,
-    `sent ${formatMoment(timestamp, nowMs)}`,
-    attempts > 0 && (state === "leased" ? `attempt ${attempts}` : formatNumberOf(attempts, "failed attempt")),
-    wait !== undefined && describeWait(wait, nowMs),
-    wait === undefined &&
-      dueAt !== undefined &&
-      `${state === "leased" ? "lease ends" : "due"} in ${formatDuration(Math.max(0, dueAt - nowMs))}`,
-    deadAt !== undefined && `died ${formatMoment(deadAt, nowMs)}`,
+/** A retry does not end a call, and would fire a timeout that races with it. */
+function canRetry({ state, call }) {
+  return state === "dead" || (state === "delayed" && call === undefined);
+}
+
+/** A parent may be in another queue, which the view of a job finds from the reference. Any sender can set that header, to any text. */
+function relatedJobsOf({ ref, parent, duplicateOf, movedTo }, isAlone) {
+  const related = [
+    { label: "Open this job", ref: isAlone ? undefined : ref },
+    { label: "Parent job", ref: parent },
+    { label: "Original job", ref: duplicateOf },
+    { label: "Redriven job", ref: movedTo },
   ];
-  return facts.filter(Boolean).join(" · ");
+  return related.filter((link) => parseRef(link.ref ?? "") !== null);
 }
 
-function factsOfEnd({ outcome, lost, endedAt, attempts, duplicateOf, movedTo }, nowMs) {
-  if (movedTo !== undefined) return `redriven as ${movedTo}`;
-  if (lost) return LOST;
-  if (outcome === undefined) return duplicateOf === undefined ? UNKNOWN_END : `duplicate of ${duplicateOf}`;
-  const facts = [
-    `ended ${formatMoment(endedAt, nowMs)}`,
-    attempts > 0 && formatNumberOf(attempts, "attempt"),
-    duplicateOf !== undefined && `duplicate of ${duplicateOf}`,
-  ];
-  return facts.filter(Boolean).join(" · ");
-}
-
-function detailsOf({ ref, state, timestamp, endedAt, duplicateOf, headers = [] }) {
-  const lines = [
-    `reference: ${ref}`,
-    `state: ${state}`,
-    timestamp !== undefined && `sent: ${formatInstant(timestamp)}`,
-    endedAt !== undefined && `ended: ${formatInstant(endedAt)}`,
-    duplicateOf !== undefined && `duplicate of: ${duplicateOf}`,
-    ...headers.map(({ name, value, value_b64: encoded }) => `${name}: ${value ?? encoded ?? ""}`),
-  ];
-  return lines.filter(Boolean).join("\n");
-}
-
-function bodyOf({ body, body_b64: encoded, payload }) {
-  if (payload !== undefined) return `payload, ${payload.contentType}`;
-  return body ?? (encoded === undefined ? "null" : `base64 ${encoded}`);
-}
-
-/** Indents JSON only if parsing changes nothing else, as it would a 64-bit id. */
 function indented(text) {
-  try {
-    const value = JSON.parse(text);
-    return JSON.stringify(value) === text ? JSON.stringify(value, null, 2) : text;
-  } catch {
-    return text;
-  }
+  return indentJson(text) ?? text;
 }
 
 /** Returns the current attempt's latest percentage, or null if it has reported none. A command reports its progress as text. */

@@ -1,8 +1,10 @@
-/** The timeline of a job's steps, sleeps, waits and signals. */
-import { element, setText } from "../../dom.js";
+/** The timeline of a job's steps, sleeps, waits, signals and calls. */
+import { element, renderWhenChanged, setText } from "../../dom.js";
 import { formatMoment } from "../../format.js";
 import { errorMessage } from "../../requests.js";
 import { readJobSteps } from "../api.js";
+import { makeCall } from "./job-call.js";
+import { headerOf } from "./job-facts.js";
 import { formatEnd } from "./job-wait.js";
 
 const VALUE_CHARACTERS_MAX = 500;
@@ -16,21 +18,41 @@ export function makeTimeline(name, signal) {
   /** A job's records only grow, so each is fetched once. */
   let next = 0;
   let isReading = false;
+  const calls = new Map();
+  const succeededSteps = new Set();
+  /** A step that throws stores no record, so the job's document supplies this item. */
+  const failure = element("li", { "data-type": "failed" });
 
-  const readNew = async (ref) => {
+  const add = (step, job) => {
+    if (step.type === "ended") return calls.get(step.name)?.end(step);
+    const item = timelineItem(step);
+    if (step.type === "step") succeededSteps.add(step.name);
+    if (step.type === "call") calls.set(step.name, makeCall(item, step.value, headerOf(job, "pico-first-ref") ?? job.ref));
+    list.append(item);
+  };
+  const readNew = async (job) => {
     for (let hasMore = true; hasMore; ) {
-      const page = await readJobSteps(name, ref, next, signal);
-      list.append(...page.steps.map(timelineItem));
+      const page = await readJobSteps(name, job.ref, next, signal);
+      for (const step of page.steps) add(step, job);
+      if (page.steps.length > 0) for (const call of calls.values()) call.show();
       next = page.next;
       hasMore = page.more;
     }
   };
-  const show = async ({ ref, state }) => {
+  const showFailure = ({ failedStep, error = "" }) => {
+    if (failedStep === undefined || succeededSteps.has(failedStep)) return failure.remove();
+    const [line] = error.split("\n");
+    renderWhenChanged(failure, [failedStep, line], () => ["failed in ", element("strong", {}, failedStep), element("code", {}, line)]);
+    if (list.lastChild !== failure) list.append(failure);
+  };
+  const show = async (job) => {
+    const { state } = job;
     if (state === "done") node.hidden = true;
     if (state === "done" || isReading) return;
     isReading = true;
-    const [{ status, reason }] = await Promise.allSettled([readNew(ref)]);
+    const [{ status, reason }] = await Promise.allSettled([readNew(job)]);
     isReading = false;
+    showFailure(job);
     setText(problem, status === "fulfilled" ? "" : `The steps cannot be read: ${errorMessage(reason)}`);
     list.hidden = list.children.length === 0;
     node.hidden = list.hidden && status === "fulfilled";

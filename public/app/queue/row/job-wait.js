@@ -11,18 +11,22 @@ export function waitsForSignal({ wait }) {
   return wait?.type === "wait";
 }
 
-/** Hides the tag unless the job is delayed and has run. */
+/** Whether it waits for a signal or for its children, and not only for a time. */
+export function waitsForOthers(job) {
+  return waitsForSignal(job) || job.call !== undefined;
+}
+
 export function showDelayReason(tag, job) {
-  const reason = job.state === "delayed" ? delayReasonOf(job) : null;
-  tag.hidden = reason === null;
-  setText(tag, reason?.label ?? "");
-  setState(tag, reason?.state ?? "neutral");
+  const { label, state } = delayReasonOf(job);
+  setText(tag, label);
+  setState(tag, state);
 }
 
 function delayReasonOf(job) {
-  if (waitsForSignal(job)) return { label: "waiting", state: "warn" };
+  if (waitsForSignal(job)) return { label: "needs signal", state: "signal" };
+  if (job.call !== undefined) return { label: "awaits children", state: "warn" };
   if (job.snoozed) return { label: job.wait === undefined ? "snoozed" : "sleeping", state: "asleep" };
-  return job.attempts > 0 ? { label: "backoff", state: "bad" } : null;
+  return job.attempts > 0 ? { label: "backoff", state: "bad" } : { label: "delayed", state: "neutral" };
 }
 
 export function describeWait({ type, name, untilMs }, nowMs) {

@@ -1,0 +1,164 @@
+/** The buttons that act on many jobs. The jobs are chosen before the dialog opens, so any that arrive later are left alone. */
+import { confirmByName, openDialog, showToast } from "../../dialogs.js";
+import { element, setText } from "../../dom.js";
+import { formatCount, formatNumberOf } from "../../format.js";
+import { mapLimited } from "../../map-limited.js";
+import { errorMessage, waitingOutLimits } from "../../requests.js";
+import { changeJob, listAllJobs, purgeQueue, redriveQueue } from "../api.js";
+import { waitsForOthers } from "../row/job-wait.js";
+import { canSendAgain, newJobId, SEND_AGAIN_TEXT, sendAgain } from "../sending.js";
+
+const changing = (change) => async (name, job) => (await changeJob(name, job, change)).changed;
+
+/**
+ * `apply` returns whether it has changed the job. An action with `accepts` leaves the other jobs, for the reason in `left`. One with
+ * `applyToAll` needs only one request if there is no filter.
+ */
+const RUN = {
+  verb: "Run",
+  done: "Ended the wait of",
+  text: "They become ready, and their sleeps end now.",
+  // A retry would time out a wait for a signal.
+  accepts: (job) => !waitsForOthers(job),
+  left: "waiting for a signal or for children",
+  apply: changing("retry"),
+};
+const CANCEL = {
+  verb: "Cancel",
+  done: "Cancelled",
+  text: "They are removed permanently, with their unfinished children, even if a worker has started on them.",
+  isDanger: true,
+  apply: changing("cancel"),
+};
+const REDRIVE = {
+  verb: "Redrive",
+  done: "Redrove",
+  text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first.",
+  apply: changing("retry"),
+  applyToAll: redriveQueue,
+};
+const DISCARD = {
+  verb: "Discard",
+  done: "Discarded",
+  text: "They can then no longer be redriven.",
+  isDanger: true,
+  apply: changing("cancel"),
+  applyToAll: (name) => purgeQueue(name, true),
+};
+const RESEND = {
+  verb: "Resend",
+  done: "Resent",
+  text: SEND_AGAIN_TEXT,
+  // A dead job may have been redriven, and a duplicate has an original. Either would run twice.
+  accepts: (job) => canSendAgain(job) && job.outcome !== "dead" && job.outcome !== "duplicate",
+  left: "(dead, duplicate or without a stored body)",
+  apply: (name, job, batchId) => sendAgain(name, job, `${batchId}-${job.position}`).then(() => true),
+};
+const ACTIONS = { ready: [CANCEL], leased: [CANCEL], delayed: [RUN, CANCEL], dead: [REDRIVE, DISCARD], done: [RESEND] };
+const NOUNS = { ready: "ready job", leased: "leased job", delayed: "delayed job", dead: "dead letter", done: "finished job" };
+
+const acceptedBy = ({ accepts = () => true }, jobs) => jobs.filter(accepts);
+
+/**
+ * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, where the selection is null, `{ state, count }` for a
+ * whole tab, or `{ state, matches, isRunning }` for a search. The labels change in place, so that a button keeps the focus.
+ */
+export function makeBulkActions(name, onChanged, signal) {
+  let selection = null;
+  let isListing = false;
+  const begin = async (action) => {
+    const { state, count, matches } = selection;
+    const request = { name, action, noun: NOUNS[state], onChanged };
+    if (matches !== undefined) return confirmEach(request, matches);
+    if (action.applyToAll !== undefined) return confirmAll(request, count);
+    if (isListing) return;
+    isListing = true;
+    const [{ value: jobs, reason }] = await Promise.allSettled([listAllJobs(name, state, signal)]);
+    isListing = false;
+    if (signal.aborted) return;
+    if (jobs === undefined) showToast(errorMessage(reason));
+    else confirmEach(request, jobs);
+  };
+  const buttonOf = (action) =>
+    element("button", { type: "button", class: action.isDanger ? "danger" : "primary", onclick: () => begin(action) });
+  const buttons = new Map([RUN, REDRIVE, RESEND, CANCEL, DISCARD].map((action) => [action, buttonOf(action)]));
+  const node = element("div", { class: "acts", hidden: true }, ...buttons.values());
+  const show = (current) => {
+    selection = current;
+    node.hidden = current === null;
+    for (const [action, button] of buttons) {
+      const label = current !== null && ACTIONS[current.state].includes(action) ? labelOf(action, current) : null;
+      button.hidden = label === null;
+      button.disabled = current?.isRunning === true;
+      setText(button, label ?? "");
+    }
+  };
+  return { node, show };
+}
+
+/** Returns null if the action would apply to no job. */
+function labelOf(action, { count, matches }) {
+  // Only the list shows how many jobs an action accepts, so that count has to wait for the dialog.
+  if (matches === undefined) return action.accepts === undefined ? `${action.verb} all ${formatCount(count)}` : `${action.verb} all`;
+  const { length } = acceptedBy(action, matches);
+  return length === 0 ? null : `${action.verb} ${formatCount(length)} matching`;
+}
+
+function confirm({ name, action: { verb, text, isDanger } }, title, notes, submit) {
+  if (!isDanger) return openDialog({ title, content: [element("p", {}, text), ...notes], submitLabel: verb, submit });
+  return confirmByName({ title, name, noun: "queue", consequence: text, fields: notes, submitLabel: `${verb} permanently`, submit });
+}
+
+function confirmAll(request, count) {
+  const { name, action, noun, onChanged } = request;
+  const note = element("p", {}, `The queue has ${formatNumberOf(count, noun)}. Any job that dies before you confirm is included.`);
+  confirm(request, `${action.verb} all ${noun}s`, [note], async () => {
+    showToast(`${action.done} ${formatNumberOf(await action.applyToAll(name), noun)}`);
+    await onChanged([]);
+  });
+}
+
+/** After a failure, the dialog's button goes on with the remaining jobs. Closing the dialog stops it. */
+function confirmEach(request, candidates) {
+  const { name, action, noun, onChanged } = request;
+  const jobs = acceptedBy(action, candidates);
+  const leftCount = candidates.length - jobs.length;
+  const left = `${formatNumberOf(leftCount, "job")} ${action.left}`;
+  const batchId = newJobId();
+  const remaining = new Set(jobs);
+  let changedCount = 0;
+
+  const report = () => {
+    const movedCount = jobs.length - remaining.size - changedCount;
+    const sentences = [
+      `${action.done} ${formatNumberOf(changedCount, noun)}${leftCount === 0 ? "" : `, and left ${left}`}.`,
+      movedCount > 0 && `${formatCount(movedCount)} had moved on.`,
+      remaining.size > 0 && `${formatCount(remaining.size)} not done.`,
+    ];
+    return sentences.filter(Boolean).join(" ");
+  };
+  const applyTo = async (job) => {
+    if (!dialog.open) return;
+    if (await action.apply(name, job, batchId)) changedCount += 1;
+    remaining.delete(job);
+    setText(progress, `${formatCount(jobs.length - remaining.size)} of ${formatCount(jobs.length)} done`);
+  };
+  const submit = async () => {
+    let failure = null;
+    await mapLimited([...remaining], async (job) => {
+      if (failure !== null) return;
+      try {
+        await waitingOutLimits(() => applyTo(job));
+      } catch (error) {
+        failure = error;
+      }
+    });
+    if (failure !== null) setText(progress, report());
+    await onChanged(jobs.filter((job) => !remaining.has(job)));
+    if (failure !== null && dialog.open) throw failure;
+    showToast(report());
+  };
+  const progress = element("p", { class: "list-status" }, "This goes job by job, and stops if you close the dialog.");
+  const notes = leftCount === 0 ? [progress] : [element("p", {}, `This leaves ${left}.`), progress];
+  const dialog = confirm(request, `${action.verb} ${formatNumberOf(jobs.length, noun)}`, notes, submit);
+}

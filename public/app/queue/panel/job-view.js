@@ -1,0 +1,76 @@
+/** The view of one job. Each poll looks it up again until it is done. Its record among the finished jobs then adds the body and the result. */
+import { RequestError, UnreachableError } from "../../requests.js";
+import { findJob } from "../api.js";
+import { findQueueOf, parseRef } from "../refs.js";
+import { FinishedScan } from "../search/finished-scan.js";
+import { JobSearch } from "../search/job-search.js";
+import { equals } from "../search/query.js";
+
+/** The queue and its finished jobs may be on nodes whose clocks differ. */
+const CLOCK_SKEW_MS = 60_000;
+/** The record follows a moment after the job's end. So for a recent end, this many polls look for it again. */
+const REPEATS_MAX = 2;
+const RECENT_MS = 60_000;
+
+/** Returns a view, as `jobs.js` describes it. `redirect` gets the name of the job's queue, if that is another one. */
+export function openJobView({ name, ref, stream, redirect, render, signal }) {
+  let owner = null;
+  let job = null;
+  let error = null;
+  let search = null;
+  let isLoading = false;
+  let repeats = 0;
+
+  const resume = () => void search.run({ matches: 1 });
+  const findRecord = (sinceMs) => {
+    const filter = { where: equals("ref", ref) };
+    search = new JobSearch(new FinishedScan({ stream, queue: name, filter, sinceMs: sinceMs - CLOCK_SKEW_MS }), render);
+    resume();
+  };
+  const load = async () => {
+    isLoading = true;
+    try {
+      owner ??= await findQueueOf(ref, name, signal);
+      if (owner !== name) return redirect(owner);
+      job = await findJob(name, ref, signal);
+      error = null;
+      if (job.state === "done" && stream !== null) findRecord(parseRef(ref).sentAtMs);
+    } catch (failure) {
+      error = failure;
+    }
+    isLoading = false;
+    render();
+  };
+  const awaitsRecord = () => {
+    if (search === null || search.isRunning || search.isStopped || repeats === REPEATS_MAX) return false;
+    const [record] = search.jobs;
+    // A job that was redriven has an earlier record, with another outcome.
+    const isMissing = record === undefined || (job.outcome === "succeeded" && record.outcome !== job.outcome);
+    return isMissing && Date.now() - job.endedAt < RECENT_MS;
+  };
+  const poll = () => {
+    const mayRecover = error === null || error instanceof UnreachableError || error instanceof RequestError;
+    if (isLoading || !mayRecover) return;
+    if (job?.state !== "done") return void load();
+    if (!awaitsRecord()) return;
+    repeats += 1;
+    findRecord(job.endedAt);
+  };
+  let shown = { job: null, record: undefined, jobs: [] };
+  const content = () => {
+    const record = search?.jobs[0];
+    // A row reads its output whenever it gets a new object.
+    if (shown.job !== job || shown.record !== record) shown = { job, record, jobs: [{ ...record, ...job }] };
+    const isSearching = search !== null && record === undefined && !search.scan.isDone;
+    return {
+      jobs: shown.jobs,
+      error: error ?? search?.error ?? null,
+      isLoading: job === null,
+      back: null,
+      forward: null,
+      ...(isSearching && { search, resume }),
+    };
+  };
+  signal.addEventListener("abort", () => search?.stop());
+  return { start: load, poll, content };
+}

@@ -1,0 +1,39 @@
+/** The one box that finds jobs. Typing starts no search, because a search may read a whole backlog. */
+import { element } from "../../dom.js";
+import { parseRef } from "../refs.js";
+
+/** `onSearch` gets the text. Returns `{ node, show(text) }`. */
+export function makeSearchBox(onSearch) {
+  const oninput = () => {
+    const text = input.value.trim();
+    if (text === "" || parseRef(text) !== null) onSearch(text);
+  };
+  const onsubmit = (event) => {
+    event.preventDefault();
+    onSearch(input.value.trim());
+  };
+  const input = element("input", {
+    id: "search",
+    type: "search",
+    placeholder: "Reference, id, key or text",
+    autocomplete: "off",
+    autocapitalize: "off",
+    spellcheck: "false",
+    "aria-label": "Find jobs",
+    "aria-describedby": "search-hint",
+    oninput,
+  });
+  const [id, key, condition] = ["id:order-7", "key:alice", ".shop = 7"].map((example) => element("code", {}, example));
+  const hint = element("p", { id: "search-hint", class: "hint" }, "Exactly: ", id, ", ", key, " or ", condition);
+  const node = element(
+    "form",
+    { role: "search", class: "job-search", onsubmit },
+    input,
+    element("button", { type: "submit" }, "Search"),
+    hint,
+  );
+  const show = (text) => {
+    input.value = text;
+  };
+  return { node, show };
+}

@@ -1,0 +1,55 @@
+/** References of jobs. Each starts with a hash of its queue's stored name, as in `src/wire/jobs.ts`. */
+import { sendForJson } from "../requests.js";
+import { listQueues } from "./api.js";
+
+/** The time has 13 digits, so that neither an id such as `inv-2030-01-31` nor half a reference passes for one. */
+const REF = /^([0-9a-z]{1,7})-\d{1,15}-\d{1,15}-(\d{13})$/;
+const SEED = 0x9747b28c;
+const MULTIPLIER = 0x5bd1e995;
+const PAGE_NAMES = 1000;
+
+/** Returns `{ prefix, sentAtMs }`, or null if the text is not a reference. */
+export function parseRef(text) {
+  const [, prefix, time] = REF.exec(text) ?? [];
+  return prefix === undefined ? null : { prefix, sentAtMs: Number(time) };
+}
+
+/** MurmurHash2, in base 36. */
+export function refPrefixOf(storedName) {
+  const bytes = new TextEncoder().encode(storedName);
+  const words = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const wordsEnd = bytes.length - (bytes.length % 4);
+  let hash = SEED ^ bytes.length;
+  for (let at = 0; at < wordsEnd; at += 4) {
+    const mixed = Math.imul(words.getInt32(at, true), MULTIPLIER);
+    hash = Math.imul(hash, MULTIPLIER) ^ Math.imul(mixed ^ (mixed >>> 24), MULTIPLIER);
+  }
+  for (const [at, byte] of bytes.subarray(wordsEnd).entries()) hash ^= byte << (8 * at);
+  if (bytes.length > wordsEnd) hash = Math.imul(hash, MULTIPLIER);
+  hash = Math.imul(hash ^ (hash >>> 13), MULTIPLIER);
+  return ((hash ^ (hash >>> 15)) >>> 0).toString(36);
+}
+
+/** Returns a function that adds the token's automatic prefix, if it has one, to a queue's name. */
+export async function loadNameResolver(signal) {
+  const { scope } = (await sendForJson("/admin/identity", { signal })).value;
+  const prefix = scope.autoPrefixStreams ? scope.streams[0].prefix : "";
+  return (name) => (name.startsWith(prefix) ? name : `${prefix.replace(/\/$/, "")}/${name.replace(/^\/+/, "")}`);
+}
+
+/** Returns the name of the queue that a reference belongs to. It lists the queues only if that is not `likelyName`. */
+export async function findQueueOf(ref, likelyName, signal) {
+  const prefix = parseRef(ref)?.prefix;
+  if (prefix === undefined) throw new Error(`"${ref}" is not the reference of a job. Use the search box to find an id, a key or a text.`);
+  if (refPrefixOf(likelyName) === prefix) return likelyName;
+  const storedNameOf = await loadNameResolver(signal);
+  const isOwner = (name) => refPrefixOf(storedNameOf(name)) === prefix;
+  if (isOwner(likelyName)) return likelyName;
+  for (let cursor = ""; cursor !== undefined; ) {
+    const { items, next } = await listQueues({ cursor, limit: PAGE_NAMES, signal });
+    const owner = items.find(isOwner);
+    if (owner !== undefined) return owner;
+    cursor = next;
+  }
+  throw new Error(`The job ${ref} belongs to a queue that has been deleted, or that your token may not see.`);
+}

@@ -1,0 +1,61 @@
+/** Reads the records of a stream of finished jobs. */
+import { memberTextsOf } from "../exact-json.js";
+
+/** The members in which a user expects a text to be found. */
+const SEARCHED_MEMBERS = ["id", "outcome", "error", "failedStep", "body", "bodyText", "result"];
+
+const textOf = (value) => (typeof value === "string" ? value : undefined);
+const countOf = (value) => (Number.isSafeInteger(value) && value >= 0 && value < 1e15 ? value : undefined);
+
+/**
+ * Returns a job as a list has it, or null if the record is not that of a finished job. Anyone who may append can write to the stream, so
+ * each member is checked. The body and the result stay text, because parsing would round large numbers.
+ */
+export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encodedKey, headers = [], body: json }) {
+  const ending = parseOrNull(json);
+  if (typeof ending?.outcome !== "string") return null;
+  const texts = memberTextsOf(json);
+  return {
+    // A redriven job has several records, so its reference does not identify a row.
+    position: `${segment}:${seq}`,
+    state: "done",
+    outcome: ending.outcome,
+    ref: textOf(ending.ref),
+    id: textOf(ending.id),
+    error: textOf(ending.error),
+    failedStep: textOf(ending.failedStep),
+    duplicateOf: textOf(ending.duplicateOf),
+    parent: textOf(ending.parent),
+    attempts: countOf(ending.attempts),
+    count: countOf(ending.count),
+    timestamp: countOf(ending.sentAtMs),
+    startedAt: countOf(ending.startedAtMs),
+    endedAt: countOf(ending.endedAtMs) ?? timestamp,
+    key,
+    key_b64: encodedKey,
+    headers,
+    body: texts.get("body") ?? textOf(ending.bodyText),
+    body_b64: textOf(ending.bodyBase64),
+    isBodyOmitted: ending.bodyOmitted === true,
+    resultJson: texts.get("result"),
+    isResultOmitted: ending.resultOmitted === true,
+  };
+}
+
+/** Whether the node has found a text only in what the queue added, such as `4711` in a timestamp, or `order` in the queue's name. */
+export function isAccidentalMatch({ key, headers = [], body: json }, text) {
+  const hasText = (part) => part?.toLowerCase().includes(text.toLowerCase());
+  // The node also ignores escapes and Unicode's normal forms, so it finds more than this does.
+  if (!hasText(json)) return false;
+  const texts = memberTextsOf(json);
+  const parts = [key, ...headers.flatMap(({ name, value }) => [name, value]), ...SEARCHED_MEMBERS.map((name) => texts.get(name))];
+  return !parts.some(hasText);
+}
+
+function parseOrNull(json) {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return null;
+  }
+}

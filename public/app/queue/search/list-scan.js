@@ -1,0 +1,30 @@
+/** Scans the jobs that a queue holds in one state, oldest first. */
+import { waitingOutLimits } from "../../requests.js";
+import { listJobs } from "../api.js";
+
+const PAGE_MATCHES = 1000;
+
+/** A scan as `JobSearch` describes it. */
+export class ListScan {
+  isDone = false;
+  scanned = 0;
+  total;
+  omissions = [];
+  #queue;
+  #request;
+
+  constructor({ queue, state, filter, total }) {
+    this.total = total;
+    this.#queue = queue;
+    this.#request = { state, filter, limit: PAGE_MATCHES, cursor: "" };
+  }
+
+  async next(signal) {
+    const page = await waitingOutLimits(() => listJobs(this.#queue, { ...this.#request, signal }));
+    this.#request.cursor = page.next;
+    this.isDone = page.next === undefined;
+    this.scanned = page.scanned;
+    this.omissions = page.omissions ?? [];
+    return page.messages;
+  }
+}

@@ -1,0 +1,27 @@
+/** Turns the text of the search box into filters, so that it means the same in every tab. */
+import { isCondition } from "../../search/filter.js";
+
+const EXACT_TERM = /^(id|key|parent):\s*(\S.*)$/s;
+/** A quoted string, which is left alone, or the place where a condition's path starts. */
+const STRING_OR_PATH_START = /"(?:[^"\\]|\\.)*"|(^|\sand\s+)(?=[.[])/gi;
+
+/** Returns the parameters for a list of jobs. A text also finds ids, because a job's id is one of its headers. */
+export function listFilterOf(query) {
+  const [, name, value] = EXACT_TERM.exec(query) ?? [];
+  if (name === "parent") return { header: `pico-parent=${value}` };
+  if (name !== undefined) return { [name]: value };
+  return isCondition(query) ? { where: query } : { text: query };
+}
+
+/** Returns the parameters for a search of finished jobs, whose records have the job's body in the member `body`. */
+export function finishedFilterOf(query) {
+  const [, name, value] = EXACT_TERM.exec(query) ?? [];
+  if (name === "key") return { key: value };
+  if (name !== undefined) return { where: equals(name, value) };
+  if (!isCondition(query)) return { text: query };
+  return { where: query.replace(STRING_OR_PATH_START, (whole, start) => (start === undefined ? whole : `${start}.body`)) };
+}
+
+export function equals(member, text) {
+  return `.${member} = ${JSON.stringify(text)}`;
+}

@@ -1,0 +1,96 @@
+/** Sends a new job, or a finished one again. */
+import { openDialog, showToast } from "../dialogs.js";
+import { choiceRow, element, field, textInput } from "../dom.js";
+import { queueHref } from "../routes.js";
+import { sendJob } from "./api.js";
+
+export const SEND_AGAIN_TEXT = "A new job gets the same body, key and headers. Its handler runs from the start, and repeats its effects.";
+export const GENERATED_ID_PREFIX = "dashboard-";
+/** SQS consumers tell messages apart by this header. */
+const SQS_ID_HEADER = "sqs:id";
+const BODY_FORMATS = [
+  ["json", "JSON"],
+  ["text", "Text"],
+];
+
+/** A browser repeats a request whose connection breaks, and a user one that times out. With an id, the queue drops the second job. */
+export function newJobId() {
+  const [random] = crypto.getRandomValues(new BigUint64Array(1));
+  return GENERATED_ID_PREFIX + random.toString(36);
+}
+
+export function canSendAgain({ state, body, body_b64: encoded }) {
+  return state === "done" && (body ?? encoded) !== undefined;
+}
+
+/** Returns the new job's reference. It does not get the old id, which could make it a duplicate. */
+export function sendAgain(name, { body, body_b64, key, key_b64, headers, resultJson, isResultOmitted }, id) {
+  const ownHeaders = headers.filter((header) => !header.name.startsWith("pico-") && header.name !== SQS_ID_HEADER);
+  const output = resultJson !== undefined || isResultOmitted;
+  return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, ...(output && { output }) });
+}
+
+export function openSendAgainDialog(name, job, onSent) {
+  const id = newJobId();
+  const deadNote =
+    job.outcome === "dead" && element("p", {}, "Its dead letter is not affected. To go on from its last step, redrive that instead.");
+  openDialog({
+    title: "Send this job again",
+    content: [element("p", {}, SEND_AGAIN_TEXT), deadNote],
+    submitLabel: "Send",
+    submit: async () => {
+      showSent(name, await sendAgain(name, job, id));
+      await onSent();
+    },
+  });
+}
+
+export function openSendDialog(name, onSent) {
+  let format = "json";
+  let generatedId = newJobId();
+  const formats = choiceRow("Format", BODY_FORMATS, format, (chosen) => {
+    format = chosen;
+  });
+  const body = element("textarea", { class: "mono", rows: "5", spellcheck: "false", autocapitalize: "off", autofocus: true });
+  const key = textInput();
+  const id = textInput();
+  const delay = element("input", { type: "number", min: "0", step: "any" });
+  const output = element("input", { type: "checkbox" });
+  const submit = async () => {
+    if (format === "json") requireJson(body.value);
+    const job = {
+      body: body.value,
+      id: id.value || generatedId,
+      ...(key.value !== "" && { key: key.value }),
+      ...(delay.value !== "" && { delayMs: Math.round(1000 * Number(delay.value)) }),
+      ...(output.checked && { output: true }),
+    };
+    showSent(name, await sendJob(name, job));
+    await onSent();
+  };
+  const content = [
+    formats,
+    field("Body", body),
+    field("Key (optional)", key),
+    field("Id (optional)", id, "The job is dropped if one with this id was sent recently."),
+    field("Delay in seconds (optional)", delay),
+    element("label", { class: "checkbox" }, output, element("span", {}, "Store its progress and result")),
+  ];
+  const dialog = openDialog({ title: "Send a job", content, submitLabel: "Send", submit });
+  // After an edit it is another job, which must not be dropped as a repeat.
+  dialog.addEventListener("input", () => {
+    generatedId = newJobId();
+  });
+}
+
+function requireJson(text) {
+  try {
+    JSON.parse(text);
+  } catch (error) {
+    throw new Error(`The body is not JSON (${error.message}). Correct it, or choose Text.`, { cause: error });
+  }
+}
+
+function showSent(name, ref) {
+  showToast(["The job is sent. ", element("a", { href: queueHref(name, { job: ref }) }, "Show it")]);
+}
