@@ -58,7 +58,7 @@ export function showQueue(root, route, { feed, signal, navigate }) {
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
     renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));
-    tiles.replaceChildren(...statTiles(queue, Date.now()));
+    tiles.replaceChildren(...statTiles(queue, feed.nodeNowMs));
     jobs.show(queue);
   };
 

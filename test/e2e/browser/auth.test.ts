@@ -177,4 +177,33 @@ describeInBrowser("auth", () => {
     },
     TEST_MS_MAX,
   );
+
+  test(
+    "a token with an automatic prefix finds its finished jobs, and one with few rights is told what it lacks",
+    async () => {
+      const url = `${dashboard.picoUrl}/_sys/queues/%2Facme%2Fmail`;
+      await ok(ROOT, url, { method: "PUT", body: { source: "/acme/mail", finishedJobs: "/acme/ends" } });
+      const { ref } = await ok(ROOT, `${url}/messages`, { method: "POST", body: { body: "welcome" } });
+      await ok(ROOT, `${url}/messages/${ref}`, { method: "DELETE" });
+      const hasEnd = async () => (await ok(ROOT, `${dashboard.picoUrl}/acme/ends`)).length === 1;
+      await eventually("the end is stored", hasEnd);
+      const page = await dashboard.open(`#/queues/mail?job=${ref}`);
+      await logIn(page, await issue("tenant", { ...READER, streams: [{ prefix: "/acme/" }], autoPrefixStreams: true }));
+      await press(page, "Send again");
+      await press(page, "Send");
+      await page
+        .getByRole("dialog")
+        .getByText(/Not permitted: .*append/)
+        .waitFor();
+      await page.keyboard.press("Escape");
+
+      await press(page, "Log out");
+      await page.goto(`${dashboard.adminUrl}/#/queues/%2Facme%2Fmail?tab=finished`);
+      await logIn(page, await issue("support", { ...READER, streams: [{ prefix: "/acme/mail" }] }));
+      await page.getByText("it needs the operation view on /acme/ends").waitFor();
+      await page.locator(".job", { hasText: `cancelled${ref}` }).waitFor();
+      await page.close();
+    },
+    TEST_MS_MAX,
+  );
 });

@@ -41,12 +41,13 @@ export function openJobView({ name, ref, stream, redirect, render, signal }) {
     isLoading = false;
     render();
   };
+  const earliestEndMs = () => job.endedAt ?? parseRef(ref).sentAtMs;
   const awaitsRecord = () => {
     if (search === null || search.isRunning || search.isStopped || repeats === REPEATS_MAX) return false;
     const [record] = search.jobs;
     // A job that was redriven has an earlier record, with another outcome.
     const isMissing = record === undefined || (job.outcome === "succeeded" && record.outcome !== job.outcome);
-    return isMissing && Date.now() - job.endedAt < RECENT_MS;
+    return isMissing && Date.now() - earliestEndMs() < RECENT_MS;
   };
   const poll = () => {
     const mayRecover = error === null || error instanceof UnreachableError || error instanceof RequestError;
@@ -54,7 +55,7 @@ export function openJobView({ name, ref, stream, redirect, render, signal }) {
     if (job?.state !== "done") return void load();
     if (!awaitsRecord()) return;
     repeats += 1;
-    findRecord(job.endedAt);
+    findRecord(earliestEndMs());
   };
   let shown = { job: null, record: undefined, jobs: [] };
   const content = () => {

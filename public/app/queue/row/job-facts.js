@@ -52,7 +52,7 @@ function factsOfEnd(job, nowMs) {
     startedAt !== undefined && `ran ${formatDuration(Math.max(0, endedAt - startedAt))}`,
     timestamp !== undefined && `${formatDuration(Math.max(0, endedAt - timestamp))} from send to end`,
     duplicateOf !== undefined && `duplicate of ${duplicateOf}`,
-    isBodyOmitted && "its body was too large to keep",
+    isBodyOmitted && "its body was not kept",
   ];
 }
 

@@ -118,7 +118,7 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
       void timeline.show(job);
       if (!isReadingWaits) void showWaits();
       sections.body.show(indented(bodyOf(job) ?? ""));
-      sections.result.show(job.isResultOmitted ? "The result was too large to keep." : indented(job.resultJson ?? ""));
+      sections.result.show(job.isResultOmitted ? "The result was not kept." : indented(job.resultJson ?? ""));
       const related = relatedJobsOf(job, isAlone);
       renderWhenChanged(links, related, () =>
         related.map(({ label, ref }) => element("a", { href: queueHref(name, { job: ref }) }, label)),

@@ -49,7 +49,7 @@ export class FinishedScan {
       this.#window ??= await this.#openWindow(signal);
       return this.#window === null ? [] : await this.#searchWindow(this.#window, signal);
     } catch (error) {
-      // The stream may not exist until a job has ended.
+      // If the stream is deleted, the queue creates it again with the next end.
       if (!(error instanceof RequestError) || error.status !== 404) throw error;
       this.isDone = true;
       return [];
@@ -78,6 +78,8 @@ export class FinishedScan {
     if (this.#untilMs === null || startMs < this.#untilMs) return { ...empty, sinceMs: startMs };
     this.total = await this.#countSince(sinceMs, signal);
     this.#depth = Math.max(last, await this.#countSince(this.#untilMs, signal));
+    // Otherwise a small window could never catch up with a busy stream.
+    this.#widen();
     return null;
   }
 
@@ -103,9 +105,13 @@ export class FinishedScan {
     return [];
   }
 
+  #widen() {
+    this.#windowRecords = Math.min(WINDOW_RECORDS_MAX, this.#windowRecords * WIDENING);
+  }
+
   #closeWindow({ sinceMs, matches }, { searched, omissions = [] }) {
     for (const { reason, count } of omissions) this.#omissions.set(reason, (this.#omissions.get(reason) ?? 0) + count);
-    if (matches.length * WIDENING < WINDOW_MATCHES_MAX) this.#windowRecords = Math.min(WINDOW_RECORDS_MAX, this.#windowRecords * WIDENING);
+    if (matches.length * WIDENING < WINDOW_MATCHES_MAX) this.#widen();
     this.isDone = sinceMs === this.#options.sinceMs;
     this.#untilMs = sinceMs;
     this.#depth += searched;

@@ -1,0 +1,203 @@
+/** Finding jobs on a queue's page, acting on the matches, and following a workflow to its children. */
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import type { Page } from "playwright-core";
+import { PermanentError, PicoClient } from "../../../src/client/index.ts";
+import type { QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
+import { eventually } from "../../support/eventually.ts";
+import { Dashboard, HOSTILE } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+import { appendMany, createStream } from "./streams.ts";
+
+const HOUR_MS = 3_600_000;
+
+describeInBrowser("finding jobs", () => {
+  let dashboard: Dashboard;
+
+  beforeAll(async () => {
+    dashboard = await Dashboard.start();
+  }, TEST_MS_MAX);
+
+  afterEach(() => dashboard.closePages(), TEST_MS_MAX);
+  afterAll(() => dashboard[Symbol.asyncDispose](), TEST_MS_MAX);
+
+  async function createQueue(name: string, settings: QueueSettingsInput = {}) {
+    const queue = new PicoClient({ url: dashboard.picoUrl }).queue(name);
+    await queue.create({ leaseMs: HOUR_MS, ...settings });
+    return queue;
+  }
+
+  const get = async (path: string) => (await fetch(dashboard.picoUrl + path)).json();
+  const post = (path: string, body: string) => fetch(dashboard.picoUrl + path, { method: "POST", body });
+  const jobsOf = async (queue: string, state: string) => (await get(`/_sys/queues/${queue}/messages?state=${state}`)).messages;
+  const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+  const link = (page: Page, name: string) => page.getByRole("link", { name, exact: true });
+  const previews = (page: Page) => page.locator(".job-preview").allTextContents();
+
+  async function search(page: Page, text: string): Promise<void> {
+    await page.getByLabel("Find jobs").fill(text);
+    await page.keyboard.press("Enter");
+  }
+
+  test(
+    "a search counts its matches in each tab and is not repeated, and a bulk button acts on exactly those",
+    async () => {
+      const queue = await createQueue("shops");
+      const refs = await Promise.all(Array.from({ length: 60 }, (_, order) => queue.send({ order, shop: order % 2 })));
+      await post("/_sys/queues/shops/messages", JSON.stringify({ body: HOSTILE, id: "plain-id" }));
+      await queue.send({ order: "late", shop: 1 });
+      const rejections = (await queue.receive({ max: 62 })).map(({ receipt }) => ({ receipt, error: "closed" }));
+      await queue.settle({ reject: rejections.slice(0, -1) });
+      const page = await dashboard.open("#/queues/shops?tab=dead&search=plain-id");
+      await link(page, "Dead (1 of 61)").waitFor();
+      expect([await previews(page), await dashboard.hasRun(page)]).toEqual([[HOSTILE], false]);
+
+      const searches: string[] = [];
+      page.on("request", (request) => request.url().includes("state=dead&where") && searches.push(request.url()));
+      await search(page, ".shop = 1");
+      await page.getByText("1 record could not be read (not JSON)").waitFor();
+      await link(page, "Leased (1 of 1)").click();
+      await page.getByText('"late"').waitFor();
+      await page.goBack();
+      const searchCount = searches.length;
+      await queue.settle({ reject: rejections.slice(-1) });
+      await link(page, "Dead (30 of 62)").waitFor();
+      expect(searches).toHaveLength(searchCount);
+
+      await queue.job(refs[1] ?? "").retry();
+      await button(page, "Discard 30 matching").dblclick();
+      await page.getByLabel("Type the name of the queue").fill("shops");
+      await button(page, "Discard permanently").dblclick();
+      await page.getByText("Discarded 29 dead letters. 1 had moved on.").waitFor();
+      const bodies = (await jobsOf("shops", "dead")).map(({ body }) => body);
+      expect([bodies.length, bodies.filter((body) => body.includes('"shop":1'))]).toEqual([32, ['{"order":"late","shop":1}']]);
+      expect(await jobsOf("shops", "ready")).toMatchObject([{ ref: refs[1] }]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a job can be sent, a long search can be stopped and continued, and an ignored filter is refused",
+    async () => {
+      await createQueue("long");
+      const page = await dashboard.open("#/queues/long");
+      await page.locator(".tile", { hasText: "A worker last askednone seen" }).waitFor();
+      await button(page, "Send job").click();
+      await page.getByLabel("Body").fill("{id: 7}");
+      await button(page, "Send").click();
+      await page.getByText("The body is not JSON").waitFor();
+      await page.getByLabel("Body").fill('{"id": 1234567890123456789}');
+      await page.getByLabel("Key").fill("alice");
+      await button(page, "Send").click();
+      await page.getByText("The job is sent").waitFor();
+      const messages = await jobsOf("long", "ready");
+      expect(messages).toMatchObject([{ key: "alice", body: '{"id": 1234567890123456789}' }]);
+
+      await page.route(/state=ready&key=alice&limit/, (route) =>
+        route.fulfill({ json: { messages, filtered: true, scanned: 500, next: "more" } }),
+      );
+      await page.route(/cursor=more/, () => {});
+      await search(page, "key:alice");
+      await page.getByText("Searching: 1 matching in 500").waitFor();
+      expect(await button(page, "Cancel 1 matching").isDisabled()).toBe(true);
+      await button(page, "Stop").click();
+      await page.getByText("Stopped: 1 matching in 500").waitFor();
+      await page.route(/cursor=more/, (route) => route.fulfill({ json: { messages: [{ ...messages[0], ref: "other" }] } }));
+      await button(page, "Continue").click();
+      await page.getByText("A node of an older release has ignored the search").waitFor();
+      expect([await page.locator(".job").count(), await button(page, "Cancel 1 matching").isEnabled()]).toEqual([1, true]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "finished jobs can be turned on, are found in a shared topic, and are sent again unchanged",
+    async () => {
+      await createStream(dashboard.picoUrl, "/ends", { "pico-partitions": "3" });
+      const queue = await createQueue("orders");
+      const page = await dashboard.open("#/queues/orders?tab=finished");
+      await button(page, "Keep finished jobs").click();
+      await page.getByLabel("Stream or topic").fill("/ends");
+      await button(page, "Turn on").click();
+      await page.getByText("/ends has no job of this queue yet").waitFor();
+
+      const body = `{"order": 1234567890123456789, "2":1.10, "city":"Z\\u00fcrich", "note":${JSON.stringify(HOSTILE)}}`;
+      const content = { body, key: "alice", headers: [{ name: "tenant", value_b64: "/w==" }] };
+      await post("/_sys/queues/orders/messages", JSON.stringify({ ...content, id: "first", output: true }));
+      const [job] = await queue.receive();
+      if (job === undefined) throw new Error("no job is ready");
+      await post(`/_sys/queues/orders/messages/${job.ref}/output`, `{"receipt":"${job.receipt}","result":9876543210987654321}`);
+      await queue.settle({ ack: [job.receipt] });
+      const hasEnds = async (count: number) => (await get("/_sys/search/ends?count=1")).total === count;
+      await eventually("the first end is stored", () => hasEnds(1));
+      await appendMany(dashboard.picoUrl, "/ends", 200, (order) => JSON.stringify({ queue: "other", outcome: "purged", body: { order } }));
+      const largeRef = await queue.send("x".repeat(1_100_000));
+      await queue.job(largeRef).cancel();
+      await eventually("the second end is stored", () => hasEnds(202));
+
+      await button(page, "Refresh").click();
+      await page.getByText(/id first · key alice · ended .* · 1 attempt · ran \d/).waitFor();
+      expect([await previews(page), await button(page, "Send again").count()]).toEqual([[largeRef, body], 1]);
+      for (const query of ["order", ".order > 5", "id:first"]) {
+        await search(page, query);
+        await page.getByText("1 matching in 202 jobs").waitFor();
+      }
+      await page.locator(".job summary").click();
+      await link(page, "Open this job").click();
+      await page.reload();
+      await page.getByText("9876543210987654321", { exact: true }).waitFor();
+      await button(page, "Send again").click();
+      await button(page, "Send").dblclick();
+      await page.getByText("The job is sent").waitFor();
+      await page.goBack();
+      await button(page, "Resend 1 matching").click();
+      await button(page, "Resend").click();
+      await page.getByText("Resent 1 finished job.").waitFor();
+      const copy = () => ({ ...content, headers: expect.arrayContaining(content.headers) });
+      expect(await jobsOf("orders", "ready")).toMatchObject([copy(), copy()]);
+      expect([(await queue.receive({ max: 5 })).length, await dashboard.hasRun(page)]).toEqual([2, false]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a call is one step with the counts of its children, and a dead child names its step and links back",
+    async () => {
+      const albums = await createQueue("albums");
+      const photos = await createQueue("photos/é");
+      const ref = await albums.send("holiday");
+      const files = Array.from({ length: 12 }, (_, value) => ({ value }));
+      const stopParent = new AbortController();
+      const parents = albums.work((message) => message.callEach("resize", photos, files), { signal: stopParent.signal });
+      await eventually("the parent waits", async () => (await jobsOf("albums", "delayed")).length === 1);
+      stopParent.abort();
+      await parents;
+      const stopChild = new AbortController();
+      await photos.work(
+        (message) =>
+          message.step(HOSTILE, () => {
+            stopChild.abort();
+            throw new PermanentError("not an image");
+          }),
+        { concurrency: 1, signal: stopChild.signal },
+      );
+
+      const page = await dashboard.open(`#/queues/albums?job=${ref}`);
+      const steps = page.getByRole("list", { name: "Steps" });
+      await steps.getByText("12 children: 1 dead, 11 open").waitFor();
+      expect([await steps.getByRole("listitem").count(), await button(page, "Run now").count()]).toEqual([1, 0]);
+      expect(await page.locator(".job .tag").allTextContents()).toEqual(["awaits children", "dead", "open", "open", "open", "open"]);
+      await link(page, "child 0").click();
+      await page.getByText(`Step "${HOSTILE}" failed:`).waitFor();
+      await steps.getByText(`failed in ${HOSTILE}`).waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+      await link(page, "Parent job").click();
+      await link(page, "Find all children").click();
+      await Promise.all([link(page, "Dead (1 of 1)").waitFor(), link(page, "Ready (11 of 11)").waitFor()]);
+      await page.goBack();
+      expect(page.url()).toEndWith(`#/queues/albums?job=${ref}`);
+      await page.goBack();
+      await link(page, "Parent job").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+});
