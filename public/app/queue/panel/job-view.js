@@ -62,14 +62,14 @@ export function openJobView({ name, ref, stream, redirect, render, signal }) {
     const record = search?.jobs[0];
     // A row reads its output whenever it gets a new object.
     if (shown.job !== job || shown.record !== record) shown = { job, record, jobs: [{ ...record, ...job }] };
-    const isSearching = search !== null && record === undefined && !search.scan.isDone;
+    const isUnsure = search !== null && record === undefined && (!search.scan.isDone || search.scan.omissions.length > 0);
     return {
       jobs: shown.jobs,
       error: error ?? search?.error ?? null,
       isLoading: job === null,
       back: null,
       forward: null,
-      ...(isSearching && { search, resume }),
+      ...(isUnsure && { search, resume }),
     };
   };
   signal.addEventListener("abort", () => search?.stop());

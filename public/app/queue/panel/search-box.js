@@ -24,7 +24,7 @@ export function makeSearchBox(onSearch) {
     oninput,
   });
   const [id, key, condition] = ["id:order-7", "key:alice", ".shop = 7"].map((example) => element("code", {}, example));
-  const hint = element("p", { id: "search-hint", class: "hint" }, "Exactly: ", id, ", ", key, " or ", condition);
+  const hint = element("p", { id: "search-hint", class: "hint" }, "Or try ", id, ", ", key, " or ", condition);
   const node = element(
     "form",
     { role: "search", class: "job-search", onsubmit },

@@ -23,15 +23,18 @@ export function stateOfTab(tab) {
 /** Returns `{ node, linkOf(state), show(shownState, queue, searches) }`. */
 export function makeTabs(name) {
   const links = new Map(
-    Object.entries(TABS).map(([state, { tab, label }]) => [state, element("a", { href: queueHref(name, { tab }) }, label)]),
+    Object.entries(TABS).map(([state, { tab, label }]) => [
+      state,
+      element("a", { href: queueHref(name, { tab }) }, label, " ", element("span")),
+    ]),
   );
   const show = (shownState, queue, searches) => {
     const { query } = searches;
     for (const [state, link] of links) {
-      const { tab, label } = TABS[state];
+      const { tab } = TABS[state];
       const search = searches.get(state);
       const counts = [query !== "" && countMatches(search), state !== "done" && formatCount(queue[state])].filter(Boolean);
-      setText(link, counts.length === 0 ? label : `${label} (${counts.join(" of ")})`);
+      setText(link.lastChild, counts.length === 0 ? "" : `(${counts.join(" of ")})`);
       link.setAttribute("href", queueHref(name, { tab, search: query }));
       link.toggleAttribute("data-matches", query !== "" && search?.jobs.length > 0);
       link.ariaCurrent = state === shownState ? "page" : null;

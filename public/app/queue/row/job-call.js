@@ -19,8 +19,8 @@ export function describeChildren(counts) {
   return `${formatCount(total)} ${total === 1 ? "child" : "children"}: ${parts.join(", ")}`;
 }
 
-/** Completes the timeline's `item` for a call. Returns `{ end(step), show() }`, where `end` takes a record of the type `ended`. */
-export function makeCall(item, { queue, refs }, parentRef) {
+/** Completes the timeline's `item` for a call. Returns `{ item, end(step), show() }`, where `end` takes a record of the type `ended`. */
+export function makeCall(item, { queue, parent, refs }) {
   const children = refs.map((ref, index) => ({ ref, index, state: "open", detail: "" }));
   const summary = element("p", { class: "job-facts" });
   const list = element("div");
@@ -44,11 +44,11 @@ export function makeCall(item, { queue, refs }, parentRef) {
     const groups = SHOWN_ORDER.map((state) => children.filter((child) => child.state === state));
     const shown = groups.flat().slice(0, SHOWN_CHILDREN_MAX);
     const worst = shown[0]?.state ?? "succeeded";
-    const href = queueHref(queue, { tab: TAB_OF_STATE[worst], search: `parent:${parentRef}` });
+    const href = queueHref(queue, { tab: TAB_OF_STATE[worst], search: `parent:${parent}` });
     const more = children.length > shown.length ? [element("a", { href }, "Find all children")] : [];
     item.dataset.children = worst;
     setText(summary, describeChildren(Object.fromEntries(SHOWN_ORDER.map((state, at) => [state, groups[at].length]))));
     renderWhenChanged(list, shown, () => [...shown.map(childLine), ...more]);
   };
-  return { end, show };
+  return { item, end, show };
 }

@@ -4,10 +4,11 @@ import { formatMoment } from "../../format.js";
 import { errorMessage } from "../../requests.js";
 import { readJobSteps } from "../api.js";
 import { makeCall } from "./job-call.js";
-import { headerOf } from "./job-facts.js";
 import { formatEnd } from "./job-wait.js";
 
 const VALUE_CHARACTERS_MAX = 500;
+/** Marks a call whose sends were cut short. The next record of that call has the same children, and replaces it. */
+const PARTIAL_SUFFIX = / \(partial \d+\)$/;
 const TYPE_LABELS = { step: "step", sleep: "sleep", wait: "wait for", signal: "signal", elapsed: "time is up for" };
 
 /** Returns `{ node, show(job) }`. Call `show` only while the row is open, because it sends a request. A job without steps shows nothing. */
@@ -23,17 +24,26 @@ export function makeTimeline(name, signal) {
   /** A step that throws stores no record, so the job's document supplies this item. */
   const failure = element("li", { "data-type": "failed" });
 
-  const add = (step, job) => {
+  const addCall = (step, item) => {
+    const wholeName = step.name.replace(PARTIAL_SUFFIX, "");
+    for (const [callName, call] of calls) {
+      if (!PARTIAL_SUFFIX.test(callName) || callName.replace(PARTIAL_SUFFIX, "") !== wholeName) continue;
+      call.item.remove();
+      calls.delete(callName);
+    }
+    calls.set(step.name, makeCall(item, step.value));
+  };
+  const add = (step) => {
     if (step.type === "ended") return calls.get(step.name)?.end(step);
     const item = timelineItem(step);
     if (step.type === "step") succeededSteps.add(step.name);
-    if (step.type === "call") calls.set(step.name, makeCall(item, step.value, headerOf(job, "pico-first-ref") ?? job.ref));
+    if (step.type === "call") addCall(step, item);
     list.append(item);
   };
-  const readNew = async (job) => {
+  const readNew = async (ref) => {
     for (let hasMore = true; hasMore; ) {
-      const page = await readJobSteps(name, job.ref, next, signal);
-      for (const step of page.steps) add(step, job);
+      const page = await readJobSteps(name, ref, next, signal);
+      for (const step of page.steps) add(step);
       if (page.steps.length > 0) for (const call of calls.values()) call.show();
       next = page.next;
       hasMore = page.more;
@@ -50,7 +60,7 @@ export function makeTimeline(name, signal) {
     if (state === "done") node.hidden = true;
     if (state === "done" || isReading) return;
     isReading = true;
-    const [{ status, reason }] = await Promise.allSettled([readNew(job)]);
+    const [{ status, reason }] = await Promise.allSettled([readNew(job.ref)]);
     isReading = false;
     showFailure(job);
     setText(problem, status === "fulfilled" ? "" : `The steps cannot be read: ${errorMessage(reason)}`);

@@ -2,7 +2,7 @@
 import { memberTextsOf } from "../exact-json.js";
 
 /** The members in which a user expects a text to be found. */
-const SEARCHED_MEMBERS = ["id", "outcome", "error", "failedStep", "body", "bodyText", "result"];
+const SEARCHED_MEMBERS = ["id", "outcome", "error", "body", "bodyText", "result"];
 
 const textOf = (value) => (typeof value === "string" ? value : undefined);
 const countOf = (value) => (Number.isSafeInteger(value) && value >= 0 && value < 1e15 ? value : undefined);
@@ -23,7 +23,6 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
     ref: textOf(ending.ref),
     id: textOf(ending.id),
     error: textOf(ending.error),
-    failedStep: textOf(ending.failedStep),
     duplicateOf: textOf(ending.duplicateOf),
     parent: textOf(ending.parent),
     attempts: countOf(ending.attempts),
