@@ -4,7 +4,8 @@ import { choiceRow, element, field, textInput } from "../dom.js";
 import { queueHref } from "../routes.js";
 import { sendJob } from "./api.js";
 
-export const SEND_AGAIN_TEXT = "A new job gets the same body, key and headers. Its handler runs from the start, and repeats its effects.";
+export const SEND_AGAIN_TEXT =
+  "A new job gets the same body, key and headers. It runs from the start, here and in any other queue of this source.";
 export const GENERATED_ID_PREFIX = "dashboard-";
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";

@@ -54,6 +54,7 @@ describeInBrowser("finding jobs", () => {
       const searches: string[] = [];
       page.on("request", (request) => request.url().includes("state=dead&where") && searches.push(request.url()));
       await search(page, ".shop = 1");
+      await page.getByText("30 matching in 61 jobs").waitFor();
       await page.getByText("1 record could not be read (not JSON)").waitFor();
       await link(page, "Leased (1 of 1)").click();
       await page.getByText('"late"').waitFor();
@@ -66,8 +67,13 @@ describeInBrowser("finding jobs", () => {
       await queue.job(refs[1] ?? "").retry();
       await button(page, "Discard 30 matching").dblclick();
       await page.getByLabel("Type the name of the queue").fill("shops");
+      dashboard.expectFailures(/status of 503/);
+      await page.route(`**/${refs[21]}`, (route) => route.fulfill({ status: 503, body: "try later" }), { times: 1 });
+      await button(page, "Discard permanently").click();
+      await page.getByText("try later").waitFor();
+      await page.getByText(/^Discarded \d+ dead letters.* \d+ not done/).waitFor();
       await button(page, "Discard permanently").dblclick();
-      await page.getByText("Discarded 29 dead letters. 1 had moved on.").waitFor();
+      await page.getByText("Discarded 29 dead letters. 1 had moved on.", { exact: true }).waitFor();
       const bodies = (await jobsOf("shops", "dead")).map(({ body }) => body);
       expect([bodies.length, bodies.filter((body) => body.includes('"shop":1'))]).toEqual([32, ['{"order":"late","shop":1}']]);
       expect(await jobsOf("shops", "ready")).toMatchObject([{ ref: refs[1] }]);
