@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import type { Matcher } from "../../../../src/domain/auth/scope.ts";
 import { AUTH, issue, ok, READ_WRITE, ROOT, statusOf } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 
 setDefaultTimeout(180_000);
@@ -55,7 +56,8 @@ test.each<[string, Matcher[], string[]]>([
   for (const group of Object.keys(GROUPS)) if ((await statusOf(token, urlOf(group))) === 200) described.push(group);
   expect(described).toEqual(expected);
   expect(await list(token)).toEqual(expected);
-  expect((await list(token, "&order=use")).sort()).toEqual(expected);
+  // A group that becomes idle between two pages changes its place in this order.
+  await eventually(async () => Bun.deepEquals((await list(token, "&order=use")).sort(), expected));
   expect(await list(token, "&prefix=b")).toEqual(expected.filter((group) => group.startsWith("b")));
 });
 
