@@ -67,7 +67,7 @@ const processes: Stage = [
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   tuned(
-    program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 200, 20),
+    program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 130, 20),
   ),
   tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 260, 10)),
   tuned(
@@ -122,7 +122,7 @@ const computations: Stage = [
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 5),
   program("lint and types of the Python client", "test/e2e/python/lint.ts", [], 3, 5),
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
-  tuned(check("type check", [process.execPath, "node_modules/typescript/bin/tsc", "-p", "."], 8)),
+  tuned(check("type check", [process.execPath, "node_modules/typescript-native/bin/tsc", "-p", "."], 8)),
   tuned(check("documentation site", [process.execPath, "site/build.ts"], 10)),
   secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 22, 30),
   // One for each place with each ending, and one per seed.

@@ -86,7 +86,7 @@ test(
     const types = { types: ["bun"], typeRoots: [join(root, "node_modules/@types")], skipLibCheck: true };
     const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
     writeFileSync(join(folder.path, "tsconfig.json"), JSON.stringify({ compilerOptions, files: names }));
-    const child = Bun.spawn([process.execPath, join(root, "node_modules/typescript/bin/tsc"), "-p", folder.path]);
+    const child = Bun.spawn([process.execPath, join(root, "node_modules/typescript-native/bin/tsc"), "-p", folder.path]);
     expect([await child.stdout.text(), await child.exited]).toEqual(["", 0]);
   },
   TYPE_CHECK_MS_MAX,

@@ -39,7 +39,7 @@ test(
     const home = join(folder.path, "node_modules/picomq");
     mkdirSync(home, { recursive: true });
     cpSync(join(root, "package.json"), join(home, "package.json"));
-    const tsc = [process.execPath, join(root, "node_modules/typescript/bin/tsc"), "--skipDefaultLibCheck"];
+    const tsc = [process.execPath, join(root, "node_modules/typescript-native/bin/tsc"), "--skipDefaultLibCheck"];
     // The build uses only browser types, so a Bun-only or Node-only call does not compile.
     expect(await run([...tsc, "-p", join(root, "src/client"), "--noEmit"], root)).toEqual({ exitCode: 0, output: "" });
     copyClientBuild(join(home, "dist"));

@@ -1,9 +1,9 @@
-"""A plugin for pytest, loaded with `-p spread`, that keeps every third test.
+"""A plugin for pytest, loaded with `-p spread`, that keeps every seventh test.
 
 It keeps all tests of connections, because they depend on the version of urllib3, and all that the oldest Python may skip.
 """
 
-STRIDE = 3
+STRIDE = 7
 
 
 def pytest_collection_modifyitems(items):

@@ -188,7 +188,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
   });
 
   check("the TypeScript examples pass strict checks, and the types exclude what the client rejects", () =>
-    run(process.execPath, join(ROOT, "node_modules/typescript/bin/tsc"), "-p", "."),
+    run(process.execPath, join(ROOT, "node_modules/typescript-native/bin/tsc"), "-p", "."),
   );
 
   test("no example is left out", () => {
