@@ -35,8 +35,8 @@ test.each([' {"b": 1.0,\n"1": 12345678901234567890, "body": [{}]}\n', '"a\\\\"',
 /** A stream in which every record matches, and each ten share a timestamp. */
 function serveFinishedJobs(count: number) {
   const stream = { start: 0, tail: count, sentCount: 0 };
-  const recordAt = (seq: number) => ({ seq, timestamp: 1 + Math.floor(seq / 10), body: `{"outcome":"purged","body":${seq}}` });
-  const offsetAt = (time: string) => Math.min(stream.tail, Math.max(stream.start, 10 * (Date.parse(time) - 1)));
+  const recordAt = (seq: number) => ({ seq, timestamp: 1000 * (1 + Math.floor(seq / 10)), body: `{"outcome":"purged","body":${seq}}` });
+  const offsetAt = (time: string) => Math.min(stream.tail, Math.max(stream.start, 10 * (Math.ceil(Date.parse(time) / 1000) - 1)));
   const respond = (path: string): unknown => {
     if (path === "/admin/identity") return { scope: {} };
     const { last, since = "", until, cursor, count = 1000 } = Object.fromEntries(new URLSearchParams(path.split("?")[1]));

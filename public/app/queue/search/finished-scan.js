@@ -14,6 +14,8 @@ import { equals } from "./query.js";
 const WINDOW_RECORDS_MIN = 32;
 const WINDOW_RECORDS_MAX = 131_072;
 const WIDENING = 4;
+/** One batch gets a slightly different timestamp in each partition. A window starts this much earlier, so that it sorts the whole batch. */
+const BATCH_SPREAD_MS = 100;
 /** A window with more matches is given up for a smaller one. */
 const WINDOW_MATCHES_MAX = 5000;
 const WINDOW_CHARACTERS_MAX = 16_000_000;
@@ -74,7 +76,7 @@ export class FinishedScan {
     const last = this.#depth + this.#windowRecords;
     if (last >= this.total) return { ...empty, sinceMs };
     const { records } = await waitingOutLimits(() => readTopic({ name: stream, start: { last }, count: 1, signal }));
-    const startMs = Math.max(sinceMs, records[0]?.timestamp ?? 0);
+    const startMs = Math.max(sinceMs, (records[0]?.timestamp ?? 0) - BATCH_SPREAD_MS);
     if (this.#untilMs === null || startMs < this.#untilMs) return { ...empty, sinceMs: startMs };
     this.total = await this.#countSince(sinceMs, signal);
     this.#depth = Math.max(last, await this.#countSince(this.#untilMs, signal));
