@@ -1,59 +1,48 @@
-/** The commands of `pico`, other than `completion`, which is derived from them. */
-import { ADMIN_GROUP } from "./admin/admin.ts";
-import { APPEND_COMMAND } from "./append/append.ts";
-import { AUTH_GROUP } from "./auth/auth.ts";
-import { BENCH_COMMAND } from "./bench/bench.ts";
-import { CONFIG_GROUP } from "./config/config.ts";
-import { COPY_COMMAND } from "./copy/copy.ts";
-import { EXPORT_COMMAND } from "./export/export.ts";
+/**
+ * The commands of `pico`, other than `completion`, which is derived from them. Each is loaded on demand. Otherwise a client's command would
+ * spend most of its time on loading the server, and a node would keep every command in its memory.
+ */
 import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
-import { GROUP_COMMANDS } from "./group/group.ts";
-import { IMPORT_COMMAND } from "./import/import.ts";
-import { OUTBOX_GROUP } from "./outbox/outbox.ts";
-import { QUEUE_COMMANDS } from "./queue/queue.ts";
-import { BACKUP_COMMAND } from "./server/backup.ts";
-import { DOCTOR_COMMAND } from "./server/doctor.ts";
-import { OPEN_COMMAND } from "./server/open.ts";
-import { RESTORE_COMMAND } from "./server/restore.ts";
-import { SERVE_COMMAND } from "./server/serve-command.ts";
-import { CLOSE_COMMAND } from "./streams/close.ts";
-import { CREATE_COMMAND } from "./streams/create.ts";
-import { DELETE_COMMAND } from "./streams/delete.ts";
-import { HEAD_COMMAND } from "./streams/head.ts";
-import { LS_COMMAND } from "./streams/ls.ts";
-import { READ_COMMAND } from "./streams/read.ts";
-import { TAIL_COMMAND } from "./streams/tail.ts";
-import { TRIM_COMMAND } from "./streams/trim.ts";
-import { SUBSCRIPTION_COMMANDS } from "./subscription/subscription.ts";
-import { TOPIC_GROUP } from "./topic/topic.ts";
+
+type TopCommand = CommandDefinition | CommandGroup;
 
 /** In help order. */
-export const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
-  SERVE_COMMAND,
-  CREATE_COMMAND,
-  HEAD_COMMAND,
-  APPEND_COMMAND,
-  READ_COMMAND,
-  TAIL_COMMAND,
-  LS_COMMAND,
-  CLOSE_COMMAND,
-  DELETE_COMMAND,
-  TRIM_COMMAND,
-  EXPORT_COMMAND,
-  IMPORT_COMMAND,
-  COPY_COMMAND,
-  TOPIC_GROUP,
-  GROUP_COMMANDS,
-  SUBSCRIPTION_COMMANDS,
-  QUEUE_COMMANDS,
-  OUTBOX_GROUP,
-  AUTH_GROUP,
-  CONFIG_GROUP,
-  ADMIN_GROUP,
-  BACKUP_COMMAND,
-  OPEN_COMMAND,
-  RESTORE_COMMAND,
-  DOCTOR_COMMAND,
-  BENCH_COMMAND,
-];
+const LOADERS: Readonly<Record<string, () => Promise<TopCommand>>> = {
+  serve: async () => (await import("./server/serve-command.ts")).SERVE_COMMAND,
+  create: async () => (await import("./streams/create.ts")).CREATE_COMMAND,
+  head: async () => (await import("./streams/head.ts")).HEAD_COMMAND,
+  append: async () => (await import("./append/append.ts")).APPEND_COMMAND,
+  read: async () => (await import("./streams/read.ts")).READ_COMMAND,
+  tail: async () => (await import("./streams/tail.ts")).TAIL_COMMAND,
+  ls: async () => (await import("./streams/ls.ts")).LS_COMMAND,
+  close: async () => (await import("./streams/close.ts")).CLOSE_COMMAND,
+  delete: async () => (await import("./streams/delete.ts")).DELETE_COMMAND,
+  trim: async () => (await import("./streams/trim.ts")).TRIM_COMMAND,
+  export: async () => (await import("./export/export.ts")).EXPORT_COMMAND,
+  import: async () => (await import("./import/import.ts")).IMPORT_COMMAND,
+  copy: async () => (await import("./copy/copy.ts")).COPY_COMMAND,
+  topic: async () => (await import("./topic/topic.ts")).TOPIC_GROUP,
+  group: async () => (await import("./group/group.ts")).GROUP_COMMANDS,
+  subscription: async () => (await import("./subscription/subscription.ts")).SUBSCRIPTION_COMMANDS,
+  queue: async () => (await import("./queue/queue.ts")).QUEUE_COMMANDS,
+  outbox: async () => (await import("./outbox/outbox.ts")).OUTBOX_GROUP,
+  auth: async () => (await import("./auth/auth.ts")).AUTH_GROUP,
+  config: async () => (await import("./config/config.ts")).CONFIG_GROUP,
+  admin: async () => (await import("./admin/admin.ts")).ADMIN_GROUP,
+  backup: async () => (await import("./server/backup.ts")).BACKUP_COMMAND,
+  open: async () => (await import("./server/open.ts")).OPEN_COMMAND,
+  restore: async () => (await import("./server/restore.ts")).RESTORE_COMMAND,
+  doctor: async () => (await import("./server/doctor.ts")).DOCTOR_COMMAND,
+  bench: async () => (await import("./bench/bench.ts")).BENCH_COMMAND,
+};
+
+/** Loads the command of this name. For any other word, such as `help` or a flag, it loads them all. */
+export async function loadCommands(word: string): Promise<TopCommand[]> {
+  const isKnown = Object.hasOwn(LOADERS, word);
+  const commands: TopCommand[] = [];
+  for (const [name, load] of Object.entries(LOADERS)) {
+    if (!isKnown || name === word) commands.push(await load());
+  }
+  return commands;
+}

@@ -3,7 +3,7 @@ import { readMemoryLimit } from "../io/memory-limit.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import { fileDescriptorDestination } from "../lib/telemetry/log.ts";
-import { type StartNode, startNode } from "../node/node.ts";
+import type { StartNode } from "../node/node.ts";
 import { formatError } from "./framework/format-error.ts";
 import { LogBuffer } from "./framework/log-buffer.ts";
 import { hasControllingTerminal, standardInput, standardOutput } from "./framework/standard-streams.ts";
@@ -15,10 +15,12 @@ let output = fileDescriptorDestination(1);
 /** Buffers both outputs once a server starts. */
 let logBuffer: LogBuffer | null = null;
 
-const startServer: StartNode = (settings, log, stopping, open) => {
+const startServer: StartNode = async (settings, log, stopping, open) => {
   logBuffer = new LogBuffer(systemClock, (lines) => log.warn("log lines dropped: the output was not being read", { lines }));
   errors = logBuffer.to(standardOutput(2, systemClock));
   output = logBuffer.to(standardOutput(1, systemClock));
+  const { startNode } = await import("../node/node.ts");
+  stopping.throwIfAborted();
   return startNode(settings, log, stopping, open);
 };
 

@@ -6,6 +6,7 @@ import { Argument, Command, CommanderError, type Help } from "commander";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { hidePostgresUrl } from "../node/config/postgres-uri.ts";
+import { loadCommands } from "./commands.ts";
 import { completionCommand } from "./completion/completion.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";
@@ -16,7 +17,6 @@ import { formatError } from "./framework/format-error.ts";
 import { hideTokens } from "./framework/hide-tokens.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
-import { SERVE_COMMAND } from "./server/serve-command.ts";
 import { PROGRAM_COMMIT, PROGRAM_VERSION } from "./version.ts";
 
 const EXIT_CODE_FAILURE = 1;
@@ -34,7 +34,7 @@ interface ProgramRun {
 export async function runProgram(words: readonly string[], self: ProgramProcess): Promise<number> {
   const run: ProgramRun = { self, helpText: "", exitCode: 0 };
   try {
-    await parse(createProgram(await loadCommands(words), run), words, run);
+    await parse(createProgram(await loadCommands(commandWordOf(words)), run), words, run);
     if (run.helpText !== "") await self.output.write(utf8Encoder.encode(run.helpText));
     return run.exitCode;
   } catch (error) {
@@ -56,9 +56,13 @@ async function parse(program: Command, words: readonly string[], run: ProgramRun
   }
 }
 
-/** A node does not load the other commands, which would stay in its memory. */
-async function loadCommands([first]: readonly string[]): Promise<readonly (CommandDefinition | CommandGroup)[]> {
-  return first === SERVE_COMMAND.name ? [SERVE_COMMAND] : (await import("./commands.ts")).COMMANDS;
+/** Returns the first word that is neither a global flag nor its value. */
+function commandWordOf(words: readonly string[]): string {
+  const [first = ""] = words;
+  const global = GLOBAL_FLAGS.find(({ flag }) => flag === first.split("=")[0]);
+  if (global === undefined) return first;
+  const takesNextWord = toOption(global).required && !first.includes("=");
+  return commandWordOf(words.slice(takesNextWord ? 2 : 1));
 }
 
 function createProgram(commands: readonly (CommandDefinition | CommandGroup)[], run: ProgramRun): Command {
