@@ -5,9 +5,10 @@
  * without a kill is sent after it.
  */
 import { PicoClient } from "../../../src/client/index.ts";
+import { Children } from "./children.ts";
 import type { HandlerEvent } from "./events.ts";
 import { KILL_AFTER_MS_MAX } from "./generate.ts";
-import type { History } from "./history.ts";
+import { History } from "./history.ts";
 import { JobDriver } from "./job-driver.ts";
 import type { Case } from "./program.ts";
 import { startProxy } from "./proxy.ts";
@@ -32,8 +33,19 @@ export async function runBatch(stage: Stage, cases: Case[]): Promise<History[]> 
 async function runInOneQueue(stage: Stage, cases: Case[], isBegunByRelease: boolean): Promise<History[]> {
   using proxy = await startProxy(stage.nodeUrl, cases[0].seed);
   const queueName = `handlers-${crypto.randomUUID()}`;
-  const queue = new PicoClient({ url: stage.nodeUrl }).queue(queueName);
-  await queue.create(QUEUE_SETTINGS);
+  const client = new PicoClient({ url: stage.nodeUrl });
+  const queue = client.queue(queueName);
+  const childQueue = client.queue(`${queueName}-children`);
+  await Promise.all([queue.create(QUEUE_SETTINGS), childQueue.create(QUEUE_SETTINGS)]);
+
+  const families = new Map<string, Children>();
+  const over = new AbortController();
+  const childWorker = childQueue.work((message) => families.get(message.json().family).handle(message), {
+    concurrency: 1000,
+    signal: over.signal,
+    // Children die and are cancelled on purpose.
+    onError: () => {},
+  });
 
   const drivers = new Map<string, JobDriver>();
   /** A job can start before its send has returned. */
@@ -43,25 +55,32 @@ async function runInOneQueue(stage: Stage, cases: Case[], isBegunByRelease: bool
     else if (event.job) earlyEvents.push(event);
     else if (event.type === "exit") for (const driver of drivers.values()) driver.onEvent(event);
   };
-  const start = (isReleased: boolean) => {
+  const start = ({ isReleased = false, willBeKilled = false } = {}) => {
     const command = isReleased ? stage.releasedWorkerCommand : stage.workerCommand;
-    return startWorker([...command, proxy.url, queueName], (event) => onEvent({ ...event, isReleased }));
+    return startWorker([...command, proxy.url, queueName], (event) => onEvent({ ...event, isReleased, willBeKilled }));
   };
   const runAfter = async (delayMs: number, tested: Case) => {
-    await Bun.sleep(delayMs);
-    const ref = await queue.send(tested.program, { output: true });
-    const driver = new JobDriver(queue, ref, tested, !stage.isNodeReleased);
+    const history = new History(tested);
+    const family = crypto.randomUUID();
+    const children = new Children(childQueue, family, history, over.signal);
+    families.set(family, children);
+    await Promise.all([Bun.sleep(delayMs), children.sendOriginals()]);
+    const ref = await queue.send(tested.program, { output: true, headers: [{ name: "family", value: family }] });
+    const driver = new JobDriver(queue, ref, history, children, !stage.isNodeReleased);
     drivers.set(ref, driver);
     for (const event of earlyEvents) if (event.job === ref) driver.onEvent(event);
     return driver.drive();
   };
 
   const { killed = [], spared = [] } = Object.groupBy(cases, ({ killAfterMs }) => (killAfterMs === undefined ? "spared" : "killed"));
-  const firstWorker = await start(isBegunByRelease);
+  const firstWorker = await start({ isReleased: isBegunByRelease, willBeKilled: true });
   const runs = killed.map((tested) => runAfter(KILL_AFTER_MS_MAX - tested.killAfterMs, tested));
   await Bun.sleep(KILL_AFTER_MS_MAX);
   await firstWorker.kill();
-  const secondWorker = await start(false);
+  const secondWorker = await start();
   runs.push(...spared.map((tested, index) => runAfter(index * SEND_INTERVAL_MS, tested)));
-  return await Promise.all(runs).finally(() => secondWorker.kill());
+  return await Promise.all(runs).finally(() => {
+    over.abort();
+    return Promise.all([secondWorker.kill(), childWorker]);
+  });
 }

@@ -34,4 +34,6 @@ export interface HandlerEvent {
   readonly ordering?: "head start" | "none";
   /** Added by the reader of the events, if the worker has the client of 0.6.0. */
   readonly isReleased?: boolean;
+  /** Added by the reader of the events, for the first worker of a batch. */
+  readonly willBeKilled?: boolean;
 }

@@ -1,6 +1,19 @@
 /** Makes a case from a seed. */
 import { SeededRandom } from "../../support/seeded-random.ts";
-import { type Block, type Case, type Group, HOUR_MS, type Instruction, type Leaf, type Race, type Step } from "./program.ts";
+import {
+  type Block,
+  type Call,
+  type Case,
+  type Child,
+  flatten,
+  type Group,
+  HOUR_MS,
+  type Instruction,
+  isCall,
+  type Leaf,
+  type Race,
+  type Step,
+} from "./program.ts";
 
 const GROUP_DEPTH_MAX = 2;
 /** Longer than the 5 s within which a signal must be seen. */
@@ -13,27 +26,36 @@ interface Place {
   readonly mayFail: boolean;
 }
 
-export function generateCase(seed: number): Case {
-  return new Generator(seed).generate();
+/** `callShare` is the probability that the program's grammar includes calls. */
+export function generateCase(seed: number, callShare: number): Case {
+  return new Generator(seed, callShare).generate();
 }
 
 class Generator {
   readonly #random: SeededRandom;
+  readonly #mayCall: boolean;
   #nameCount = 0;
   /** Even in a row, a program's pauses and reports must end before the worker may put its job to sleep. */
   #pauseMsLeft = 140;
   #slowReportsLeft = 3;
   #longStepsLeft = 1;
 
-  constructor(private readonly seed: number) {
+  constructor(
+    private readonly seed: number,
+    callShare: number,
+  ) {
     this.#random = new SeededRandom(seed);
+    this.#mayCall = this.#chance(callShare);
   }
 
   generate(): Case {
     const program = this.#program();
     const kill = this.#chance(0.4) && { killAfterMs: this.#between(50, KILL_AFTER_MS_MAX), isBegunByRelease: this.#chance(0.4) };
     const release = this.#chance(0.2) && { releaseAfterMs: this.#between(20, 1500) };
-    return { seed: this.seed, program, ...kill, ...release };
+    const tested = { seed: this.seed, program, ...kill, ...release };
+    if (!flatten(program).some(isCall)) return tested;
+    const cancel = this.#chance(0.25) && { cancelAfterMs: this.#random.pick([0, this.#between(0, 100), this.#between(100, 1500)]) };
+    return { ...tested, isBegunByRelease: undefined, ...cancel };
   }
 
   #program(): Block {
@@ -94,6 +116,7 @@ class Generator {
   }
 
   #leaf(place: Place, ops = ["step", "step", "step", "sleep", "wait", "wait", "report", "report", "pause", "pause"]): Leaf {
+    if (this.#mayCall && this.#chance(0.35)) return this.#call();
     const op = this.#random.pick(ops);
     if (op === "step") return this.#step(place);
     const name = this.#name(op);
@@ -112,9 +135,25 @@ class Generator {
     const quickStep = (): Step => ({ op: "step", name: this.#name("step"), ms: 0 });
     const step = quickStep();
     if (this.#chance(0.08) && this.#longStepsLeft-- > 0) return { ...step, ms: LONG_STEP_MS, reports: this.#chance(0.5) };
+    if (this.#mayCall && this.#chance(0.15)) return { ...step, inner: [this.#call()] };
     if (this.#chance(0.1)) return { ...step, inner: [quickStep()] };
     const ms = this.#chance(0.35) ? this.#between(50, 500) : 0;
     return place.mayFail && this.#chance(0.08) ? { ...step, ms, failsOnce: true } : { ...step, ms };
+  }
+
+  #call(): Call {
+    const op = this.#random.pick(["call", "callEach"]);
+    const length = op === "call" ? 1 : this.#random.pick([0, 1, 1, 2, 2, 2, 3, 3]);
+    return { op, name: this.#name(op), children: Array.from({ length }, () => this.#child()) };
+  }
+
+  #child(): Child {
+    return {
+      name: this.#name("child"),
+      fate: this.#random.pick(["succeeds", "succeeds", "dies", "cancelled"]),
+      ends: this.#random.pick([0, 0, this.#between(0, 800), "lost", "needed", "needed"]),
+      kind: this.#random.pick(["running", "running", "sleeping", "calling", "duplicate"]),
+    };
   }
 
   #name(kind: string): string {

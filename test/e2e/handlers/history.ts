@@ -1,6 +1,6 @@
 /** What has happened to the job of one case. */
 import type { HandlerEvent } from "./events.ts";
-import { type Case, flatten, type Instruction, isRecorded } from "./program.ts";
+import { type Case, type Child, flatten, type Instruction, isCall, isRecorded } from "./program.ts";
 
 /** The worker allows a handler 250 ms of its own work, and 5 s of reports. */
 const PAUSE_MS_MAX = 220;
@@ -17,20 +17,50 @@ export interface Signal {
   acceptedAtMs?: number;
 }
 
+export interface ChildHistory extends Child {
+  readonly call: string;
+  /** The jobs that have run as this child. */
+  readonly refs: Set<string>;
+  mayEnd: boolean;
+  /** When the test saw that it had met its fate. */
+  endedAtMs?: number;
+}
+
 export class History {
   readonly case: Case;
   /** The leaves and races, by their names. */
   readonly instructions: ReadonlyMap<string, Instruction>;
   readonly events: HandlerEvent[] = [];
   readonly signals = new Map<string, Signal>();
+  readonly children: readonly ChildHistory[];
   /** The broken laws that only the server's responses show. */
   readonly violations: Violation[] = [];
   /** The delivery in which the job has succeeded. */
   succeededIn: string | null = null;
+  cancelledAtMs: number | null = null;
 
   constructor(tested: Case) {
     this.case = tested;
     this.instructions = new Map(flatten(tested.program).flatMap((each) => ("name" in each ? [[each.name, each]] : [])));
+    const calls = flatten(tested.program).filter(isCall);
+    this.children = calls.flatMap(({ name, children }) =>
+      children.map((child) => ({ ...child, call: name, refs: new Set(), mayEnd: false })),
+    );
+  }
+
+  childrenOf(call: string): ChildHistory[] {
+    return this.children.filter((child) => child.call === call);
+  }
+
+  /** Whether the test has sent the signal of this wait, or has let all children of this call end. */
+  isAnswered(name: string): boolean {
+    return isCall(this.instructions.get(name)) ? this.childrenOf(name).every(({ mayEnd }) => mayEnd) : this.signals.has(name);
+  }
+
+  /** When the signal of this wait was accepted, or the last child of this call ended. Infinite if that has not happened. */
+  answeredAtMs(name: string): number {
+    if (!isCall(this.instructions.get(name))) return this.signals.get(name)?.acceptedAtMs ?? Number.POSITIVE_INFINITY;
+    return Math.max(...this.childrenOf(name).map(({ endedAtMs }) => endedAtMs ?? Number.POSITIVE_INFINITY));
   }
 
   /** The events of each delivery, in the order in which those began. */
@@ -50,6 +80,14 @@ export class History {
     return ofType(events, "call")
       .filter(({ name }) => !settled.has(name))
       .map(({ name }) => this.instructions.get(name));
+  }
+
+  /** The exception to law 12: the worker may have been killed between this call's sends and its record, and no other has stored that. */
+  mayHaveLostCall(name: string): boolean {
+    const events = this.events.filter((event) => event.name === name);
+    const asleep = this.deliveries.filter((delivery) => ofType(delivery, "error")[0]?.isSleep);
+    const isStored = ofType(events, "result").length > 0 || asleep.flatMap(beforeFirstError).some((event) => event.name === name);
+    return !isStored && events.some(({ willBeKilled }) => willBeKilled);
   }
 
   /** True if a busy machine has stretched the handler's own work beyond the time for which the laws hold. */
@@ -91,7 +129,9 @@ export class History {
     const signals = [...this.signals].map(([name, { sentAtMs, acceptedAtMs }]) => {
       return { type: "signal", atMs: sentAtMs, name, text: acceptedAtMs === undefined ? "refused" : "accepted" };
     });
-    const events = [...this.events, ...signals].sort((left, right) => left.atMs - right.atMs);
+    const ends = this.children.flatMap(({ name, fate, endedAtMs }) => (endedAtMs ? [{ atMs: endedAtMs, name, text: fate }] : []));
+    const cancels = this.cancelledAtMs === null ? [] : [{ type: "cancel", atMs: this.cancelledAtMs }];
+    const events = [...this.events, ...signals, ...ends, ...cancels].sort((left, right) => left.atMs - right.atMs);
     const lines = events.map(({ atMs, delivery, isReleased, type, name, value, text }) => {
       const words = [`${atMs - events[0].atMs} ms`.padStart(10), delivery, isReleased ? "0.6.0" : null, type, name, value, text];
       return words.filter((word) => word !== undefined && word !== null).join("  ");

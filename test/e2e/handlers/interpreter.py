@@ -17,7 +17,7 @@ import time
 import traceback
 import zlib
 
-from picomq_client import Client, Job, Queue, Snooze
+from picomq_client import Client, Job, JobError, NewJob, Queue, Snooze
 
 SLOW_REPORT = "a slow report"
 REPORT_INTERVAL_SECONDS = 0.1
@@ -39,8 +39,9 @@ def print_event(event_type, **members):
 class Delivery:
     """What both kinds of handler share."""
 
-    def __init__(self, job):
+    def __init__(self, job, child_queue):
         self.job = job
+        self.child_queue = child_queue
         self.receipt = job.receipt
 
     def print(self, event_type, **members):
@@ -64,6 +65,11 @@ class Delivery:
         except BaseException as error:
             self.print("error", name=name, isSleep=isinstance(error, Snooze), text=str(error))
             raise
+
+    def job_of(self, child):
+        family = self.job.headers["family"]
+        job_id = f"{family} {child['name']}" if child["kind"] == "duplicate" else None
+        return NewJob({"family": family, "name": child["name"]}, id=job_id)
 
     def end_function(self, step):
         key = (self.job.ref, step["name"])
@@ -126,11 +132,22 @@ class ThreadDelivery(Delivery):
                 return self.job.sleep(leaf["name"], leaf["ms"] / 1000)
             case "wait":
                 return self.job.wait_for(leaf["name"], leaf["ms"] / 1000)
+            case "call" | "callEach":
+                return self.call_children(leaf)
             case "report":
                 return self.job.report(SLOW_REPORT if leaf["isSlow"] else leaf["name"])
             case "pause":
                 return time.sleep(leaf["ms"] / 1000)
         raise ValueError(f"unknown instruction {leaf!r}")
+
+    def call_children(self, call):
+        jobs = [self.job_of(child) for child in call["children"]]
+        if call["op"] == "callEach":
+            return ", ".join(map(describe_end, self.job.call_each(call["name"], self.child_queue, jobs)))
+        try:
+            return self.job.call(call["name"], self.child_queue, jobs[0].value, id=jobs[0].id)
+        except JobError as error:
+            return describe_end(error)
 
     def run_function(self, step):
         self.print("run", name=step["name"])
@@ -143,8 +160,8 @@ class ThreadDelivery(Delivery):
 
 
 class AsyncDelivery(Delivery):
-    def __init__(self, job):
-        super().__init__(job)
+    def __init__(self, job, child_queue):
+        super().__init__(job, child_queue)
         # The program chooses its idioms, so that a seed always has the same.
         checksum = zlib.crc32(job.body)
         self.cancels_losers = checksum % 2 == 0
@@ -207,11 +224,22 @@ class AsyncDelivery(Delivery):
                 return self.job.sleep_async(leaf["name"], leaf["ms"] / 1000)
             case "wait":
                 return self.job.wait_for_async(leaf["name"], leaf["ms"] / 1000)
+            case "call" | "callEach":
+                return self.call_children(leaf)
             case "report":
                 return self.job.report_async(SLOW_REPORT if leaf["isSlow"] else leaf["name"])
             case "pause":
                 return asyncio.sleep(leaf["ms"] / 1000)
         raise ValueError(f"unknown instruction {leaf!r}")
+
+    async def call_children(self, call):
+        jobs = [self.job_of(child) for child in call["children"]]
+        if call["op"] == "callEach":
+            return ", ".join(map(describe_end, await self.job.call_each_async(call["name"], self.child_queue, jobs)))
+        try:
+            return await self.job.call_async(call["name"], self.child_queue, jobs[0].value, id=jobs[0].id)
+        except JobError as error:
+            return describe_end(error)
 
     async def abandon_if_hanging(self, step):
         hanging = asyncio.get_running_loop().create_future()
@@ -240,6 +268,10 @@ class AsyncDelivery(Delivery):
             if step.get("reports"):
                 await self.job.report_async(step["name"])
         return self.end_function(step)
+
+
+def describe_end(end):
+    return f"{end.reason}: {end.outcome or end}" if isinstance(end, JobError) else end
 
 
 def pauses_of(step):
@@ -289,9 +321,11 @@ def main(mode, url, queue_name):
     delivery_class = {"threads": ThreadDelivery, "asyncio": AsyncDelivery}[mode]
     # By default a job sleeps at once if its handler's own thread waits. That breaks law 7 for a thread which has not yet used the job.
     options = {"sleep_after": 0.25} if mode == "threads" and not IS_RELEASED else {}
+    client = Client(url, token=get_token)
+    child_queue = client.queue(f"{queue_name}-children")
     print_event("ready")
     try:
-        Client(url, token=get_token).queue(queue_name).work(lambda job: delivery_class(job).handle(), concurrency=1000, **options)
+        client.queue(queue_name).work(lambda job: delivery_class(job, child_queue).handle(), concurrency=1000, **options)
     except BaseException:
         traceback.print_exc()
     os._exit(1)

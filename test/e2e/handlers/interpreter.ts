@@ -5,12 +5,12 @@
  */
 import { writeSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Block, HOUR_MS, type Instruction, type Leaf, SLOW_REPORT, type Step } from "./program.ts";
+import { type Block, type Call, HOUR_MS, type Instruction, type Leaf, SLOW_REPORT, type Step } from "./program.ts";
 
 const REPORT_INTERVAL_MS = 100;
 
 const [clientModule, url, queueName] = process.argv.slice(2);
-const { PicoClient, SnoozeError } = await import(clientModule);
+const { JobError, PicoClient, SnoozeError } = await import(clientModule);
 
 const failedSteps = new Set<string>();
 const messagesByError = new WeakMap();
@@ -80,11 +80,30 @@ function callLeaf(message, leaf: Leaf): Promise<unknown> {
       return message.sleep(leaf.name, leaf.ms);
     case "wait":
       return message.waitFor(leaf.name, leaf.ms);
+    case "call":
+    case "callEach":
+      return callChildren(message, leaf);
     case "report":
       return message.report(leaf.isSlow ? SLOW_REPORT : leaf.name);
     case "pause":
       return pause(leaf.ms);
   }
+}
+
+async function callChildren(message, { op, name, children }: Call): Promise<string> {
+  const family = new TextDecoder().decode(message.headers.find((header) => header.name === "family").value);
+  const jobs = children.map((child) => ({
+    value: { family, name: child.name },
+    id: child.kind === "duplicate" ? `${family} ${child.name}` : undefined,
+  }));
+  if (op === "call") return message.call(name, childQueue, jobs[0].value, { id: jobs[0].id }).catch(describeJobError);
+  const ends = await message.callEach(name, childQueue, jobs);
+  return ends.map((end) => (end.status === "fulfilled" ? end.value : describeJobError(end.reason))).join(", ");
+}
+
+function describeJobError(error): string {
+  if (!(error instanceof JobError)) throw error;
+  return `${error.reason}: ${error.outcome ?? error.message}`;
 }
 
 function abandonIfHanging(message, step: Step): Promise<unknown> {
@@ -131,6 +150,7 @@ process.stdin.on("end", () => process.exit(0)).resume();
 
 let tokenCount = 0;
 const client = new PicoClient({ url, token: () => `${process.pid}-${++tokenCount}` });
+const childQueue = client.queue(`${queueName}-children`);
 const onError = (error, message) => print(message, "warning", { text: String(error) });
 print(null, "ready");
 await client

@@ -1,18 +1,21 @@
-/** Plays the outside world for one job: it sends the signals, takes the lease away, and watches the job until it ends or is stuck. */
+/** Plays the outside world for one job: it signals and cancels it, takes its lease away, and watches it until it ends or is stuck. */
 import type { JobStatus, PicoJob, PicoQueue } from "../../../src/client/index.ts";
+import type { Children } from "./children.ts";
 import type { HandlerEvent } from "./events.ts";
-import { beforeFirstError, History, ofType } from "./history.ts";
-import { type Case, HOUR_MS } from "./program.ts";
+import { beforeFirstError, type History, ofType } from "./history.ts";
+import { type Call, HOUR_MS, isCall, type Wait } from "./program.ts";
 
 const LOOKUP_INTERVAL_MS = 400;
 /** A job is taken to be stuck only after this many lookups without an event, because its last events may still be in the worker's pipe. */
 const STUCK_LOOKUPS = 8;
 /** A delivery that neither ends nor sleeps shows only as silence. The longest step takes 9 s. */
 const SILENT_LOOKUPS_MAX = 150;
+/** A queue's upkeep, every 10 s, makes up for a lost notice between a parent and a child. This is time for two. */
+const UPKEEP_LOOKUPS = 55;
+const LATE_LOOKUPS = 13;
 const DELIVERIES_MAX = 60;
 
 export class JobDriver {
-  readonly history: History;
   readonly #job: PicoJob;
   readonly #requests: Promise<unknown>[] = [];
   #silentLookups = 0;
@@ -21,11 +24,11 @@ export class JobDriver {
   constructor(
     private readonly queue: PicoQueue,
     ref: string,
-    tested: Case,
+    private readonly history: History,
+    private readonly children: Children,
     /** A node of 0.6.0 shows the oldest wait, and lists none. */
     private readonly checksShownWait: boolean,
   ) {
-    this.history = new History(tested);
     this.#job = queue.job(ref);
   }
 
@@ -36,6 +39,9 @@ export class JobDriver {
     const delayMs = history.instructions.get(event.name)?.signal;
     if (event.type === "call" && typeof delayMs === "number") setTimeout(() => this.#signal(event.name), delayMs);
     for (const name of history.lostNames([event])) if (history.instructions.get(name)?.signal === "lost") this.#signal(name);
+    this.children.onEvent(event);
+    const { cancelAfterMs } = history.case;
+    if (cancelAfterMs !== undefined && isCall(history.instructions.get(event.name))) setTimeout(() => this.#cancel(), cancelAfterMs);
   }
 
   async drive(): Promise<History> {
@@ -49,6 +55,7 @@ export class JobDriver {
     }
     await Promise.all(this.#requests);
     if (history.succeededIn === null) await this.#job.cancel();
+    await this.#checkChildren();
     return history;
   }
 
@@ -63,34 +70,65 @@ export class JobDriver {
     const status = await this.#job.describe();
     if (status.state === "dead") return this.#giveUp(9, `the job is dead: ${status.error}`);
     if (status.state === "done") {
-      this.history.succeededIn = await this.#job.result();
+      if (status.outcome !== "cancelled" || this.history.cancelledAtMs === null) this.history.succeededIn = await this.#job.result();
       this.#isOver = true;
     } else if (hasEnded && status.state === "delayed" && status.dueAtMs > Date.now() + HOUR_MS / 2) await this.#wake(status);
   }
 
-  /** Answers only a wait that matters. Any other signal would rescue a job that sleeps for a wait that has lost. */
+  /** Answers only a wait or a call that matters. Any other answer would rescue a job that sleeps for a wait that has lost. */
   async #wake(status: JobStatus): Promise<void> {
     const { history } = this;
     const records = await this.#job.steps();
     if (this.#silentLookups === 0) return;
     const events = beforeFirstError(history.deliveries.at(-1));
-    const needed = history.openLeavesThatMatter(events).filter(({ op }) => op === "wait");
-    const unanswered = needed.map(({ name }) => name).filter((name) => !history.signals.has(name));
-    if (unanswered.length > 0 && unanswered.length === needed.length) {
-      if (this.checksShownWait) this.#checkShownWait(status, records, history.lostNames(events), unanswered);
-      this.#signal(unanswered[history.case.seed % unanswered.length]);
+    const needed = history.openLeavesThatMatter(events).filter((leaf) => leaf.op === "wait" || isCall(leaf));
+    const answered = needed.filter(({ name }) => history.isAnswered(name));
+    if (needed.length > 0 && answered.length === 0) {
+      const names = needed.map(({ name }) => name);
+      if (this.checksShownWait) this.#checkShownWait(status, records, history.lostNames(events), names);
+      this.#answer(needed[history.case.seed % needed.length]);
+    } else if (answered.length > 0 && answered.every(isCall)) {
+      this.#checkEndedCalls(answered);
     } else if (events[0].isReleased) this.#signal(status.wait?.name);
     else if (this.#silentLookups < STUCK_LOOKUPS) return;
     else if (needed.length > 0) this.#giveUp(9, "the job sleeps although it has a signal");
-    else this.#giveUp(9, `the job sleeps for ${status.wait?.name}, which does not matter`);
+    else this.#giveUp(9, `the job sleeps for ${status.wait?.name ?? status.call}, which does not matter`);
   }
 
   #checkShownWait({ wait, waits }: JobStatus, records, lost: Set<string>, needed: string[]): void {
     const startOf = (name: string) => records.findIndex((record) => record.type === "wait" && record.name === name);
     const unlisted = needed.find((name) => startOf(name) >= 0 && waits?.every((listed) => listed.name !== name));
     if (unlisted !== undefined) this.history.violations.push({ law: 8, text: `${unlisted} is not among the open waits` });
-    const later = lost.has(wait?.name) ? needed.find((name) => startOf(name) > startOf(wait.name)) : undefined;
+    const later = wait && lost.has(wait.name) ? needed.find((name) => startOf(name) > startOf(wait.name)) : undefined;
     if (later !== undefined) this.history.violations.push({ law: 8, text: `${wait.name} is shown instead of ${later}` });
+  }
+
+  #checkEndedCalls(calls: Call[]): void {
+    const { history } = this;
+    for (const { name } of calls) {
+      const lookups = Math.min(this.#silentLookups, (Date.now() - history.answeredAtMs(name)) / LOOKUP_INTERVAL_MS);
+      const text = `the job sleeps although the children of ${name} have ended`;
+      if (lookups > UPKEEP_LOOKUPS) this.#giveUp(10, text);
+      else if (lookups > LATE_LOOKUPS) history.violations.push({ law: 6, text });
+    }
+  }
+
+  async #checkChildren(): Promise<void> {
+    const { history } = this;
+    const findOrphans = async () => (await this.children.findOpen()).filter(({ call }) => !history.mayHaveLostCall(call));
+    let orphans = await findOrphans();
+    for (let lookups = 0; orphans.length > 0 && lookups < UPKEEP_LOOKUPS; lookups++) {
+      await Bun.sleep(LOOKUP_INTERVAL_MS);
+      orphans = await findOrphans();
+    }
+    for (const { name } of orphans) history.violations.push({ law: 12, text: `${name} has outlived its parent` });
+    for (const name of await this.children.cancelOriginals()) history.violations.push({ law: 13, text: `the original of ${name} is gone` });
+  }
+
+  #answer(leaf: Wait | Call): void {
+    this.#silentLookups = 0;
+    if (isCall(leaf)) this.children.answer(leaf.name);
+    else this.#signal(leaf.name);
   }
 
   #signal(name: string | undefined): void {
@@ -107,6 +145,12 @@ export class JobDriver {
   #releaseLease(): void {
     const receipt = ofType(this.history.events, "begin").at(-1)?.delivery;
     if (receipt !== undefined && !this.#isOver) this.#requests.push(this.queue.settle({ release: [receipt] }));
+  }
+
+  #cancel(): void {
+    if (this.#isOver || this.history.cancelledAtMs !== null) return;
+    this.history.cancelledAtMs = Date.now();
+    this.#requests.push(this.#job.cancel());
   }
 
   #giveUp(law: number, text: string): void {

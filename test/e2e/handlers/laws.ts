@@ -1,21 +1,25 @@
-/** The laws that every handler can rely on. `job-driver.ts` checks the parts of laws 8 and 9 that need a lookup of the sleeping job. */
+/** The laws that every handler can rely on. `job-driver.ts` checks those that need a lookup of the job or its children. */
 import type { HandlerEvent } from "./events.ts";
 import { beforeFirstError, type History, ofType, type Violation } from "./history.ts";
-import { isRecorded } from "./program.ts";
+import { type Child, isCall, isRecorded } from "./program.ts";
 
 export const LAWS = {
   1: "The process never exits.",
   2: "A stored step never runs again.",
-  3: "A step or a wait has one value in all deliveries. An accepted signal is that value.",
+  3: "A step, a wait or a call has one value in all deliveries. An accepted signal is that value.",
   4: "A race has one winner, and its two sequels never both have an effect.",
-  5: "No step starts that is called after a sleep, a failure, or a cancel outside a race.",
-  6: "An accepted signal is seen within 5 s, even while a step runs.",
+  5: "No step or child starts that is called after a sleep, a failure, or a cancel outside a race.",
+  6: "An accepted signal, or the end of a call's last child, is seen within 5 s, even while a step runs.",
   7: "The job never sleeps while a branch that matters is in a pause or a report.",
   8: "A wait that has lost is not shown instead of a later one that matters.",
   9: "The job ends if only the waits that matter are answered, and not in a delivery that went to sleep.",
+  10: "A parent never waits for children that have ended.",
+  11: "A call returns the ends of its children, in their order, and each child is one job.",
+  12: "No child or grandchild waits or runs after its parent has succeeded or been cancelled.",
+  13: "A parent does not cancel a job of which its child is a duplicate.",
 };
 
-const SIGNAL_DELAY_MS_MAX = 5000;
+const ANSWER_DELAY_MS_MAX = 5000;
 
 export function judge(history: History): Violation[] {
   const deliveries = history.deliveries.filter(([begin]) => !begin.isReleased);
@@ -25,10 +29,11 @@ export function judge(history: History): Violation[] {
     2: inEachDelivery(repeatedSteps),
     3: changedValues(history),
     4: isPathUnrecorded(history) ? [] : changedWinners(history, history.deliveries),
-    5: inEachDelivery(stepsAfterHalt),
-    6: inEachDelivery(lateSignals),
+    5: [...inEachDelivery(stepsAfterHalt), ...childrenAfterHalt(history)],
+    6: inEachDelivery(lateAnswers),
     7: inEachDelivery(interruptedWork),
     9: inEachDelivery(successDespiteSleep),
+    11: [...inEachDelivery(wrongEnds), ...repeatedChildren(history)],
   };
   const found = Object.entries(textsByLaw).flatMap(([law, texts]) => texts.map((text) => ({ law: Number(law), text })));
   return [...found, ...history.violations];
@@ -84,15 +89,19 @@ function stepsAfterHalt(events: HandlerEvent[]): string[] {
   return ofType(later, "run").flatMap(({ name }) => (called.has(name) ? [`${name} started after: ${later[0].text}`] : []));
 }
 
-function lateSignals(events: HandlerEvent[], history: History): string[] {
+function childrenAfterHalt({ children, deliveries }: History): string[] {
+  const called = new Set(ofType(deliveries.flatMap(beforeFirstError), "call").map(({ name }) => name));
+  const sent = children.filter(({ kind, refs }) => kind !== "duplicate" && refs.size > 0);
+  return sent.filter(({ call }) => !called.has(call)).map(({ name }) => `${name} was sent after its delivery had halted`);
+}
+
+function lateAnswers(events: HandlerEvent[], history: History): string[] {
   return ofType(events, "call").flatMap(({ name, atMs }) => {
-    const acceptedAtMs = history.signals.get(name)?.acceptedAtMs;
-    if (acceptedAtMs === undefined) return [];
-    const dueAtMs = Math.max(atMs, acceptedAtMs) + SIGNAL_DELAY_MS_MAX;
+    const dueAtMs = Math.max(atMs, history.answeredAtMs(name)) + ANSWER_DELAY_MS_MAX;
     const inTime = events.filter((event) => event.atMs <= dueAtMs);
     const isRunning = inTime.length < events.length && !inTime.some(({ type }) => type === "error" || type === "end");
     const isOpen = history.openLeavesThatMatter(inTime).some((leaf) => leaf.name === name);
-    return isRunning && isOpen ? [`the signal for ${name} was not seen in time`] : [];
+    return isRunning && isOpen ? [`the answer to ${name} was not seen in time`] : [];
   });
 }
 
@@ -105,4 +114,24 @@ function interruptedWork(events: HandlerEvent[], history: History): string[] {
 function successDespiteSleep(events: HandlerEvent[], { succeededIn }: History): string[] {
   const hasSlept = events.some(({ isSleep }) => isSleep);
   return hasSlept && events[0].delivery === succeededIn ? ["the job succeeded in a delivery that went to sleep"] : [];
+}
+
+function wrongEnds(events: HandlerEvent[], history: History): string[] {
+  const results = ofType(events, "result").filter(({ name }) => isCall(history.instructions.get(name)));
+  return results.flatMap(({ name, value }) => {
+    if (!history.isAnswered(name)) return [`${name} returned "${value}" while a child was open`];
+    const expected = history.childrenOf(name).map(expectedEnd).join(", ");
+    return value === expected ? [] : [`${name} returned "${value}" instead of "${expected}"`];
+  });
+}
+
+function expectedEnd({ name, fate }: Child): string {
+  return { succeeds: name, dies: `dead: ${name}`, cancelled: "removed: cancelled" }[fate];
+}
+
+/** A cancel frees a job's id. So this leaves out the children that the test cancels, and those that their parent's end may have. */
+function repeatedChildren({ children, events }: History): string[] {
+  const returned = new Set(ofType(events, "result").map(({ name }) => name));
+  const uncancelled = children.filter(({ call, fate }) => returned.has(call) && fate !== "cancelled");
+  return uncancelled.filter(({ refs }) => refs.size > 1).map(({ name, refs }) => `${name} ran as ${[...refs].join(" and ")}`);
 }

@@ -7,6 +7,7 @@ export type Leaf =
   | Step
   | { readonly op: "sleep"; readonly name: string; readonly ms: number }
   | Wait
+  | Call
   /** Awaits a report, whose value is `SLOW_REPORT` if it is slow. */
   | { readonly op: "report"; readonly name: string; readonly isSlow: boolean }
   /** The handler's own work, which the client cannot see. */
@@ -37,6 +38,31 @@ export interface Wait {
   readonly signal: "early" | number | "lost" | "needed";
 }
 
+/** Its value is the ends of its children as text, so a child's death does not fail the handler. A `call` has one child. */
+export interface Call {
+  readonly op: "call" | "callEach";
+  readonly name: string;
+  readonly children: readonly Child[];
+}
+
+export interface Child {
+  /** It is also the child's result or error. */
+  readonly name: string;
+  readonly fate: "succeeds" | "dies" | "cancelled";
+  /** As `Wait.signal`, but a time counts from the child's start. A child that is never needed stays open. */
+  readonly ends: number | "lost" | "needed";
+  /** Until then it holds a lease, sleeps, or waits for a child of its own. A duplicate has the id of a job that the test has sent. */
+  readonly kind: "running" | "sleeping" | "calling" | "duplicate";
+}
+
+/** Children go to the queue `QUEUE-children`. */
+export interface ChildBody {
+  /** The parent's header `family`. Unlike its reference, that is known before the parent is sent. */
+  readonly family: string;
+  readonly name: string;
+  readonly isGrandchild?: boolean;
+}
+
 export type Group =
   | { readonly op: "all"; readonly branches: readonly Block[] }
   | Race
@@ -45,7 +71,7 @@ export type Group =
   /** `cleanup` is the `finally` block. */
   | { readonly op: "try"; readonly body: Block; readonly swallows: boolean; readonly cleanup: Block };
 
-/** Runs the sequel of the branch that ends first. A branch ends with a step, a sleep or a wait, and a sequel begins with a step. */
+/** Runs the sequel of the branch that ends first. A branch ends with a recorded leaf, and a sequel begins with a step. */
 export interface Race {
   readonly op: "race";
   readonly name: string;
@@ -63,6 +89,8 @@ export interface Case {
   readonly isBegunByRelease?: boolean;
   /** The lease is taken from the worker, so that two deliveries overlap. */
   readonly releaseAfterMs?: number;
+  /** The job is cancelled. This time counts from when the handler first reaches a call. */
+  readonly cancelAfterMs?: number;
 }
 
 export const HOUR_MS = 3_600_000;
@@ -93,5 +121,9 @@ export function flatten(block: Block): Instruction[] {
 
 /** Whether the job's records show when this instruction has ended. */
 export function isRecorded(instruction: Instruction | undefined): boolean {
-  return instruction?.op === "step" || instruction?.op === "sleep" || instruction?.op === "wait";
+  return instruction?.op === "step" || instruction?.op === "sleep" || instruction?.op === "wait" || isCall(instruction);
+}
+
+export function isCall(instruction: Instruction | undefined): instruction is Call {
+  return instruction?.op === "call" || instruction?.op === "callEach";
 }

@@ -1,10 +1,11 @@
 /**
  * Generates handlers, runs them in real workers against a real node, and checks the laws in `laws.ts`.
  *
- *   bun test/e2e/handlers/run.ts [--runtime NAME]... [--seeds 200] [--from 1] [--batch 200] [--shrink] [--released-node] [--client CHECKOUT]
+ *   bun test/e2e/handlers/run.ts [--runtime NAME]... [--seeds 200] [--from 1] [--batch 200] [--shrink]
+ *                                [--calls 0.35] [--released-node] [--client CHECKOUT]
  *
  * `workers.ts` lists the runtimes. `--batch` is the number of programs that run at once in each. `--released-node` uses a node of 0.6.0,
- * and `--client` the clients of another checkout.
+ * and `--client` the clients of another checkout. `--calls` is the share of the programs that may call child jobs.
  */
 import { parseArgs } from "node:util";
 import { ServeProcess } from "../../client/serve-process.ts";
@@ -32,11 +33,13 @@ const { values: flags } = parseArgs({
     seeds: { type: "string", default: "200" },
     from: { type: "string", default: "1" },
     batch: { type: "string", default: "200" },
+    calls: { type: "string", default: "0.35" },
     shrink: { type: "boolean", default: false },
     "released-node": { type: "boolean", default: false },
     client: { type: "string", default: THIS_CHECKOUT },
   },
 });
+const callShare = flags["released-node"] ? 0 : Number(flags.calls);
 
 process.exit(await main());
 
@@ -45,7 +48,7 @@ async function main(): Promise<number> {
   if (unknown !== undefined) throw new Error(`unknown runtime ${unknown}; pass one of ${Object.keys(RUNTIMES).join(", ")}`);
   await using scratch = await makeTemporaryFolder();
   using release = await extractRelease(SIXTH_RELEASE);
-  const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index));
+  const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index, callShare));
   const node = await ServeProcess.start(flags["released-node"] ? release.program : CURRENT_PROGRAM);
   const countFailures = async (runtime: string) => {
     const stage = {
@@ -98,6 +101,8 @@ async function printFailures(runtime: string, stage: Stage, failures: History[])
     console.log(`\nFAIL ${runtime}, law ${number}, ${broken.length} programs: ${statement}`);
     console.log(`seeds: ${broken.map((history) => history.case.seed).join(" ")}`);
     console.log(`${violationOf(example).text}\n${example}`);
-    console.log(`to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --shrink`);
+    console.log(
+      `to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --calls ${callShare} --shrink`,
+    );
   }
 }

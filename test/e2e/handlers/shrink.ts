@@ -20,16 +20,22 @@ function smallerCases(original: Case): Case[] {
     .map((program) => ({ ...original, program }));
   if (original.killAfterMs !== undefined) cases.push({ ...original, killAfterMs: undefined, isBegunByRelease: undefined });
   if (original.releaseAfterMs !== undefined) cases.push({ ...original, releaseAfterMs: undefined });
+  if (original.cancelAfterMs !== undefined) cases.push({ ...original, cancelAfterMs: undefined });
   return cases;
 }
 
-/** Removes one instruction, replaces it with one of its blocks, or shrinks one of those. */
+/** Removes one instruction or child, replaces an instruction with one of its blocks, or shrinks one of those. */
 function smallerBlocks(block: Block): Block[] {
   return block.flatMap((instruction, index) => {
     const parts = blocksOf(instruction).filter((part) => part.length > 0);
     const shrunk = parts.flatMap((part) => smallerBlocks(part).map((smaller) => [replaceBlock(instruction, part, smaller)]));
-    return [[], ...parts, ...shrunk].map((replacement) => block.toSpliced(index, 1, ...replacement));
+    return [[], ...parts, ...shrunk, ...smallerCalls(instruction)].map((replacement) => block.toSpliced(index, 1, ...replacement));
   });
+}
+
+function smallerCalls(instruction: Instruction): Block[] {
+  if (instruction.op !== "callEach" || instruction.children.length === 1) return [];
+  return instruction.children.map((_child, index) => [{ ...instruction, children: instruction.children.toSpliced(index, 1) }]);
 }
 
 function replaceBlock(instruction: Instruction, block: Block, replacement: Block): Instruction {
