@@ -1,0 +1,154 @@
+/**
+ * Compares child jobs with BullMQ's flows, for one parent with many children and for as many parents with one child each. PicoMQ also runs
+ * a parent with a tenth of the children and one with ten times as many.
+ *
+ *   bun bench/queues/child-jobs.ts [--count 1000] [--rounds 3] [--source]
+ *
+ * The time runs from the first send until the last parent has its results, all of which are checked. CPU time counts until the
+ * parents are acknowledged. In each round, each system gets a fresh server on the local disk, and a warm-up. A last run, on the stand-in
+ * for a cloud bucket, counts requests and bytes. BullMQ needs `redis-server`.
+ */
+import { parseArgs } from "node:util";
+import { CALL_CHILDREN_MAX } from "../../src/wire/jobs.ts";
+import { CloudBucket } from "../bucket/cloud-bucket.ts";
+import { startCpuMeter } from "../lib/process-stats.ts";
+import { renderTable } from "../lib/report.ts";
+import { median, spread } from "../lib/statistics.ts";
+import { type ChildSystem, numbersOf, startBullMq, startPico } from "./child-systems.ts";
+
+const WARM_UP_RUNS = 3;
+const RUN_MS_MAX = 120_000;
+
+interface Shape {
+  readonly parentCount: number;
+  readonly childCount: number;
+}
+
+interface Subject {
+  readonly label: string;
+  /** In the order in which they run. Many parents come last, because their steps are deleted later, which would count for the next shape. */
+  readonly shapes: readonly Shape[];
+  start(): Promise<ChildSystem>;
+}
+
+interface Measurement {
+  readonly elapsedMs: number;
+  readonly cpuMs: number;
+}
+
+const { values } = parseArgs({
+  options: {
+    count: { type: "string", default: "1000" },
+    rounds: { type: "string", default: "3" },
+    source: { type: "boolean", default: false },
+  },
+});
+const count = Number(values.count);
+if (!(count > 0 && count % 10 === 0 && count * 10 <= CALL_CHILDREN_MAX)) {
+  throw new Error(`invalid --count ${values.count}: expected a multiple of 10 up to ${CALL_CHILDREN_MAX / 10}`);
+}
+const fanOut: Shape = { parentCount: 1, childCount: count };
+const pairs: Shape = { parentCount: count, childCount: 1 };
+const compared = [fanOut, pairs];
+const pico: Subject = {
+  label: "PicoMQ",
+  shapes: [{ parentCount: 1, childCount: count / 10 }, fanOut, { parentCount: 1, childCount: count * 10 }, pairs],
+  start: () => startPico({ fromSource: values.source }),
+};
+const bullMq: Subject = { label: "BullMQ, appendfsync always", shapes: compared, start: startBullMq };
+const subjects: Subject[] = [
+  pico,
+  { label: "PicoMQ, sleepAfterMs 0", shapes: compared, start: () => startPico({ fromSource: values.source, sleepAfterMs: 0 }) },
+  bullMq,
+];
+
+const runs: (Measurement & { readonly subject: Subject; readonly shape: Shape })[] = [];
+for (let round = 1; round <= Number(values.rounds); round++) {
+  for (const subject of subjects) {
+    await using system = await subject.start();
+    for (let run = 0; run < WARM_UP_RUNS; run++) await measure(system, { parentCount: 10, childCount: count / 10 });
+    for (const shape of subject.shapes) {
+      const measurement = await measure(system, shape);
+      runs.push({ ...measurement, subject, shape });
+      console.error(`round ${round}, ${subject.label}, ${labelOf(shape)}: ${JSON.stringify(measurement)}`);
+    }
+  }
+}
+console.log(`${renderComparison()}\n\n${renderCosts()}\n`);
+console.log(await measureOnBucket());
+
+async function measure(system: ChildSystem, { parentCount, childCount }: Shape): Promise<Measurement> {
+  const parents = Array.from({ length: parentCount }, (_, index) => ({ firstNumber: 1 + index * childCount, childCount }));
+  const unfinished = new Set(parents.map(({ firstNumber }) => firstNumber));
+  const finished = Promise.withResolvers<void>();
+  const stop = await system.work((parent, results) => {
+    const expected = numbersOf(parent).map((number) => 2 * number);
+    if (!Bun.deepEquals(results, expected)) finished.reject(new Error(`parent ${parent.firstNumber} has the wrong results: ${results}`));
+    if (!unfinished.delete(parent.firstNumber)) finished.reject(new Error(`parent ${parent.firstNumber} has finished twice`));
+    if (unfinished.size === 0) finished.resolve();
+  });
+  const timeout = setTimeout(() => finished.reject(new Error(`${unfinished.size} parents have not finished`)), RUN_MS_MAX);
+
+  const cpuSeconds = startCpuMeter(system.serverPid);
+  const startedAtMs = performance.now();
+  await Promise.all([system.send(parents), finished.promise]).finally(() => clearTimeout(timeout));
+  const elapsedMs = performance.now() - startedAtMs;
+  await stop();
+  return { elapsedMs, cpuMs: cpuSeconds() * 1000 };
+}
+
+async function measureOnBucket(): Promise<string> {
+  Object.assign(process.env, CloudBucket.environment);
+  await using bucket = await CloudBucket.start();
+  await using system = await startPico({ fromSource: values.source, flags: ["--storage", bucket.uri] });
+  await measure(system, { parentCount: 1, childCount: 1 });
+  const rows = [["on a bucket, parents x children", "ms", "PUTs", "GETs", "bytes written", "bytes read"]];
+  for (const shape of pico.shapes) {
+    const before = await bucket.counts();
+    const { elapsedMs } = await measure(system, shape);
+    const after = await bucket.counts();
+    const counts = (["puts", "gets", "writtenBytes", "readBytes"] as const).map((name) => String(after[name] - before[name]));
+    rows.push([labelOf(shape), elapsedMs.toFixed(0), ...counts]);
+  }
+  return renderTable(rows);
+}
+
+function renderComparison(): string {
+  const cellsOf = (subject: Subject, shape: Shape, figure: "elapsedMs" | "cpuMs"): string[] => {
+    const samples = roundsOf(subject, shape).map((round) => round[figure]);
+    const ratios = roundsOf(bullMq, shape).map((round, index) => (samples[index] ?? Number.NaN) / round[figure]);
+    return [cellOf(samples, 0), subject === bullMq ? "" : cellOf(ratios, 1)];
+  };
+  const rows = compared.flatMap((shape) =>
+    subjects.map((subject) => [
+      labelOf(shape),
+      subject.label,
+      ...cellsOf(subject, shape, "elapsedMs"),
+      ...cellsOf(subject, shape, "cpuMs"),
+    ]),
+  );
+  return renderTable([["parents x children", "system", "ms", "ratio to BullMQ", "server CPU ms", "ratio to BullMQ"], ...rows]);
+}
+
+function renderCosts(): string {
+  const rows = pico.shapes.map((shape) => {
+    const rounds = roundsOf(pico, shape);
+    const childTotal = shape.parentCount * shape.childCount;
+    const elapsedMs = rounds.map((round) => round.elapsedMs);
+    const cpuMs = rounds.map((round) => round.cpuMs / childTotal);
+    return [labelOf(shape), cellOf(elapsedMs, 0), cellOf(cpuMs, 2)];
+  });
+  return renderTable([["PicoMQ, parents x children", "ms", "CPU ms per child"], ...rows]);
+}
+
+function roundsOf(subject: Subject, shape: Shape): Measurement[] {
+  return runs.filter((run) => run.subject === subject && run.shape === shape);
+}
+
+function labelOf({ parentCount, childCount }: Shape): string {
+  return `${parentCount} x ${childCount}`;
+}
+
+function cellOf(samples: readonly number[], digits: number): string {
+  return `${median(samples).toFixed(digits)} ± ${Math.round(100 * spread(samples))} %`;
+}
