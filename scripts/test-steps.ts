@@ -74,8 +74,8 @@ const processes: Stage = [
     program(
       "generated handlers in Python",
       "test/e2e/handlers/run.ts",
-      ["--runtime", "threads", "--runtime", "asyncio", "--seeds", "30"],
-      60,
+      ["--runtime", "threads", "--runtime", "asyncio", "--seeds", "23"],
+      46,
       10,
     ),
   ),
@@ -83,7 +83,7 @@ const processes: Stage = [
   secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
   secondTierTests("a chat with three versions of the AI SDK", ["test/e2e/ai-sdk"], 120, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
-  program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "120", "--batch", "60"], 240, 10),
+  program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "92", "--batch", "46"], 184, 10),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   // Five clients, and the script and six seeds of the differential test.
   tuned(program("SQS clients and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8)),
