@@ -16,7 +16,9 @@ export class CallModel {
     const children = jobs.map((job, index) => ({ call: name, index, queue: childQueue, job, endsSoFar: [], storedEnd: null }));
     const parent = this.parentOf(first);
     // A worker whose sends were cut short has stored a partial call, which the whole one replaces.
-    parent.children = [...parent.children.filter(({ call }) => !call.startsWith(`${name} (partial`)), ...children];
+    const replaced = parent.children.filter(({ call }) => call.startsWith(`${name} (partial`));
+    parent.replacedChildren.push(...replaced);
+    parent.children = [...parent.children.filter((child) => !replaced.includes(child)), ...children];
   }
 
   parentOf(first) {
@@ -31,7 +33,7 @@ export class CallModel {
       this.parents = this.parents.filter((parent) => parent !== ended);
       this.endedParents.push(ended);
       // A child whose result has arrived has ended, even if its worker has yet to acknowledge it.
-      const withoutResult = ended.children.filter(({ storedEnd }) => storedEnd?.type !== "result");
+      const withoutResult = [...ended.children, ...ended.replacedChildren].filter(({ storedEnd }) => storedEnd?.type !== "result");
       for (const { queue, job } of withoutResult) cancelIfOwn(ended.first, queue, job);
     }
     for (const child of this.parents.flatMap(({ openChildren }) => openChildren)) {
@@ -44,6 +46,8 @@ export class CallModel {
 class Parent {
   /** Those of all its calls. */
   children = [];
+  /** Those of partial calls that a later call has replaced. They get no more ends there, but are still cancelled. */
+  replacedChildren = [];
 
   constructor(
     readonly queue,
