@@ -4,6 +4,7 @@
  * The limits are followed through the command log, independently of `apply`. Timestamps and sizes come from what clients have
  * written and seen, so a record that no client knows anything about gets the benefit of the doubt.
  */
+
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
 import type { Retention } from "../../../src/metadata/commands/retention.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
@@ -12,6 +13,7 @@ import type { Model } from "../model/model.ts";
 import type { StreamModel } from "../model/stream-model.ts";
 import type { SegmentModel } from "../model/topics/segment-model.ts";
 import type { TopicModel } from "../model/topics/topic-model.ts";
+import { isHiddenStream } from "../scenario/hidden-streams.ts";
 import type { World } from "../world/world.ts";
 
 const NO_LIMITS: Retention = { ms: null, bytes: null };
@@ -54,6 +56,8 @@ export class RetentionChecker {
   /** Describes a stream that still has a record outside its limits, or returns null if there is none. No appends may be running. */
   overdue(view: View): string | null {
     for (const streamId of view.streamIdsWithRetention()) {
+      // A stream of finished jobs has no model, and its retention is longer than any run.
+      if (isHiddenStream(view.streamById(streamId)?.name ?? "")) continue;
       const stream = this.#retained(streamId);
       const { ms, bytes } = stream.limits;
       const startOffset = view.streamById(streamId)?.startOffset ?? 0;

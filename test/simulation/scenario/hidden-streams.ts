@@ -10,15 +10,16 @@ import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { COPY_PREFIX } from "../checkers/copy-checker.ts";
-import { QUEUE_SOURCE, STEP_QUEUE_PREFIX } from "./queue-options.ts";
+import { FAMILY_PREFIX, QUEUE_SOURCE, STEP_QUEUE_PREFIX } from "./queue-options.ts";
 import { SLEEPER_FORK_PREFIX } from "./sleeper-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
-/** These are the pages of aborted offsets, the forks of a queue's source, and the streams of the queues whose jobs have steps. */
+/** These are the pages of aborted offsets, the forks of a queue's source, and the streams of the queues whose jobs have steps or output. */
 export function isDeletableHiddenStream(name: string): boolean {
   const prefixes = [
     ABORTED_PAGES_PREFIX,
     SLEEPER_FORK_PREFIX,
+    FAMILY_PREFIX,
     STEP_STREAM_PREFIX,
     queueStreamName(STEP_QUEUE_PREFIX),
     `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`,

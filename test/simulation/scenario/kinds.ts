@@ -126,6 +126,8 @@ const COMMON_KINDS: readonly string[] = [
   "steps cancel of a leased job",
   "steps of a moved job",
   "steps queue deleted",
+  ...["result", "dead", "removed"].map((type) => `child's end ${type}`),
+  ...["succeeded", "duplicate", "cancelled", "purged", "dead"].map((outcome) => `finished job ${outcome}`),
   "outbox row relayed",
   "fault outbox response lost",
   "subscription webhook",

@@ -9,6 +9,8 @@ export const QUEUE = "jobs";
 export const QUEUE_SOURCE = "/queue-source";
 /** The queues of the jobs with steps are numbered, because each is deleted in time. */
 export const STEP_QUEUE_PREFIX = "flows-";
+/** The names of the streams of parents, children and finished jobs begin with it. */
+export const FAMILY_PREFIX = `${QUEUE_SOURCE}-family-`;
 
 export interface QueueOptions {
   /** Null if the queue creates a plain stream. */
@@ -37,6 +39,8 @@ export interface QueueOptions {
   readonly hasGroup: boolean;
   /** Whether the queues trim and thin their sources more often than a server does. */
   readonly hastensUpkeep: boolean;
+  /** Whether queues of parents and children, which keep their finished jobs, take the place of the other queues. */
+  readonly hasChildren?: boolean;
 }
 
 /** Added to a run's operations, so that the other clients still get about their share. */

@@ -3,6 +3,7 @@
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { defaultDeadLetters, QUEUE_HISTORY_MAX, SCHEDULE_EVERY_MS } from "../../../src/wire/queue-settings.ts";
+import { FamilyStage } from "../actors/families/family-stage.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { JobOperator } from "../actors/queues/job-operator.ts";
 import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
@@ -15,8 +16,10 @@ import { QueueChecker } from "../checkers/queue-checker.ts";
 import { Operator } from "../clients/operator.ts";
 import { QueueRequests } from "../clients/queue-requests.ts";
 import type { Actor } from "../clients/stage.ts";
+import { delayEndings } from "../cluster/delay-endings.ts";
 import { hastenUpkeep } from "../cluster/hasten-upkeep.ts";
 import { patchMethod } from "../variants/patch-method.ts";
+import { FamilyScenario } from "./family-scenario.ts";
 import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "./queue-options.ts";
 import { StepScenario } from "./step-scenario.ts";
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
@@ -28,10 +31,11 @@ const STUCK_MS = 180_000;
 const PARTITION_EVERY_MS = 30_000;
 
 export class QueueScenario {
-  /** Undoes the patches that make snapshots and upkeeps frequent. */
+  /** Undoes the patches that make snapshots and upkeeps frequent, and endings slow. */
   readonly dispose: () => void;
   readonly #requests: QueueRequests;
   readonly #steps: StepScenario;
+  readonly #families: FamilyScenario | null;
   readonly #clockErrorMs: () => number;
   #isDrained = false;
 
@@ -49,7 +53,9 @@ export class QueueScenario {
     const isDeadLetterStream = (streamId: number) => checker.state.streamById(streamId)?.name === defaultDeadLetters(QUEUE_SOURCE);
     const checkerDeps = { world, settings: options.settings, clockErrorMs: this.#clockErrorMs, isDeadLetterStream };
     this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps), new OutcomeChecker(world, this.#clockErrorMs));
-    this.#steps = new StepScenario(deps, options, this.#requests, () => STUCK_MS + this.#clockErrorMs());
+    const patienceMs = (): number => STUCK_MS + this.#clockErrorMs();
+    this.#steps = new StepScenario(deps, options, this.#requests, patienceMs);
+    this.#families = options.hasChildren === true ? new FamilyScenario(new FamilyStage(deps, options, this.#requests), patienceMs) : null;
     const restoreLoad = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
       if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
       const coordinator = await load(coordinatorDeps, streamName);
@@ -57,16 +63,18 @@ export class QueueScenario {
       return coordinator;
     });
     const restoreUpkeep = options.hastensUpkeep ? hastenUpkeep(world) : null;
+    const restoreEndings = options.hasChildren === true && options.hastensUpkeep ? delayEndings(world) : null;
     this.dispose = () => {
       restoreLoad();
       restoreUpkeep?.();
+      restoreEndings?.();
     };
   }
 
   createActors(): readonly Actor[] {
     const { stage, cluster, checker } = this.deps;
     const { options } = this;
-    const actors: Actor[] = [
+    const actors: Actor[] = this.#families?.createActors() ?? [
       new JobOperator(stage, options.thinkMs * 2, this.#requests),
       new QueueKeeper(this.deps, options, this.#requests),
       ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
@@ -77,7 +85,7 @@ export class QueueScenario {
     const { nodes, peers } = cluster;
     if (nodes.length === 1) return actors;
     actors.push(new PeerPartitioner(stage, "peer partitioner of the queue", PARTITION_EVERY_MS, peers, nodes.length));
-    if (options.moveEveryMs === null) return actors;
+    if (options.moveEveryMs === null || this.#families !== null) return actors;
     const operator = new Operator(stage.world, nodes);
     const name = queueStreamName(QUEUE);
     return [...actors, new CoordinatorMover(stage, options.moveEveryMs, name, operator, nodes.length, checker.cluster, "move of a queue")];
@@ -85,6 +93,11 @@ export class QueueScenario {
 
   /** Acknowledges all that is left, including the dead letters, and then checks that nothing is lost. */
   async drain(): Promise<void> {
+    if (this.#families !== null) {
+      await this.#families.drain();
+      this.#isDrained = true;
+      return;
+    }
     if (!this.#requests.isCreated) return;
     const { world } = this.deps.stage;
     let isTicking = this.options.tickEveryMs !== null;

@@ -22,6 +22,7 @@ type Feature =
   | "steady"
   | "groups"
   | "queues"
+  | "children"
   | "sleepers"
   | "kafka"
   | "transactions"
@@ -45,7 +46,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["topics", "files"],
   ["compaction"],
   ["payloads", "files"],
-  ["groups"],
+  ["children"],
   ["queues"],
   ["kafka", "files"],
   ["sleepers"],
@@ -66,6 +67,7 @@ export interface RunKind {
   readonly hasTransactions?: boolean;
   readonly hasOutbox?: boolean;
   readonly hasCopies?: boolean;
+  readonly hasChildren?: boolean;
   readonly hasSleepers?: boolean;
 }
 
@@ -85,6 +87,7 @@ function chooseFeature(share: Feature, kind: RunKind): Feature {
   const { hasTopics, hasGroups, hasQueues, hasPayloads, hasCompaction, hasTransactions, hasKafka } = kind;
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
+  if (kind.hasChildren === true) return "children";
   if (hasQueues) return "queues";
   if (kind.hasSleepers === true) return "sleepers";
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
@@ -109,6 +112,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withSubscriptions(withGroups(withTopics(options)));
     case "queues":
       return withQueues(options);
+    case "children":
+      return withQueues(options, { hasChildren: true });
     case "sleepers":
       return withSleepers(options);
     case "kafka":

@@ -25,6 +25,7 @@ import { commitAnywhere } from "./commit-anywhere.ts";
 import { keepOldValues } from "./compaction-faults.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
+import { cancelFirstChild, forgetCalls, repeatEndings, trimBeforeEnding } from "./family-faults.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
@@ -613,6 +614,35 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory(),
     queues: { thinkMs: 200 },
     install: loseWake,
+  },
+  {
+    name: "ending-repeated",
+    fault: "a finished job is appended again if the outcome of its append is unknown",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    queues: { hasChildren: true, thinkMs: 100 },
+    install: repeatEndings,
+  },
+  {
+    name: "trim-before-ending",
+    fault: "a job is trimmed from its source before its ending is appended",
+    factory: composeNodeFactory(),
+    queues: { hasChildren: true, thinkMs: 100, hastensUpkeep: true },
+    install: trimBeforeEnding,
+  },
+  {
+    name: "calls-forgotten",
+    fault: "a new coordinator does not follow the calls of sleeping parents",
+    factory: composeNodeFactory(),
+    queues: { hasChildren: true, thinkMs: 100 },
+    install: forgetCalls,
+  },
+  {
+    name: "child-outlives-parent",
+    fault: "only the first child of a call is cancelled with its parent",
+    factory: composeNodeFactory(),
+    queues: { hasChildren: true, thinkMs: 100 },
+    install: cancelFirstChild,
   },
   {
     name: "sweep-ignores-fork",

@@ -1,0 +1,111 @@
+/** Runs parents or children with the client's requests. It may fail a job, crash, or stall beyond its lease. */
+import { textHeader } from "../../../../src/services/queues/message-format.ts";
+import type { NewStep, Settlement, StepExchange } from "../../../../src/services/queues/queue-service.ts";
+import { JOB_HEADERS, PARENT_HEADER } from "../../../../src/wire/jobs.ts";
+import { type CallRecord, endsIn, type Parent } from "../../checkers/family-checker.ts";
+import { ClientActor } from "../../clients/stage.ts";
+import { DAY_MS, type FamilyDelivery, type FamilyQueue, type FamilyStage } from "./family-stage.ts";
+
+/** A worker that abandons a job lets its lease expire. */
+type Outcome = Settlement | "abandon";
+
+export class FamilyWorker extends ClientActor {
+  #resultCount = 0;
+
+  constructor(
+    private readonly shared: FamilyStage,
+    private readonly queue: FamilyQueue,
+    number: number,
+  ) {
+    super(shared.deps.stage, `worker ${number} of ${queue}`, shared.options.thinkMs);
+  }
+
+  async act(): Promise<void> {
+    const { shared, queue } = this;
+    if (!shared.isCreated) return;
+    const working = (await shared.receive(queue)).map(async (delivery) => {
+      const outcome = await (queue === "parents" ? this.#runParent(delivery) : this.#runChild(delivery));
+      if (outcome !== "abandon") await shared.ask(`${Object.keys(outcome)} ${delivery.ref}`, (queues) => queues.settle(queue, outcome));
+    });
+    await Promise.all(working);
+  }
+
+  async #runChild({ ref, receipt, body }: FamilyDelivery): Promise<Outcome> {
+    if (body !== "short") return { snooze: [{ receipt, delayMs: DAY_MS }] };
+    const mishap = await this.#drawMishap(receipt);
+    if (mishap !== null) return mishap;
+    // Each run has another result.
+    const report = {
+      receipt,
+      seq: null,
+      isStart: false,
+      progress: [],
+      result: JSON.stringify(`${this.name} result ${this.#resultCount++}`),
+    };
+    const status = await this.shared.ask(`result ${ref}`, (queues) => queues.jobs("children").report(ref, report));
+    if (status !== "finished") return { release: [receipt] };
+    return (await this.#drawMishap(receipt)) ?? { ack: [receipt] };
+  }
+
+  async #runParent(delivery: FamilyDelivery): Promise<Outcome> {
+    const { checker, options } = this.shared;
+    const { ref, receipt, body } = delivery;
+    const parent = checker.parents.get(body);
+    if (parent === undefined) throw this.stage.world.failed(`${body} was never sent`);
+    parent.ref = ref;
+    const knownCount = parent.records.length;
+    const page = await this.#exchange(delivery, null);
+    if (page?.status !== "running" || page.more) return { release: [receipt] };
+    const records = page.steps.map((text): CallRecord => JSON.parse(text));
+    checker.sawRecords(parent, knownCount, records);
+    const halt = (records.length === 0 ? await this.#call(parent, delivery) : null) ?? (await this.#drawMishap(receipt));
+    if (halt !== null) return halt;
+    if (!parent.waits || endsIn(records).size === parent.children.length) {
+      parent.mayHaveEnded = true;
+      return { ack: [receipt] };
+    }
+    // A child that ends now finds its parent leased, and about to sleep.
+    await this.sleep(this.prng.around(options.thinkMs));
+    return { snooze: [{ receipt, delayMs: DAY_MS }] };
+  }
+
+  /** Returns null if the call is stored and the parent may go on. Otherwise its next delivery may send the children again. */
+  async #call(parent: Parent, delivery: FamilyDelivery): Promise<Outcome | null> {
+    const { ref, receipt } = delivery;
+    const headers = [textHeader(JOB_HEADERS.output, "true"), textHeader(PARENT_HEADER, ref)];
+    const sends = parent.children.map((kind, index) =>
+      this.shared.send("children", `${ref} ${index}`, kind, headers, kind === "delayed" ? DAY_MS : null),
+    );
+    const refs = (await Promise.all(sends)).filter((child) => child !== null);
+    if (refs.length < sends.length) return { release: [receipt] };
+    const mishap = await this.#drawMishap(receipt);
+    if (mishap !== null) return mishap;
+    const response = await this.#exchange(delivery, {
+      type: "call",
+      name: "work",
+      value: JSON.stringify({ queue: "children", refs }),
+      ms: null,
+    });
+    if (response === null) return { release: [receipt] };
+    const hasParentEnded = !response.stored && response.status === "stale" && response.steps.length === 0;
+    if (hasParentEnded) this.stage.world.trace.count("call after its parent's end");
+    if (response.stored || hasParentEnded) for (const child of refs) parent.called.add(child);
+    return response.stored && response.status === "running" ? null : { release: [receipt] };
+  }
+
+  #exchange({ ref, receipt }: FamilyDelivery, step: NewStep | null): Promise<StepExchange | null> {
+    return this.shared.ask(`exchange ${ref} ${step?.value ?? "nothing"}`, (queues) =>
+      queues.jobs("parents").exchangeSteps(ref, { receipt, from: 0, step }),
+    );
+  }
+
+  async #drawMishap(receipt: string): Promise<Outcome | null> {
+    const { prng } = this;
+    const { stallChance, crashChance, failChance, settings } = this.shared.options;
+    if (this.stage.isOver) return null;
+    if (prng.chance(stallChance)) await this.sleep(settings.leaseMs * prng.magnitude(0.5, 2));
+    if (prng.chance(crashChance / 2)) return "abandon";
+    if (!prng.chance(failChance)) return null;
+    return prng.chance(0.5) ? { retry: [{ receipt, error: "retry" }] } : { reject: [{ receipt, error: "reject" }] };
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Judges parents and their children by what workers have seen, and by the stream of finished jobs:
+ *
+ * - Every delivery of a parent sees the same records, and so the same end of each child.
+ * - That end is one that the child has really had, with the child's own result.
+ * - While its parent runs, a child is cancelled only by request.
+ * - Once all parents have ended, so have the children of all their calls.
+ */
+import type { JobEnd } from "../../../src/wire/jobs.ts";
+import type { FinishedJob } from "../../support/finished-jobs-check.ts";
+import type { World } from "../world/world.ts";
+
+/** An `endless` child is snoozed whenever it runs, and a `delayed` one is never due. */
+export type ChildKind = "short" | "endless" | "delayed";
+
+export interface Parent {
+  readonly label: string;
+  readonly children: readonly ChildKind[];
+  /** If false, it succeeds right after its call, as after a timeout. */
+  readonly waits: boolean;
+  ref: string | null;
+  mayHaveEnded: boolean;
+  hasCancelledChild: boolean;
+  /** The longest list of records that a delivery has seen. */
+  readonly records: CallRecord[];
+  /** The children that the server has been told of, even if the parent had ended by then. */
+  readonly called: Set<string>;
+}
+
+export type CallRecord =
+  | { readonly type: "call"; readonly value: { readonly refs: readonly string[] } }
+  | { readonly type: "ended"; readonly value: { readonly index: number; readonly end: JobEnd } };
+
+export function refsIn([first]: readonly CallRecord[]): readonly string[] {
+  return first?.type === "call" ? first.value.refs : [];
+}
+
+/** The first end of a child counts. */
+export function endsIn(records: readonly CallRecord[]): Map<number, JobEnd> {
+  const ends = new Map<number, JobEnd>();
+  for (const { type, value } of records) if (type === "ended" && !ends.has(value.index)) ends.set(value.index, value.end);
+  return ends;
+}
+
+export class FamilyChecker {
+  readonly parents = new Map<string, Parent>();
+
+  constructor(private readonly world: World) {}
+
+  plan(children: readonly ChildKind[], waits: boolean): Parent {
+    const label = `parent ${this.parents.size}`;
+    const parent: Parent = {
+      label,
+      children,
+      waits,
+      ref: null,
+      mayHaveEnded: false,
+      hasCancelledChild: false,
+      records: [],
+      called: new Set(),
+    };
+    this.parents.set(label, parent);
+    return parent;
+  }
+
+  /** Takes all records of a parent that still has its lease. `knownCount` were known before the request. */
+  sawRecords(parent: Parent, knownCount: number, records: readonly CallRecord[]): void {
+    const { world } = this;
+    world.check(records.length >= knownCount, () => `${parent.label} has only ${records.length} of its ${knownCount} records`);
+    for (const [index, record] of records.entries()) {
+      parent.records[index] ??= record;
+      const both = [parent.records[index], record];
+      world.check(Bun.deepEquals(both[0], record), () => `record ${index} of ${parent.label} has changed: ${JSON.stringify(both)}`);
+    }
+    for (const ref of refsIn(records)) parent.called.add(ref);
+    for (const end of endsIn(records).values()) {
+      world.trace.count(`child's end ${end.type}`);
+      const isCancelled = end.type === "removed" && end.outcome === "cancelled";
+      world.check(!isCancelled || parent.hasCancelledChild, () => `a child of ${parent.label} was cancelled while that was running`);
+    }
+  }
+
+  /** Call it once all parents have ended. */
+  findChildProblems(finished: readonly FinishedJob[]): string[] {
+    const byRef = Map.groupBy(finished, ({ ref }) => ref);
+    const endingsOf = (ref = ""): FinishedJob[] => byRef.get(byRef.get(ref)?.[0]?.duplicateOf ?? ref) ?? [];
+    const problems: string[] = [];
+    for (const { label, called, records } of this.parents.values()) {
+      for (const ref of called) if (endingsOf(ref).length === 0) problems.push(`child ${ref} has outlived ${label}`);
+      for (const [index, end] of endsIn(records)) {
+        const endings = endingsOf(refsIn(records)[index]);
+        if (endings.some((ending) => explains(ending, end))) continue;
+        problems.push(`${label} got ${JSON.stringify(end)} from child ${index}, whose endings are ${JSON.stringify(endings)}`);
+      }
+    }
+    return problems;
+  }
+}
+
+function explains({ outcome, result }: FinishedJob, end: JobEnd): boolean {
+  if (end.type === "result") return outcome === "succeeded" && result === end.value;
+  if (end.type === "dead") return outcome === "dead";
+  // Discarding a dead letter adds no record.
+  return outcome === "dead" || (outcome !== "succeeded" && outcome === (end.outcome ?? outcome));
+}
