@@ -2,7 +2,8 @@
  * Runs three nodes on a real Postgres and MinIO, and three worker processes whose handlers are slow or throw now and then. They work off
  * a queue with a stream of its own, and an ordered one on an elastic topic whose segments are split, merged and moved throughout. The jobs
  * of a third have steps and wait for signals. Each round kills a worker, pauses another, and kills, pauses or restarts a queue's coordinator.
- * Some jobs of the first queue sleep until the end, so its source is thinned.
+ * Some jobs of the first queue sleep until the end, so its source is thinned. The jobs of a fourth call children in a fifth, and all
+ * queues but the third append their endings to one stream of finished jobs.
  *
  *   bun test/e2e/cluster/queues/chaos.ts [--seconds N] [--seed N]
  *
@@ -13,6 +14,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { PicoClient, type PicoQueue } from "../../../../src/client/index.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { type FinishedJob, findEndingProblems } from "../../../support/finished-jobs-check.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { CHAOS_FLAGS, type ChaosRun, runChaos } from "../chaos-run.ts";
 import { freezeDuring } from "../freeze.ts";
@@ -20,6 +22,8 @@ import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";
 import { type Fault, NodeFaults } from "../topics/node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "../topics/operator.ts";
+import { CHILD_QUEUE, PARENT_QUEUE, sendParents } from "./family.ts";
+import { findFamilyProblems } from "./family-check.ts";
 import { FLOW_QUEUE, type FlowEvent, type SentFlow, sendFlow } from "./flow.ts";
 import { describeRepeats, findFlowProblems } from "./flow-check.ts";
 import { type Entry, findProblems, type Job } from "./job-check.ts";
@@ -27,6 +31,9 @@ import { findOutcomeProblems, hasOutput, type SentJob } from "./outcome-check.ts
 import { Sleepers } from "./sleepers.ts";
 
 const QUEUES = ["plain", "ordered"] as const;
+const FAMILY_QUEUES = [PARENT_QUEUE, CHILD_QUEUE];
+const ALL_QUEUES = [...QUEUES, FLOW_QUEUE, ...FAMILY_QUEUES];
+const FINISHED = "/finished";
 const FAULTS: readonly Fault[] = ["kill -9 until fenced", "pause until fenced", "graceful restart", "kill -9"];
 const KEYS = 12;
 const SEND_PAUSE_MS = 60;
@@ -55,14 +62,19 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   for (const name of QUEUES)
     await clientAt(0)
       .queue(name)
-      .create({ ...settings, ordered: name === "ordered" });
+      .create({ ...settings, ordered: name === "ordered", finishedJobs: FINISHED });
+  for (const name of FAMILY_QUEUES)
+    await clientAt(0)
+      .queue(name)
+      .create({ ...settings, deduplicationMs: 3_600_000, finishedJobs: FINISHED });
   const flowQueue = clientAt(0).queue(FLOW_QUEUE);
   await flowQueue.create({ ...settings, deduplicationMs: 3_600_000 });
   const path = join(cluster.node(1).folder, "jobs.jsonl");
   const flowPath = join(cluster.node(1).folder, "flows.jsonl");
-  for (const each of [path, flowPath]) writeFileSync(each, "");
+  const familyPath = join(cluster.node(1).folder, "families.jsonl");
+  for (const each of [path, flowPath, familyPath]) writeFileSync(each, "");
   const startWorker = (at: number) =>
-    Bun.spawn([process.execPath, join(import.meta.dir, "worker.ts"), urls[at] ?? "", path, flowPath, ...QUEUES], {
+    Bun.spawn([process.execPath, join(import.meta.dir, "worker.ts"), urls[at] ?? "", path, flowPath, familyPath, ...QUEUES], {
       stdio: ["ignore", "ignore", "inherit"],
     });
   const workers = urls.map((_, at) => startWorker(at));
@@ -81,7 +93,9 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     const delays = new SeededRandom(seed + at + 1);
     for (let number = 0; !stopping.signal.aborted; number++) flows.push(await sendFlow(`${at}/${number}`, queues, delays));
   });
-  const sending = problemsOf(() => Promise.all([sleeperSender, ...senders, ...flowSenders]).then(() => []));
+  const parents: string[] = [];
+  const parentSenders = urls.map((_, at) => sendParents(clientAt(at).queue(PARENT_QUEUE), parents, stopping.signal, PROGRESS_MS_MAX));
+  const sending = problemsOf(() => Promise.all([sleeperSender, ...senders, ...flowSenders, ...parentSenders]).then(() => []));
   const readEntries = (): Entry[] => readLines(path);
   const untilRecovered = (what: string, condition: () => Promise<boolean>) => {
     const poll = () =>
@@ -112,7 +126,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
             .flatMap(({ event, queue }) => (event === "acknowledged" ? queue : [])),
         );
       await untilRecovered("both queues make progress", async () => acknowledged().size === QUEUES.length);
-      const { nodeId: coordinator } = await describe(random.pick([...QUEUES, FLOW_QUEUE]));
+      const { nodeId: coordinator } = await describe(random.pick(ALL_QUEUES));
       const at = random.below(workers.length);
       if (workers[at]?.exitCode !== null) throw new Error(`a worker exited with ${workers[at]?.exitCode}`);
       workers[at]?.kill("SIGKILL");
@@ -138,7 +152,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     }
     verdicts.judge("sleeping jobs keep their references and values", await whileRecovering("the sleepers wake", sleepers.wake()));
     sent[sleepers.queueName]?.push(...sleepers.sent);
-    for (const name of [...QUEUES, FLOW_QUEUE]) await untilRecovered(`the queue ${name} is empty`, () => isEmpty(name));
+    for (const name of ALL_QUEUES) await untilRecovered(`the queue ${name} is empty`, () => isEmpty(name));
     for (const worker of workers) worker.kill("SIGTERM");
     const exitCodes = await Promise.all(workers.map(({ exited }) => exited));
     // A worker that is still starting does not handle the signal yet.
@@ -153,6 +167,23 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   const acceptedCount = flows.flatMap(({ accepted }) => accepted).length;
   console.log(`${FLOW_QUEUE}: ${flows.length} jobs, ${acceptedCount} accepted signals, ${describeRepeats(flowEvents)}`);
   verdicts.judge("jobs with steps finish, keep their values and get their accepted signals", findFlowProblems(flows, flowEvents));
+  /** Endings are appended in the background, so the check is repeated until it passes, unless the run has broken off. */
+  const judgeFinished = async (law: string, check: (finished: readonly FinishedJob[]) => string[]): Promise<void> => {
+    let problems: string[] = [];
+    const passes = async (): Promise<boolean> => {
+      const records = clientAt(0).stream(FINISHED).records({ live: "off" });
+      const reading = Array.fromAsync(records, (record): FinishedJob => JSON.parse(record.text()));
+      problems = check(await whileRecovering("the finished jobs are read", reading));
+      return problems.length === 0 || runProblems.length > 0;
+    };
+    const failures = await problemsOf(() => untilRecovered(law, passes).then(() => []));
+    verdicts.judge(law, [...problems, ...failures]);
+  };
+  const familyEvents = readLines<FlowEvent>(familyPath);
+  console.log(`${PARENT_QUEUE}: ${parents.length} jobs, whose deliveries got ${familyEvents.length} ends of children`);
+  await judgeFinished("parents get the same results in every delivery, and no child outlives them", (finished) =>
+    findFamilyProblems(parents, familyEvents, finished),
+  );
   for (const name of QUEUES) {
     const entries = readEntries().filter(({ queue }) => queue === name);
     const dead = (await Array.fromAsync(clientAt(0).queue<Job>(name).deadLetters())).map((letter) => letter.json());
@@ -162,9 +193,16 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     verdicts.judge(`${name}: every job is finished or dead, and none returns after its acknowledgement`, findProblems(history));
     const problems = await problemsOf(() => findOutcomeProblems(clientAt(0).queue(name), history.sent));
     verdicts.judge(`${name}: every finished job has succeeded once, and has its result`, problems);
+    const counts = { jobs: history.sent.length, succeeded: history.sent.length - dead.length, dead: dead.length };
+    await judgeFinished(`${name}: every ending has one record`, (finished) =>
+      findEndingProblems(
+        finished.filter(({ queue }) => queue === name),
+        counts,
+      ),
+    );
   }
   const leftoverProblems = await problemsOf(async () => {
-    if (seconds < UPKEEP_SECONDS_MIN) await flowQueue.delete();
+    if (seconds < UPKEEP_SECONDS_MIN) await Promise.all([FLOW_QUEUE, ...FAMILY_QUEUES].map((name) => clientAt(0).queue(name).delete()));
     await untilRecovered("the steps are deleted", async () => (await countStepStreams(cluster)) === 0);
     return [];
   });

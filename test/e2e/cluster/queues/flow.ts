@@ -62,7 +62,7 @@ export async function sendFlow(job: string, queues: readonly [PicoQueue, PicoQue
 }
 
 /** A send whose response was lost may not have learned its reference. That of a duplicate reaches the same job. */
-async function sendUntilLocated(queue: PicoQueue, job: string): Promise<string> {
+export async function sendUntilLocated(queue: PicoQueue, job: string): Promise<string> {
   for (;;) {
     const ref = await queue.send(job, { id: job });
     if (parseRef(ref)?.timestampMs !== UNKNOWN_ORIGIN.timestampMs) return ref;

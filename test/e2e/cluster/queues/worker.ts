@@ -1,25 +1,27 @@
 /**
- * A worker process of the chaos test. It works off each queue named and that of the jobs with steps, and appends what it sees to two files
- * that all workers share.
+ * A worker process of the chaos test. It works off each queue named and those of workflows, parents and children, and appends what it sees
+ * to files that all workers share.
  *
- *   bun test/e2e/cluster/queues/worker.ts URL FILE FLOW_FILE QUEUE...
+ *   bun test/e2e/cluster/queues/worker.ts URL FILE FLOW_FILE FAMILY_FILE QUEUE...
  */
 import { appendFileSync } from "node:fs";
 import { type Fetch, PermanentError, PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
+import { CHILD_QUEUE, type Child, PARENT_QUEUE, runChild, runParent } from "./family.ts";
 import { FLOW_QUEUE, type FlowEvent, runFlow } from "./flow.ts";
 import { type Entry, isPoison, type Job } from "./job-check.ts";
 
 const SLOW_MS = 3000;
 
-const [url = "", path = "", flowPath = "", ...queues] = process.argv.slice(2);
+const [url = "", path = "", flowPath = "", familyPath = "", ...queues] = process.argv.slice(2);
 const unsettled = new Map<string, Entry>();
 const record = (entry: Entry) => appendFileSync(path, `${JSON.stringify(entry)}\n`);
 const recordFlow = (event: FlowEvent) => appendFileSync(flowPath, `${JSON.stringify(event)}\n`);
+const recordFamily = (event: FlowEvent) => appendFileSync(familyPath, `${JSON.stringify(event)}\n`);
 
 /** Records the acknowledgements that the server confirms. */
 const watched: Fetch = async (target, init) => {
   const response = await fetch(target, init);
-  if (!response.ok) return response;
+  if (!response.ok || !/\/(receive|settle)$/.test(String(target))) return response;
   const text = await response.text();
   const { ack = [] }: { ack?: string[] } = JSON.parse(new TextDecoder().decode(init.body));
   const { stale = [] }: { stale?: string[] } = JSON.parse(text);
@@ -47,7 +49,10 @@ const stopping = new AbortController();
 process.on("SIGTERM", () => stopping.abort());
 const client = new PicoClient({ url, seams: { fetch: watched } });
 const options = { concurrency: 8, signal: stopping.signal, onError: () => {} };
+const children = client.queue<Child>(CHILD_QUEUE);
 await Promise.all([
   ...queues.map((queue) => client.queue<Job>(queue).work((message) => handle(queue, message), options)),
   client.queue<string>(FLOW_QUEUE).work((message) => runFlow(message, recordFlow), options),
+  client.queue<string>(PARENT_QUEUE).work((message) => runParent(message, children, recordFamily), options),
+  children.work(runChild, options),
 ]);
