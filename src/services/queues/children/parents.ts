@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - The queue has its mark "must run" and `hasCalls` before a call is stored. So every later coordinator looks for that call.
- * - Each open call is followed, or a scan is pending. A scan skips a parent that has any followed call, so a failure drops all of them.
+ * - Each open call is followed, or a scan is pending. A scan skips a parent with any followed call, so a failure drops all its calls.
  * - An end is stored before its parent is woken. An entry loses its trait `call` only together with a wake, so a crash in between leaves a
  *   parent that the next scan wakes.
  * - Everything about one parent happens in the turn of its steps.

@@ -1,10 +1,12 @@
 /** The stored form of calls, their limits, the requests that are refused, and what the CLI shows. */
+
 import { describe, expect, spyOn, test } from "bun:test";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { toStorableEnd, withinTotal } from "../../../../src/services/queues/children/end-limits.ts";
 import { askCalledQueue } from "../../../../src/services/queues/children/messages.ts";
+import { Watchers } from "../../../../src/services/queues/children/watchers.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/record-format.ts";
 import { formatCall, parseCall, parseEndedStep, toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
 import { CallTable } from "../../../../src/services/queues/steps/call-table.ts";
@@ -76,6 +78,22 @@ describe("limits", () => {
     await family.untilOpen(parent, 0);
     expect((await family.exchange(parent, 1101, { type: "step", name: "next" })).stored).toBe(true);
     expect(await family.parents.call("POST", `/messages/${parent.ref}/signals`, { name: "early" })).toEqual({ accepted: true });
+  });
+
+  test("large results that are there before their call come in several responses", async () => {
+    await using family = await Family.create(new PayloadCluster(), 2);
+    const parent = await family.startParent();
+    const refs: string[] = [];
+    while (refs.length < 5) {
+      refs.push(await family.sendChild(parent));
+      await family.finishChild("x".repeat(MIB - 2));
+    }
+    using collect = spyOn(Watchers.prototype, "collect");
+    await family.store(parent, family.callOf(refs));
+    await family.untilOpen(parent, 0);
+    const responses = await Promise.all(collect.mock.results.map(({ value }) => value));
+    expect(responses.map(({ ends }) => ends.length)).toEqual([4, 1]);
+    expect((await family.parents.job(parent.ref)).children.succeeded).toBe(5);
   });
 
   test("an end does not read the earlier ones, even if the cache has lost the job's outline", async () => {
