@@ -1,6 +1,6 @@
 /** The `pico queue` commands for single jobs. */
 import { JobError } from "../../client/queue/core/job-error.ts";
-import type { PicoJob } from "../../client/queue/job.ts";
+import type { JobStatus, PicoJob } from "../../client/queue/job.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { LISTED_STATES } from "../../wire/jobs.ts";
