@@ -63,7 +63,7 @@ export class Upkeep {
     const { intake, deadLetters, ticks, finished } = this.parts;
     const stall = intake.stall ?? deadLetters.appender.failure ?? ticks.failure;
     // Finished jobs that wait may be the cause of the other stall, by filling the memory or the disk.
-    return stall !== null && finished.failure !== null ? `${finished.failure}. Also, ${stall}` : (stall ?? finished.failure);
+    return stall !== null && finished.stall !== null ? `${finished.stall}. Also, ${stall}` : (stall ?? finished.stall);
   }
 
   /** Whether the queue has work that keeps its coordinator in memory, even without requests. */

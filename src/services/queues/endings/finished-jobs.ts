@@ -14,6 +14,7 @@ export function noteFinished(state: QueueState, job: EndingJob, entry: Entry | u
     noteLostCount(state, position.streamId, 1, nowMs);
     return;
   }
+  const details = entry === undefined ? undefined : state.details.of(entry);
   state.finished.add({
     number: 0,
     kind: "taken",
@@ -27,7 +28,8 @@ export function noteFinished(state: QueueState, job: EndingJob, entry: Entry | u
     endedAtMs: nowMs,
     startedAtMs: entry?.firstReceivedAtMs ?? 0,
     attempts: job.attempts,
-    error: entry === undefined ? null : (entry.error ?? state.details.of(entry)?.error ?? null),
+    error: entry?.error ?? details?.error ?? null,
+    failedStep: details?.failedStep ?? null,
     origin,
     duplicateOf: job.duplicateOf ?? null,
   });
@@ -45,5 +47,5 @@ export function noteLostCount(state: QueueState, streamId: number, jobCount: num
 }
 
 function withoutDetails(endedAtMs: number): Omit<FinishedRow, keyof RangeRow | "kind" | "outcome" | "storedCount" | "jobCount"> {
-  return { number: 0, holes: 0, endedAtMs, startedAtMs: 0, attempts: 0, error: null, origin: null, duplicateOf: null };
+  return { number: 0, holes: 0, endedAtMs, startedAtMs: 0, attempts: 0, error: null, failedStep: null, origin: null, duplicateOf: null };
 }

@@ -34,6 +34,8 @@ interface FinishedBatch extends BatchStamp {
 /** All times in this class are monotonic. */
 export class FinishedAppender extends BatchAppender<FinishedBatch> {
   #reader: BatchReader | null = null;
+  /** The unfinished batch. A second read could lack the keys of trimmed jobs, and so choose other partitions for them. */
+  #draft: Draft | null = null;
   /** The endings below this number have lingered for long enough. */
   #dueBelow = 0;
   /** When the later ones have, or null if there are none. */
@@ -62,6 +64,14 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     return this.context.state.finished.size === 0 ? null : super.failure;
   }
 
+  /** Says why endings are late, or is null if they are not. */
+  get stall(): string | null {
+    const { state, nowMs } = this.context;
+    if (this.failure !== null || !state.finished.isBehind(nowMs())) return this.failure;
+    const problem = `${state.config.settings.finishedJobs} is more than a minute behind the jobs that have ended, as after a large purge`;
+    return `${problem}; wait for it, or turn finishedJobs off, which drops the missing records`;
+  }
+
   /** Starts to append the endings that are due. Returns after how long to call it again. */
   poll(): number {
     const { state, clock } = this.context;
@@ -87,6 +97,22 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
       const leftMs = untilMs - clock.monotonicMs();
       if (leftMs <= 0 || !(await settlesWithin(clock, this.attempt, leftMs))) return;
     }
+  }
+
+  async flushBeforeDelete(): Promise<void> {
+    await this.flush();
+    this.#warnOfDrop();
+  }
+
+  dropAll(): void {
+    const { finished } = this.context.state;
+    this.#warnOfDrop();
+    finished.removeBelow(finished.nextNumber);
+    this.#draft = null;
+  }
+
+  #warnOfDrop(): void {
+    if (this.context.state.finished.size > 0) this.context.warnings.logOnce("endingsDropped");
   }
 
   /** A delete of the queue removes the source first. The jobs that this loses get records only if the queue then stays after all. */
@@ -125,13 +151,14 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     write();
     const { progress } = finished;
     const isRepeat = progress.to > progress.from;
-    const draft = new Draft(progress.from, isRepeat ? progress.to : finished.nextStop, isRepeat);
+    const draft = this.#draft ?? new Draft(progress.from, isRepeat ? progress.to : finished.nextStop, isRepeat);
     this.#reader ??= new BatchReader(this.context);
-    await this.#reader.fill(draft);
+    if (draft !== this.#draft) await this.#reader.fill(draft);
     const target = state.config.settings.finishedJobs;
     // The setting has been turned off during the reads, which drops the rows.
     if (!target || finished.progress !== progress) return null;
     if (!isRepeat) finished.beginBatch(draft.next, cluster.partitionCountOf(target));
+    this.#draft = draft;
     return { epoch: finished.progress.to, partitionCount: finished.progress.partitionCount, target, records: draft.records };
   }
 
@@ -171,6 +198,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
 
   protected remove({ epoch }: FinishedBatch): void {
     this.context.state.finished.removeBelow(epoch);
+    this.#draft = null;
   }
 
   protected describeFailure(error: PicoError): string {

@@ -15,9 +15,10 @@ import type { FinishedRow } from "../state/record.ts";
 import { FinishedFormat, type Result } from "./finished-format.ts";
 
 const BATCH_RECORDS = 4000;
-const BATCH_BYTES = MIB;
+/** With one more record, a batch must fit a request to a node with little memory, which takes 4 MiB. */
+const BATCH_BYTES = 2.5 * MIB;
 /** Counted for each header besides its bytes, which keeps a batch below `BATCH_HEADERS_MAX`. */
-const HEADER_OVERHEAD_BYTES = 16;
+const HEADER_OVERHEAD_BYTES = 40;
 /** The jobs that are read and encoded at a time. */
 const SLICE_JOBS = 1000;
 const CONCURRENT_RESULTS_MAX = 16;

@@ -7,13 +7,16 @@
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { DEPTH_MAX, depthOf, isPortableJson } from "../../../lib/encoding/json-text.ts";
-import { formatRef, type JobOrigin, MOVE_HEADERS, PARENT_HEADER, refPrefixOf } from "../../../wire/jobs.ts";
-import { FINISHED_VALUE_BYTES_MAX, MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
-import { firstOriginOf, headerText } from "../message-format.ts";
+import { formatRef, type JobOrigin, PARENT_HEADER, refPrefixOf } from "../../../wire/jobs.ts";
+import { FINISHED_RECORD_BYTES_MAX } from "../../../wire/queue-settings.ts";
+import { firstOriginOf, headerText, sentIdOf, wantsOutput } from "../message-format.ts";
 import type { FinishedRow } from "../state/record.ts";
 
-/** Escapes can make a text six times as long, and a batch must fit a request to a node with little memory, which takes 4 MiB. */
-const QUOTED_BYTES_MAX = 1.5 * FINISHED_VALUE_BYTES_MAX;
+const BODY_OMITTED = ',"bodyOmitted":true';
+const RESULT_OMITTED = ',"resultOmitted":true';
+/** A record keeps room for these two and its closing brace. */
+const MEMBERS_BYTES_MAX = FINISHED_RECORD_BYTES_MAX - BODY_OMITTED.length - RESULT_OMITTED.length - 1;
+const BYTES_PER_CHARACTER_MAX = 3;
 
 /** A job's result as JSON text. The text is null if the result cannot be read. */
 export interface Result {
@@ -36,10 +39,11 @@ export class FinishedFormat {
     if (row.startedAtMs > 0) json += `,"startedAtMs":${row.startedAtMs}`;
     json += `,"endedAtMs":${row.endedAtMs}`;
     if (row.error !== null) json += `,"error":${JSON.stringify(row.error)}`;
+    if (row.failedStep !== null) json += `,"failedStep":${JSON.stringify(row.failedStep)}`;
     if (row.duplicateOf !== null) json += `,"duplicateOf":"${formatRef(this.#refPrefix, row.duplicateOf)}"`;
     if (sent !== null && sent.headers.length > 0) json += this.#membersOfHeaders(sent);
-    if (row.outcome !== "lost") json += memberOfBody(sent);
-    if (result !== undefined) json += memberOfResult(result);
+    if (row.outcome !== "lost") json = withBody(json, sent);
+    if (result !== undefined) json = withResult(json, result);
     // Headers such as `pico-deliver-at` would steer a queue that reads these records.
     const headers = sent?.headers.filter(({ name }) => !name.startsWith("pico-")) ?? [];
     return { key: sent?.key ?? null, headers, body: Buffer.from(`${json}}`) };
@@ -53,30 +57,36 @@ export class FinishedFormat {
 
   #membersOfHeaders(sent: StoredRecord): string {
     const firstOrigin = firstOriginOf(this.queue, sent);
-    // A moved job is looked for by the id that its sender gave it, and not by that of its copy.
-    const id = headerText(sent, firstOrigin === null ? MESSAGE_HEADERS.messageId : MOVE_HEADERS.firstMessageId);
+    const id = sentIdOf(sent);
     const parent = headerText(sent, PARENT_HEADER);
     let json = "";
     if (id) json += `,"id":${JSON.stringify(id)}`;
     if (parent) json += `,"parent":${JSON.stringify(parent)}`;
     if (firstOrigin !== null) json += `,"firstRef":"${formatRef(this.#refPrefix, firstOrigin)}"`;
+    if (wantsOutput(sent)) json += ',"output":true';
     return json;
   }
 }
 
-function memberOfBody(sent: StoredRecord | null): string {
-  if (sent === null || sent.isReference === true || (sent.body?.length ?? 0) > FINISHED_VALUE_BYTES_MAX) return ',"bodyOmitted":true';
-  if (sent.body === null) return "";
+function withBody(json: string, sent: StoredRecord | null): string {
+  if (sent === null || sent.isReference === true || (sent.body?.length ?? 0) > MEMBERS_BYTES_MAX) return json + BODY_OMITTED;
+  if (sent.body === null) return json;
   const text = decodeUtf8(sent.body);
-  if (text !== null && canBeMember(text)) return `,"body":${text}`;
-  const quoted = text === null ? null : JSON.stringify(text);
-  if (quoted !== null && Buffer.byteLength(quoted) <= QUOTED_BYTES_MAX) return `,"bodyText":${quoted}`;
-  return `,"bodyBase64":"${Buffer.from(sent.body).toString("base64")}"`;
+  if (text !== null && canBeMember(text)) return ifFits(`${json},"body":${text}`) ?? json + BODY_OMITTED;
+  // Escapes can make a text six times as long, so base64 may fit where the text does not.
+  const withText = text === null ? null : ifFits(`${json},"bodyText":${JSON.stringify(text)}`);
+  return withText ?? ifFits(`${json},"bodyBase64":"${Buffer.from(sent.body).toString("base64")}"`) ?? json + BODY_OMITTED;
 }
 
-function memberOfResult({ text }: Result): string {
-  const isCopied = text !== null && Buffer.byteLength(text) <= FINISHED_VALUE_BYTES_MAX && canBeMember(text);
-  return isCopied ? `,"result":${text}` : ',"resultOmitted":true';
+function withResult(json: string, { text }: Result): string {
+  if (text === null) return json + RESULT_OMITTED;
+  const whole = ifFits(`${json},"result":${text}`);
+  return whole !== null && canBeMember(text) ? whole : json + RESULT_OMITTED;
+}
+
+function ifFits(json: string): string | null {
+  const isShort = json.length * BYTES_PER_CHARACTER_MAX <= MEMBERS_BYTES_MAX;
+  return isShort || Buffer.byteLength(json) <= MEMBERS_BYTES_MAX ? json : null;
 }
 
 /** A failed parse is slow, and most texts that are not JSON show that at their start. */

@@ -10,6 +10,8 @@ const WARNINGS = {
   keysMoved:
     "an ordered queue's source has gained partitions, so a key's new jobs may overtake those that still wait; " +
     "add partitions only while the queue is empty, or use an elastic topic",
+  endingsDropped:
+    "a queue drops endings that had not reached its stream of finished jobs, because it is being deleted or the setting was turned off",
   letterNotWithdrawn: "failed to take a retried job out of the dead-letter queue, so it may run there too; cancel it in that queue",
 } as const;
 

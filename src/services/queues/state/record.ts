@@ -243,6 +243,7 @@ export interface FinishedRow extends RangeRow {
   readonly startedAtMs: number;
   readonly attempts: number;
   error: string | null;
+  readonly failedStep: string | null;
   /** Where the first job was sent, or null if only its record can tell. */
   readonly origin: JobOrigin | null;
   readonly duplicateOf: JobOrigin | null;

@@ -20,7 +20,7 @@ test("a record has the job's key, own headers, body, result and last error, with
   const times = `"sentAtMs":${first.record.timestampMs},"startedAtMs":${first.firstReceivedAtMs},"endedAtMs":${first.firstReceivedAtMs + 500}`;
   expect(Buffer.from(record.body).toString()).toBe(
     `{"queue":"jobs","ref":"${ref}","outcome":"succeeded","attempts":2,${times},"error":"busy","id":"order-1","parent":"p-0-1-2",` +
-      '"body":{"order":\n12345678901234567890},"result":1.10}',
+      '"output":true,"body":{"order":\n12345678901234567890},"result":1.10}',
   );
 });
 
@@ -38,6 +38,36 @@ test("a large body of control characters is encoded, because escapes would take 
   const body = Buffer.alloc(300_000);
   await stage.run(job(body));
   expect(await stage.documents()).toMatchObject([{ bodyBase64: body.toString("base64") }]);
+});
+
+test("a record leaves out what would make it too large for a search", async () => {
+  using stage = await Stage.start();
+  const half = JSON.stringify("é".repeat(300_000));
+  const [ref] = await stage.send(job(half, { "pico-output": "true" }));
+  const [{ receipt }] = await stage.receive();
+  await settled(stage.jobs.report(ref, { receipt, seq: null, isStart: false, progress: [], result: half }));
+  await stage.settle({ ack: [receipt] });
+  await stage.run(job(Buffer.alloc(800_000, 255)));
+  const lastMembers = (await stage.documents()).map((document) => Object.keys(document).slice(-2));
+  expect(lastMembers).toEqual([
+    ["body", "resultOmitted"],
+    ["endedAtMs", "bodyOmitted"],
+  ]);
+});
+
+test("dead jobs name the steps that have failed", async () => {
+  using stage = await Stage.start();
+  await stage.send("a", "b");
+  const reject = (await stage.receive()).map(({ receipt }, at) => ({ receipt, error: "bad", failedStep: `step ${at}` }));
+  await stage.settle({ reject });
+  await stage.letAppend();
+  expect(await stage.documents()).toMatchObject([{ failedStep: "step 0" }, { failedStep: "step 1" }]);
+});
+
+test("a job of a dead-letter queue has the id that it was first sent with", async () => {
+  using stage = await Stage.start();
+  await stage.run(job("a", { "pico-dead-message-id": "order-1" }));
+  expect(await stage.documents()).toMatchObject([{ id: "order-1" }]);
 });
 
 test("large jobs that end in reverse order are appended in that order", async () => {

@@ -12,10 +12,10 @@ import { lookupsOfSegment } from "../stream-lookups.ts";
 
 const STREAM = 7;
 const GOLDEN =
-  '{"version":5,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy"],[2,3,900],null],' +
-  '[2000003,"taken",[7,6,1,1,0,0],["duplicate",2001,0,0,null],[2,6,901],[2,3,900]],' +
-  '[2000004,"counted",[7,0,1,0,0,4],["lost",2002,0,0,null],null,null],' +
-  '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null],null,null]],' +
+  '{"version":5,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy","bill"],[2,3,900],null],' +
+  '[2000003,"taken",[7,6,1,1,0,0],["duplicate",2001,0,0,null,null],[2,6,901],[2,3,900]],' +
+  '[2000004,"counted",[7,0,1,0,0,4],["lost",2002,0,0,null,null],null,null],' +
+  '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null,null],null,null]],' +
   '"finishedProgress":[2000001,2000004,3],"finishedStops":[2000010]}';
 
 const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
@@ -33,7 +33,7 @@ function succeed(state: QueueState, offset: number, error: string): void {
   const entry = Object.assign(new Entry(STREAM, offset, 900, 0), { sentAtMs: 900 });
   state.entries.add(entry, "waiting", 1000);
   state.entries.lease(entry, 5, 1000, 30_000);
-  state.details.set(entry, { error, attemptsMax: null, failedStep: null });
+  state.details.set(entry, { error, attemptsMax: null, failedStep: "bill" });
   endEntry(state, entry, "succeeded", 2000);
 }
 

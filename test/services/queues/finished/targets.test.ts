@@ -2,6 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { Intake } from "../../../../src/services/queues/messages/intake.ts";
 import { settled } from "../../../support/manual-clock.ts";
+import { silentLog } from "../../../support/silent-log.ts";
 import { append, propose } from "../../ownership/node-group.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -115,4 +116,43 @@ test("a purged backlog takes several batches, leaves out a cancelled job, and co
   await settled(stage.node.cluster.trim(stage.entryOf("/jobs").streamId, 3));
   const purged = bodies.filter((_, at) => at >= 3 && at !== 10).map((body) => `${body} purged`);
   expect(await stage.endings()).toEqual(["n10 cancelled", "3 purged", ...purged]);
+});
+
+test("the description says when a slow stream is a minute behind", async () => {
+  using stage = await Stage.start();
+  const slowAppend = Promise.withResolvers();
+  await stage.run("a");
+  using _ = spyOn(stage.node.cluster, "append").mockReturnValue(slowAppend.promise);
+  await stage.advance(30_000);
+  expect((await stage.describe()).stalled).toBeNull();
+  await stage.advance(31_000);
+  expect((await stage.describe()).stalled).toContain("more than a minute behind");
+  slowAppend.resolve();
+  await stage.letAppend();
+  expect((await stage.describe()).stalled).toBeNull();
+});
+
+test("a batch that has failed is repeated without reading its jobs again", async () => {
+  using stage = await Stage.start();
+  const repair = stage.failAppends();
+  await stage.run(job("a", {}, "key"));
+  await stage.letAppend();
+  await settled(stage.node.cluster.trim(stage.entryOf("/jobs").streamId, 1));
+  expect(stage.entryOf("/jobs").startOffset).toBe(1);
+  repair();
+  await stage.advance(RETRY_MS);
+  expect(await stage.endings()).toEqual(["a succeeded"]);
+});
+
+test.each([
+  ["turning the setting off", (stage) => stage.set({ finishedJobs: null })],
+  ["deleting the queue", (stage) => settled(stage.node.queues.delete("jobs"))],
+])("%s logs that it drops endings", async (_, drop) => {
+  using warn = spyOn(silentLog, "warn");
+  using stage = await Stage.start();
+  stage.failAppends();
+  await stage.run("a");
+  await stage.letAppend();
+  await drop(stage);
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining("drops endings"), { queue: "jobs" });
 });
