@@ -15,6 +15,8 @@ import { isCreatedThroughSqs } from "./sqs-queue.ts";
 const JITTER = 0.25;
 /** A queue that was created through SQS may have a `backoffMs` of 0 without anyone having chosen that. It gets this one instead. */
 const SQS_BACKOFF_MS = 1000;
+/** The time that workers get to receive a waiting parent before retention removes it. */
+const RETENTION_MARGIN_MS_MAX = 3_600_000;
 
 export interface SettledQueue {
   readonly queueId: number;
@@ -87,7 +89,7 @@ export function applySettlement(
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
   for (const { receipt, delayMs } of snooze) {
     plan(receipt, isLeased, (entry) => {
-      const waitMs = entry.traits?.isWoken === true ? 0 : delayMs;
+      const waitMs = entry.traits?.isWoken === true ? 0 : snoozeMsOf(state, entry, nowMs, delayMs);
       // The worker has chosen this wait, so it does not count towards the age of the backlog.
       if (waitMs > 0) entry.sinceMs = nowMs + waitMs;
       releaseLease(state, entry, nowMs, waitMs);
@@ -139,6 +141,18 @@ function keepsKeyOrder({ keyHash, leaseId: latest, state, previous }: Entry, lea
 /** Ends the delays and leases that are over. A message whose lease expired has waited already, so it gets no backoff. */
 export function advance(state: QueueState, nowMs: number): void {
   if (state.entries.nextDueAtMs <= nowMs) state.entries.advance(nowMs, (entry) => fail(state, entry, LEASE_EXPIRED, nowMs, 0));
+}
+
+/**
+ * A parent asks for the longest snooze, although its children may need only seconds. So instead of dying at once of a snooze that outlasts
+ * its record, it wakes shortly before the retention ends. It dies if it must still wait then.
+ */
+function snoozeMsOf(state: QueueState, entry: Entry, nowMs: number, delayMs: number): number {
+  const retentionMs = entry.traits?.call === undefined ? null : state.lookups.retentionMsOf(entry.streamId);
+  if (retentionMs === null) return delayMs;
+  const marginMs = Math.min(retentionMs / 10, RETENTION_MARGIN_MS_MAX);
+  const leftMs = Math.ceil(storedByMs(state, entry) + retentionMs - marginMs - nowMs);
+  return leftMs > 0 ? Math.min(delayMs, leftMs) : delayMs;
 }
 
 /** Ends a lease without counting its attempt. */

@@ -205,3 +205,19 @@ test("if the children's node is restored to an earlier time, a stored end stays 
   await cluster.clock.advance(UPKEEP_MS);
   expect(await family.woken(parent)).toEqual([{ type: "dead", error: "bad" }, removed("no job with this")]);
 });
+
+test("a parent sleeps until shortly before the retention of its source ends, and dies only then", async () => {
+  await using family = await Family.create();
+  const { parents, cluster } = family;
+  await fetch(`${parents.node.url}/_streams/jobs`, { method: "PATCH", body: JSON.stringify({ retentionMs: 100_000 }) });
+  const fast = await family.waiting();
+  const slow = await family.waiting();
+  await cluster.clock.advance(80_000);
+  expect(await parents.fates(fast.ref, slow.ref)).toEqual(["delayed", "delayed"]);
+  await family.finishChild(1);
+  expect(await family.woken(fast)).toEqual([result(1)]);
+  await parents.ackAll();
+  await cluster.clock.advance(UPKEEP_MS);
+  await family.sleep(await parents.receiveOne());
+  expect(await parents.job(slow.ref)).toMatchObject({ state: "dead", error: expect.stringMatching(/retention.*its call "work"/) });
+});
