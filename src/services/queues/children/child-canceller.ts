@@ -8,10 +8,11 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import type { Jobs } from "../jobs/jobs.ts";
-import { parentOf } from "../message-format.ts";
+import { firstOriginOf, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { type Job, queueOfStream, queueStreamName } from "../queue-service.ts";
 import { stepStreamName } from "../steps/step-format.ts";
+import type { Parents } from "./parents.ts";
 
 const CONCURRENT_CANCELS_MAX = 16;
 /** A purge cancels the children of many parents, and must not list all queues for each. */
@@ -24,24 +25,35 @@ export class ChildCanceller {
   constructor(
     private readonly context: QueueContext,
     private readonly jobs: Jobs,
+    private readonly parents: Parents,
   ) {}
 
   async cancel(parentQueueId: number | null, parent: string, refs: readonly string[]): Promise<void> {
     if (this.#isJobOfAnotherQueue(parent, parentQueueId)) return;
     const children = refs.flatMap((ref) => parseRef(ref) ?? []);
-    await mapConcurrently(children, CONCURRENT_CANCELS_MAX, ({ prefix, ...child }) => this.#cancelOne(parent, child));
+    const dead = await mapConcurrently(children, CONCURRENT_CANCELS_MAX, ({ prefix, ...child }) => this.#cancelOne(parent, child));
+    const { state, queue, queueId } = this.context;
+    if (!state.config.hasCalls) return;
+    const streams = dead
+      .filter((job) => job !== null)
+      .map((job) => stepStreamName(queueId, firstOriginOf(queue, job.record) ?? originOf(job)));
+    await mapConcurrently([...new Set(streams)], CONCURRENT_CANCELS_MAX, (stream) => this.parents.cancelCalls(stream));
   }
 
-  async #cancelOne(parent: string, child: JobOrigin): Promise<void> {
-    // A dead child stays, because its letter shows what went wrong.
-    const isWanted = ({ state, record }: Job): boolean => state !== "dead" && parentOf(record) === parent;
+  /** Returns the child if it is dead. It then stays, because its letter shows what went wrong, but its own children must go. */
+  async #cancelOne(parent: string, child: JobOrigin): Promise<Job | null> {
+    const { state, clock } = this.context;
     // Reads from the cache never wait for I/O, so the cancels would block other requests.
-    await new Promise<void>((resolve) => this.context.clock.soon(resolve));
+    await new Promise<void>((resolve) => clock.soon(resolve));
     try {
       await this.jobs.dropIfDuplicate(child);
-      await this.jobs.cancelIf(this.context.state.originalOf(child) ?? child, isWanted);
+      const original = state.originalOf(child) ?? child;
+      const isOwn = ({ record }: Job): boolean => parentOf(record) === parent;
+      const found = await this.jobs.cancelIf(original, (job) => job.state !== "dead" && isOwn(job));
+      return found?.state === "dead" && isOwn(found) ? found : null;
     } catch (error) {
       if (!isPicoError(error, "not_found")) throw error;
+      return null;
     }
   }
 

@@ -6,7 +6,8 @@
  * - Each open call is followed, or a scan is pending. A scan skips a parent with any followed call, so a failure drops all its calls.
  * - An end is stored before its parent is woken. An entry loses its trait `call` only together with a wake, so a crash in between leaves a
  *   parent that the next scan wakes.
- * - Everything about one parent happens in the turn of its steps.
+ * - Everything about one parent happens in the turn of its steps, except cancels. They take long, and the ends of all parents would wait
+ *   behind one that waits for that turn.
  */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
@@ -49,6 +50,8 @@ export class Parents implements CallKeeper {
   readonly #followed: FollowedCalls;
   readonly #scan: ParentScan;
   readonly #rightOfWay: RightOfWay;
+  /** The streams of steps whose children are being cancelled. */
+  readonly #cancelling = new Set<string>();
   /** A monotonic time. */
   #busyUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -69,7 +72,8 @@ export class Parents implements CallKeeper {
 
   /** Whether the queue must run even without workers. A child's output expires a day after its end, so its result cannot wait for one. */
   get isBusy(): boolean {
-    return !this.#followed.isEmpty || this.#scan.isPending || this.context.clock.monotonicMs() < this.#busyUntilMs;
+    const hasWork = !this.#followed.isEmpty || this.#scan.isPending || this.#cancelling.size > 0;
+    return hasWork || this.context.clock.monotonicMs() < this.#busyUntilMs;
   }
 
   start(): void {
@@ -123,12 +127,27 @@ export class Parents implements CallKeeper {
 
   /** Cancels the children of a parent whose end is durable. */
   async cancelChildren(stream: string): Promise<void> {
+    if (this.#followed.of(stream).length > 0) this.#noteActivity();
+    // The turn waits for a request that is storing a call.
+    await this.deps.streams.inTurn(stream, async () => this.#followed.dropParent(stream));
+    await this.cancelCalls(stream);
+    // A scan may have found the parent meanwhile.
+    this.#followed.dropParent(stream);
+  }
+
+  /** Cancels the children that these steps name. A dead parent goes on collecting their ends. */
+  async cancelCalls(stream: string): Promise<void> {
+    const { streams } = this.deps;
+    // This also stops the descent through dead children, if forged headers have made a job its own ancestor.
+    if (this.#cancelling.has(stream)) throw unavailable("the job's children are already being cancelled");
+    this.#cancelling.add(stream);
     try {
-      await cancelStoredCalls(this.deps, this.context.queueId, this.deps.streams, stream);
-      this.#followed.dropParent(stream);
+      await cancelStoredCalls(this.deps, this.context.queueId, streams, stream);
     } catch (error) {
       this.#noteActivity();
       throw error;
+    } finally {
+      this.#cancelling.delete(stream);
     }
   }
 

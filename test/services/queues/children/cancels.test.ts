@@ -167,3 +167,35 @@ test("a queue whose references look like those of another cannot cancel that que
   await family.exchange(parent, 0, family.callOf(parent.refs));
   expect(await family.children.fates(...parent.refs)).toEqual(["ready"]);
 });
+
+test("other parents get their ends while the children of one are being cancelled", async () => {
+  await using family = await Family.create();
+  const large = await family.waiting([{}, { delayMs: HOUR_MS }]);
+  const other = await family.waiting();
+  const held = Promise.withResolvers<void>();
+  using cancel = spyOn(ChildCanceller.prototype, "cancel").mockImplementation(() => held.promise);
+  try {
+    await family.parents.cancel(large.ref);
+    await eventually(() => cancel.mock.calls.length > 0);
+    await family.children.cancel(large.refs[0]);
+    await family.finishChild(1);
+    expect(await family.woken(other)).toHaveLength(1);
+  } finally {
+    held.resolve();
+  }
+});
+
+test("a dead child keeps its letter, but its own children are cancelled", async () => {
+  await using family = await Family.create();
+  family.children = family.parents;
+  const parent = await family.calling();
+  const child = await family.children.receiveOne();
+  const grandchild = await family.sendChild(child);
+  await family.store(child, family.callOf([grandchild]));
+  await family.children.settle({ reject: [{ receipt: child.receipt }] });
+  await family.untilOpen(parent, 0);
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned(1);
+  expect(await family.children.fates(child.ref, grandchild)).toEqual(["dead", "cancelled"]);
+  await family.untilOpen(child, 0);
+});

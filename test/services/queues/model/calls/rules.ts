@@ -32,9 +32,7 @@ export class CallModel {
       if (ended === undefined) break;
       this.parents = this.parents.filter((parent) => parent !== ended);
       this.endedParents.push(ended);
-      // A child whose result has arrived has ended, even if its worker has yet to acknowledge it.
-      const withoutResult = [...ended.children, ...ended.replacedChildren].filter(({ storedEnd }) => storedEnd?.type !== "result");
-      for (const { queue, job } of withoutResult) cancelIfOwn(ended.first, queue, job);
+      ended.cancelChildren();
     }
     for (const child of this.parents.flatMap(({ openChildren }) => openChildren)) {
       const end = endOf(child);
@@ -80,6 +78,12 @@ class Parent {
     return { succeeded: count("result"), dead: count("dead"), removed: count("removed"), open: count("open") };
   }
 
+  cancelChildren() {
+    // A child whose result has arrived has ended, even if its worker has yet to acknowledge it.
+    const withoutResult = this.children.filter(({ storedEnd }) => storedEnd?.type !== "result");
+    for (const { queue, job } of withoutResult) cancelIfOwn(this.first, queue, job);
+  }
+
   /** The node has appended this record to the parent's steps. */
   addEnd(record) {
     const { type, name, value } = record;
@@ -107,9 +111,10 @@ export function isOwnChild(parent, child) {
 
 export function cancelIfOwn(parent, queue, child) {
   const job = runningJobOf(queue, child);
+  if (queue.isDeleted || !isOwnChild(parent, child)) return;
+  if (queue.stateOf(job) === "dead") queue.world.calls.parentOf(queue.steps.firstOf(job))?.cancelChildren();
   // Without the record of a running job, its queue cannot see whose child it is.
-  if (queue.isDeleted || job.record.isRemoved) return;
-  if (isOwnChild(parent, child) && queue.unfinished.includes(job)) queue.cancel(job);
+  else if (!job.record.isRemoved && queue.unfinished.includes(job)) queue.cancel(job);
 }
 
 /** A child's end is what a read of its output says. */
