@@ -24,6 +24,12 @@ test.each(Object.entries(SEQUENCES))("%s", async (_name, steps) => {
   expect(failure && formatFailure(failure)).toBeNull();
 });
 
+test("a moved parent that runs without its record still shows its children", async () => {
+  const steps = [...CALL, ...onParent("reject", "redrive", "receive"), { do: "trim", job: "p#2" }];
+  const failure = await runSteps({ ...WITH_CALLS, letters: "trims" }, steps);
+  expect(failure && formatFailure(failure)).toBeNull();
+});
+
 const forgetParents = () => patchMethod(ParentScan.prototype, "request", () => () => {});
 const cancelNoChild = () => patchMethod(ChildCanceller.prototype, "cancel", () => async () => {});
 const ignoreHeader = () =>
