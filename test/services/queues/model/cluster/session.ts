@@ -129,11 +129,13 @@ const STEPS = {
     if (stale.length === 0) job.deathsAtMs.push(node.nowMs);
   },
 
-  async cancel(_session, { api, job }) {
+  async cancel(session, { api, job }) {
     // The cancel of a dead letter adds no record, which the laws could not tell from a missing one.
     if (job.deathsAtMs.length > 0) return;
     job.isCancelledByUser = true;
-    await api.call("DELETE", `/messages/${job.ref}`);
+    const response = await api.node.request("DELETE", `/_sys/queues/${job.queue}/messages/${job.ref}`);
+    // A restore may have removed the job from the source.
+    if (response.status !== 404 || !session.mayBeUndone(job.sentAtMs)) succeeded("cancel", response);
   },
 
   purge: (_session, { api }) => api.call("POST", "/purge"),
