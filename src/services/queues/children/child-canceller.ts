@@ -48,7 +48,8 @@ export class ChildCanceller {
     try {
       await this.jobs.dropIfDuplicate(child);
       const original = state.originalOf(child) ?? child;
-      const isOwn = ({ record }: Job): boolean => parentOf(record) === parent;
+      // `cancelIf` asks again after it has dropped the duplicates in the backlog.
+      const isOwn = ({ record }: Job): boolean => parentOf(record) === parent && !state.duplicateLinks.isNeededByOthers(original, parent);
       const found = await this.jobs.cancelIf(original, (job) => job.state !== "dead" && isOwn(job));
       return found?.state === "dead" && isOwn(found) ? found : null;
     } catch (error) {

@@ -19,7 +19,7 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, wantsOutput } from "../message-format.ts";
+import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, parentOf, wantsOutput } from "../message-format.ts";
 import { MARKS_MAX } from "../state/marks.ts";
 import { digestOf, isWithinWindow, type JobTimes, lateAllowanceMsOf } from "../state/message-ids.ts";
 import { BacklogIndex } from "./backlog-index.ts";
@@ -38,6 +38,8 @@ interface KeyedJob {
   readonly hasOutput: boolean;
   readonly id: string | null;
   readonly name: string | null;
+  /** Absent unless its record has been read. */
+  readonly parent?: string | null;
 }
 
 export class BacklogDuplicates {
@@ -165,7 +167,7 @@ export class BacklogDuplicates {
     const byId = Map.groupBy(holders, ({ id }) => id);
     const named = holders.filter(({ name }) => name !== null);
     for (const namesake of namesakes.filter(({ origin }) => this.#isUnread(streamId, origin.offset))) {
-      const { origin, hasOutput, id, name } = namesake;
+      const { origin, hasOutput, id, name, parent = null } = namesake;
       const precedes = (each: KeyedJob): boolean => each.origin.segmentId !== origin.segmentId || each.origin.offset < origin.offset;
       const ofId = id === null ? [] : (byId.get(id) ?? []);
       const holderOfId = ofId.find((each) => precedes(each) && this.#isWithinWindow(namesake, each.times));
@@ -179,7 +181,8 @@ export class BacklogDuplicates {
       if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
       const ids = { digest: null, firstOrigin: null };
       const recordAt = { streamId, offset: origin.offset };
-      endJobs(state, [{ position: null, recordAt, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin }], "duplicate", nowMs());
+      const job = { position: null, recordAt, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin, parent };
+      endJobs(state, [job], "duplicate", nowMs());
     }
   }
 
@@ -234,6 +237,7 @@ export class BacklogDuplicates {
       hasOutput: wantsOutput(record),
       id: id === null ? null : digestOf(id),
       name: name === null ? null : digestOf(name),
+      parent: parentOf(record),
     };
   }
 }

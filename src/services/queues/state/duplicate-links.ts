@@ -19,6 +19,10 @@ export class DuplicateLinks {
   /** Oldest first. */
   readonly #originals = new Map<string, JobOrigin>();
   readonly #added: OriginalOfDuplicate[] = [];
+  /** The parents of those duplicates that have one. */
+  readonly #parents = new Map<string, string>();
+  /** By original, the parent that all its duplicates have, or else null. It is built on demand, since most queues cancel no children. */
+  #commonParents: Map<string, string | null> | null = null;
 
   constructor(private readonly whereIs: (original: JobOrigin) => Whereabouts) {}
 
@@ -26,16 +30,35 @@ export class DuplicateLinks {
     return this.#originals.get(keyOf(duplicate)) ?? null;
   }
 
-  add(duplicate: JobOrigin, original: JobOrigin): void {
+  /** Whether a job with another parent, or none, was dropped in favour of this one. */
+  isNeededByOthers(original: JobOrigin, parent: string): boolean {
+    if (this.#commonParents === null) {
+      this.#commonParents = new Map();
+      for (const [key, each] of this.#originals) this.#noteCommonParent(key, each);
+    }
+    const common = this.#commonParents.get(keyOf(original));
+    return common !== undefined && common !== parent;
+  }
+
+  #noteCommonParent(duplicateRef: string, original: JobOrigin): void {
+    if (this.#commonParents === null) return;
+    const parent = this.#parents.get(duplicateRef) ?? null;
+    const common = this.#commonParents.get(keyOf(original));
+    this.#commonParents.set(keyOf(original), common === undefined || common === parent ? parent : null);
+  }
+
+  add(duplicate: JobOrigin, original: JobOrigin, parent?: string): void {
     if (this.#originals.size >= DUPLICATE_LINKS_MAX) this.#evict();
-    const row = toRow(keyOf(duplicate), original);
+    const row = toRow(keyOf(duplicate), original, parent);
     this.put(row);
     this.#added.push(row);
   }
 
   /** Applies a row. It evicts nothing, because a queue that is being loaded does not know yet where its jobs are. */
-  put({ duplicateRef, original }: OriginalOfDuplicate): void {
+  put({ duplicateRef, original, parent }: OriginalOfDuplicate): void {
     this.#originals.set(duplicateRef, original);
+    if (parent !== undefined) this.#parents.set(duplicateRef, parent);
+    this.#noteCommonParent(duplicateRef, original);
   }
 
   takeAdded(): OriginalOfDuplicate[] {
@@ -45,9 +68,15 @@ export class DuplicateLinks {
   /** Yields the rows for a snapshot, and forgets the links to jobs that have ended. */
   *current(): Generator<OriginalOfDuplicate> {
     for (const [key, original] of this.#originals) {
-      if (this.whereIs(original) === "ended") this.#originals.delete(key);
-      else yield toRow(key, original);
+      if (this.whereIs(original) === "ended") this.#delete(key);
+      else yield toRow(key, original, this.#parents.get(key));
     }
+  }
+
+  #delete(key: string): void {
+    this.#originals.delete(key);
+    this.#parents.delete(key);
+    this.#commonParents = null;
   }
 
   #evict(): void {
@@ -58,7 +87,7 @@ export class DuplicateLinks {
   #evictOldest(mayGo: (original: JobOrigin) => boolean): void {
     for (const [key, original] of this.#originals) {
       if (this.#originals.size <= LINKS_AFTER_EVICTION) return;
-      if (mayGo(original)) this.#originals.delete(key);
+      if (mayGo(original)) this.#delete(key);
     }
   }
 }
@@ -67,6 +96,6 @@ function keyOf(duplicate: JobOrigin): string {
   return formatRef("", duplicate);
 }
 
-function toRow(duplicateRef: string, { segmentId, offset, timestampMs }: JobOrigin): OriginalOfDuplicate {
-  return { kind: "link", duplicateRef, original: { segmentId, offset, timestampMs } };
+function toRow(duplicateRef: string, { segmentId, offset, timestampMs }: JobOrigin, parent?: string): OriginalOfDuplicate {
+  return { kind: "link", duplicateRef, original: { segmentId, offset, timestampMs }, ...(parent !== undefined && { parent }) };
 }

@@ -276,6 +276,8 @@ export interface OriginalOfDuplicate {
   /** The duplicate's reference, with an empty prefix. */
   readonly duplicateRef: string;
   readonly original: JobOrigin;
+  /** Only in a link: the duplicate's parent, if it has one. Since version 5. */
+  readonly parent?: string;
 }
 
 export type OriginalRow = OutputOfId | OriginalOfDuplicate;

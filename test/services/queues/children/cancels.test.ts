@@ -5,7 +5,7 @@ import { unavailable } from "../../../../src/lib/errors.ts";
 import { ChildCanceller } from "../../../../src/services/queues/children/child-canceller.ts";
 import { refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { HOUR_MS } from "../../payloads/payload-cluster.ts";
+import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { Family, UPKEEP_MS } from "./family.ts";
 
@@ -198,4 +198,22 @@ test("a dead child keeps its letter, but its own children are cancelled", async 
   await family.untilCleaned(1);
   expect(await family.children.fates(child.ref, grandchild)).toEqual(["dead", "cancelled"]);
   await family.untilOpen(child, 0);
+});
+
+test.each([
+  ["has read", 1000],
+  ["has not read", 1],
+])("a child is spared if it stands for someone else's duplicate that the queue %s", async (_, queueEntries) => {
+  const cluster = new PayloadCluster();
+  cluster.budgets = { ...cluster.budgets, queueEntries };
+  await using family = await Family.create(cluster);
+  const parent = await family.waiting([{ unique: "a" }, { id: "b" }, { id: "c" }]);
+  await family.children.post({ unique: "a" });
+  await family.sendChild(await family.startParent(), { id: "b" });
+  for (const id of ["b", "c"]) await family.sendChild(parent, { id });
+  await family.children.describe();
+  await family.restart();
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(await family.children.fates(...parent.refs)).toEqual(["ready", "ready", "cancelled"]);
 });

@@ -43,13 +43,14 @@ describe("the stored form", () => {
     expect(parseEndedStep(stepOf(text))).toEqual({ index: 12, type: JSON.parse(end).type });
   });
 
-  test.each([{ entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { call: "bill" }]] }, { config: { settings: {}, hasCalls: true } }])(
-    "of the queue's record %j needs version 5",
-    (stored) => {
-      const record = QUEUE_RECORD.decode(stored);
-      expect([versionOfRecord(record), QUEUE_RECORD.encode(record)]).toEqual([5, stored]);
-    },
-  );
+  test.each([
+    { entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { call: "bill" }]] },
+    { config: { settings: {}, hasCalls: true } },
+    { originals: [["--0-2-6", 0, 1, 5, "a-0-1-5"]] },
+  ])("of the queue's record %j needs version 5", (stored) => {
+    const record = QUEUE_RECORD.decode(stored);
+    expect([versionOfRecord(record), QUEUE_RECORD.encode(record)]).toEqual([5, stored]);
+  });
 });
 
 describe("limits", () => {

@@ -112,6 +112,8 @@ export function isOwnChild(parent, child) {
 export function cancelIfOwn(parent, queue, child) {
   const job = runningJobOf(queue, child);
   if (queue.isDeleted || !isOwnChild(parent, child)) return;
+  const duplicates = queue.jobs.filter(({ duplicateOf }) => duplicateOf === (child.duplicateOf ?? child));
+  if (duplicates.some(({ origin }) => origin.headers["pico-parent"] !== parent.ref)) return;
   if (queue.stateOf(job) === "dead") queue.world.calls.parentOf(queue.steps.firstOf(job))?.cancelChildren();
   // Without the record of a running job, its queue cannot see whose child it is.
   else if (!job.record.isRemoved && queue.unfinished.includes(job)) queue.cancel(job);
