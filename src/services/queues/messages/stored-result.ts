@@ -13,7 +13,7 @@
  * A report creates the stream before it takes the lock. Creating needs the database, and an ending must not wait for that.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { isPicoError } from "../../../lib/errors.ts";
+import { type ErrorCode, isPicoError, unavailable } from "../../../lib/errors.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { type EventText, fromEventRecord, outputName } from "../output-streams.ts";
@@ -21,6 +21,8 @@ import type { Entry } from "../state/entry.ts";
 import type { QueueContext } from "./context.ts";
 
 const CONCURRENT_READS_MAX = 100;
+/** These say nothing about the stream, so a later read may still find a result. */
+const TRANSIENT_CODES: readonly ErrorCode[] = ["storage_failed", "database_failed", "durability", "unknown_outcome", "fenced_node"];
 
 /**
  * Looks for the results that the entries may have. Throws `unavailable` if a stream cannot be read now. Unless an entry is dead, a new
@@ -57,10 +59,15 @@ async function endsWithResult({ cluster }: QueueContext, name: string): Promise<
   }
 }
 
-/** Returns null if the output stream is empty or does not exist. */
+/** Returns null if the output stream is empty or does not exist. Throws `unavailable` if it cannot be read now. */
 export async function readLastEvent(cluster: ClusterStreams, name: string): Promise<EventText | null> {
-  const [only] = await cluster.requireTails(name);
-  const [streamId, tail] = only ?? [0, 0];
-  const [last] = tail === 0 ? [] : (await cluster.readRange(streamId, tail - 1, tail)).records;
-  return last === undefined ? null : fromEventRecord(last);
+  try {
+    const [only] = await cluster.requireTails(name);
+    const [streamId, tail] = only ?? [0, 0];
+    const [last] = tail === 0 ? [] : (await cluster.readRange(streamId, tail - 1, tail)).records;
+    return last === undefined ? null : fromEventRecord(last);
+  } catch (error) {
+    if (!isPicoError(error) || !TRANSIENT_CODES.includes(error.code)) throw error;
+    throw unavailable("the output of a job cannot be read now", { cause: error });
+  }
 }

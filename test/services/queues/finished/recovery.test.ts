@@ -1,6 +1,7 @@
 /** Each ending is appended once, through crashes, and through restores in which the queue and its streams have different ages. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../../src/lib/errors.ts";
+import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import { IDLE_MS } from "../../../../src/services/coordination/base-coordinator.ts";
 import { mustRun } from "../../../../src/services/queues/directory.ts";
 import { Intake } from "../../../../src/services/queues/messages/intake.ts";
@@ -124,4 +125,20 @@ test("a dead letter that is appended again after a restore gets no second record
     await stage.letAppend();
   });
   expect([await stage.describe(), await stage.endings()]).toMatchObject([{ dead: 1 }, ["a dead"]]);
+});
+
+test.each([
+  ["storage_failed", { result: 7 }],
+  ["corrupt", { resultOmitted: true }],
+] as const)("if one read of a result fails with %s, the record has %j", async (code, expected) => {
+  using stage = await Stage.start();
+  const [ref] = await stage.send(job("a", { "pico-output": "true" }));
+  const [{ receipt }] = await stage.receive();
+  await settled(stage.jobs.report(ref, { receipt, seq: null, isStart: false, progress: [], result: "7" }));
+  await stage.settle({ ack: [receipt] });
+  using reads = spyOn(ClusterStreams.prototype, "requireTails").mockRejectedValueOnce(new PicoError(code, "the read has failed"));
+  await stage.advance(500);
+  await stage.advance(RETRY_MS);
+  expect(reads.mock.calls[0]?.[0]).toStartWith("/jobs/output/");
+  expect(await stage.documents()).toMatchObject([expected]);
 });
