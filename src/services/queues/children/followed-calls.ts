@@ -8,6 +8,8 @@ import type { MessageDeps } from "./messages.ts";
 
 /** A call with fewer children reads its parent's steps again for each end, if the cache has lost their outline. */
 const HELD_OUTLINE_CHILDREN_MIN = 8;
+/** A parent with more open children is *large*. The others are always followed, and the limit of sleepers bounds their number. */
+const SMALL_PARENT_CHILDREN_MAX = 4;
 
 export interface FollowedCall {
   /** The name of the stream with the parent's steps. */
@@ -23,6 +25,8 @@ export interface FollowedCall {
 export class FollowedCalls {
   readonly #byStream = new Map<string, readonly FollowedCall[]>();
   readonly #links = new Map<string, Link<FollowedCall>>();
+  /** The streams of the large parents. */
+  readonly #large = new Set<string>();
   #nextTicket = 0;
 
   constructor(
@@ -35,9 +39,15 @@ export class FollowedCalls {
     return this.#byStream.size === 0;
   }
 
-  /** An open child takes about as much memory as a sleeper, so the limit is the same. */
+  /** An open child takes about as much memory as a sleeper, so the limit is the same. Small parents never keep out all large ones. */
   get isFull(): boolean {
+    if (this.#large.size === 0) return false;
     return this.#links.values().reduce((sum, { size }) => sum + size, 0) >= this.context.state.sleepersMax;
+  }
+
+  /** A large parent that is followed may add calls, up to the limit of one job's open children. */
+  hasRoomFor(stream: string, outline: Outline): boolean {
+    return !isLarge(outline) || this.#large.has(stream) || !this.isFull;
   }
 
   of(stream: string): readonly FollowedCall[] {
@@ -49,6 +59,7 @@ export class FollowedCalls {
     const link = this.#linkTo(stored);
     const firstTicket = this.#nextTicket;
     const call = { stream, name, link, firstTicket, childCount, outline: childCount < HELD_OUTLINE_CHILDREN_MIN ? null : outline };
+    if (isLarge(outline)) this.#large.add(stream);
     this.#nextTicket += childCount;
     this.#byStream.set(stream, [...this.of(stream), call]);
     for (const [index, ref] of stored.refs.entries()) if (progress.isOpen(index)) link.add(firstTicket + index, ref, call);
@@ -59,15 +70,21 @@ export class FollowedCalls {
     for (let index = 0; index < call.childCount; index++) call.link.drop(call.firstTicket + index);
     const others = this.of(call.stream).filter((other) => other !== call);
     if (others.length > 0) this.#byStream.set(call.stream, others);
-    else this.#byStream.delete(call.stream);
+    else {
+      this.#byStream.delete(call.stream);
+      this.#large.delete(call.stream);
+    }
   }
 
   dropParent(stream: string): void {
     for (const call of this.of(stream)) this.drop(call);
   }
 
-  dropAll(): void {
-    for (const stream of this.#byStream.keys()) this.dropParent(stream);
+  /** Returns their streams. */
+  dropLargeParents(): string[] {
+    const streams = [...this.#large];
+    for (const stream of streams) this.dropParent(stream);
+    return streams;
   }
 
   poke(childQueueId: number): void {
@@ -88,4 +105,8 @@ export class FollowedCalls {
     this.#links.set(key, link);
     return link;
   }
+}
+
+function isLarge({ calls }: Outline): boolean {
+  return calls.openCount > SMALL_PARENT_CHILDREN_MAX;
 }

@@ -1,6 +1,8 @@
 /**
  * Goes through a queue's streams of steps, to find the parents that its coordinator does not follow. A new coordinator follows none, and
  * may have to read 100,000 streams. So the scan takes small slices, and pauses after each to leave the node to other work.
+ *
+ * A large parent for which there is no room joins a *line*, so that the scan can go on to the small ones.
  */
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -13,7 +15,7 @@ const SLICE_PARENTS = 32;
 /** A pause lasts as long as its slice took, up to this. A longer slice has mostly waited for the store. */
 const PAUSE_MS_MAX = 100;
 const ROOM_POLL_MS = 1000;
-/** After this long without room, the followed calls give way. Their children may take weeks, or depend on a parent that is left out. */
+/** After this long without room, the large parents give way. Their children may take weeks, or depend on a parent that is left out. */
 const TURN_MS = 300_000;
 
 interface ParentScanDeps {
@@ -27,6 +29,9 @@ interface ParentScanDeps {
 export class ParentScan {
   #isDue = false;
   #isRunning = false;
+  /** By stream, in order of arrival. A parent keeps its place while it is being tried, because the room may run out again. */
+  readonly #line = new Map<string, "waiting" | "tried">();
+  #isServingLine = false;
 
   constructor(
     private readonly context: QueueContext,
@@ -34,7 +39,20 @@ export class ParentScan {
   ) {}
 
   get isPending(): boolean {
-    return this.#isDue || this.#isRunning;
+    return this.#isDue || this.#isRunning || this.#line.size > 0;
+  }
+
+  get hasLine(): boolean {
+    return this.#line.size > 0;
+  }
+
+  joinLine(stream: string): void {
+    this.#line.set(stream, "waiting");
+    if (!this.#isServingLine) this.context.inBackground(this.#serveLine());
+  }
+
+  leaveLine(stream: string): void {
+    this.#line.delete(stream);
   }
 
   /** Notes that a parent may have been left out. */
@@ -59,17 +77,28 @@ export class ParentScan {
 
   async #followAll(pending: string[]): Promise<void> {
     const { clock, ended } = this.context;
-    const { followed, isWanted } = this.deps;
     while (pending.length > 0 && !ended.aborted) {
-      await this.#waitForRoom();
       const startMs = clock.monotonicMs();
       const slice = pending.splice(0, SLICE_PARENTS);
       await Promise.all(slice.map((stream) => this.#follow(stream)));
-      // The room may have run out within the slice. Those left out come next, or the same ones could be left out in every scan.
-      const leftOut = followed.isFull ? slice.filter(isWanted) : [];
-      if (leftOut.length < slice.length) pending.unshift(...leftOut);
       if (pending.length > 0) await sleep(clock, Math.min(clock.monotonicMs() - startMs, PAUSE_MS_MAX), ended);
     }
+  }
+
+  async #serveLine(): Promise<void> {
+    const { clock, ended } = this.context;
+    this.#isServingLine = true;
+    while (this.hasLine && !ended.aborted) {
+      await this.#waitForRoom();
+      const slice = [...this.#line.keys().take(SLICE_PARENTS)];
+      for (const stream of slice) this.#line.set(stream, "tried");
+      // The first goes alone, or parents whose steps are read faster could take its room every time.
+      await this.#followAll(slice.slice(0, 1));
+      await this.#followAll(slice.slice(1));
+      for (const stream of slice) if (this.#line.get(stream) === "tried") this.#line.delete(stream);
+      await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+    this.#isServingLine = false;
   }
 
   async #follow(stream: string): Promise<void> {
@@ -85,9 +114,8 @@ export class ParentScan {
     const { clock, ended } = this.context;
     const { followed } = this.deps;
     const untilMs = clock.monotonicMs() + TURN_MS;
-    while (followed.isFull && clock.monotonicMs() < untilMs && !ended.aborted) await sleep(clock, ROOM_POLL_MS, ended);
-    if (!followed.isFull) return;
-    followed.dropAll();
-    this.request();
+    const lacksRoom = (): boolean => this.hasLine && followed.isFull;
+    while (lacksRoom() && clock.monotonicMs() < untilMs && !ended.aborted) await sleep(clock, ROOM_POLL_MS, ended);
+    if (lacksRoom()) for (const stream of followed.dropLargeParents()) this.joinLine(stream);
   }
 }

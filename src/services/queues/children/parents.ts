@@ -16,6 +16,7 @@ import { MIB } from "../../../lib/units.ts";
 import { formatRef, type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
 import type { Jobs } from "../jobs/jobs.ts";
+import { adviceForMoreRoom } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { NewStep } from "../queue-service.ts";
 import type { Entry } from "../state/entry.ts";
@@ -76,6 +77,13 @@ export class Parents implements CallKeeper {
     return hasWork || this.context.clock.monotonicMs() < this.#busyUntilMs;
   }
 
+  get stall(): string | null {
+    if (!this.#scan.hasLine) return null;
+    const { state } = this.context;
+    const problem = `the queue follows its limit of ${state.sleepersMax} open children, so parents with many children hear of their ends late`;
+    return `${problem}; ${adviceForMoreRoom(state)}`;
+  }
+
   start(): void {
     const { state, view, queueId, inBackground } = this.context;
     if (!state.config.hasCalls) return;
@@ -133,6 +141,7 @@ export class Parents implements CallKeeper {
     await this.cancelCalls(stream);
     // A scan may have found the parent meanwhile.
     this.#followed.dropParent(stream);
+    this.#scan.leaveLine(stream);
   }
 
   /** Cancels the children that these steps name. A dead parent goes on collecting their ends. */
@@ -170,14 +179,18 @@ export class Parents implements CallKeeper {
     for (const call of finished) this.#followed.drop(call);
   }
 
-  /** The limit of followed children applies only to further parents, because each is followed entirely or not at all. */
+  /** A parent is followed entirely or not at all. */
   async #followOpenCalls(stream: string, outline: Outline): Promise<void> {
     const known = new Set(this.#followed.of(stream).map(({ name }) => name));
     for (const progress of outline.calls.open.filter(({ name }) => !known.has(name))) {
       const step = await this.deps.streams.readOne(stream, progress.offset);
       if (step === undefined) return;
       const wasDropped = this.#followed.of(stream).length < known.size;
-      if (wasDropped || (known.size === 0 && this.#followed.isFull)) return this.#scan.request();
+      if (wasDropped || !this.#followed.hasRoomFor(stream, outline)) {
+        this.#followed.dropParent(stream);
+        return this.#scan.joinLine(stream);
+      }
+      this.#scan.leaveLine(stream);
       this.#followed.add(stream, outline, progress, parseCall(step));
       known.add(progress.name);
     }

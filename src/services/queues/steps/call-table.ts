@@ -86,6 +86,10 @@ export class CallTable {
     return [...this.#byName.values()].filter(({ openCount }) => openCount > 0);
   }
 
+  get openCount(): number {
+    return this.#byName.values().reduce((sum, { openCount }) => sum + openCount, 0);
+  }
+
   /** The name that the handler gave to the newest open call. An earlier one may have lost a race. */
   get shownName(): string | undefined {
     const name = this.open.at(-1)?.name;

@@ -159,17 +159,34 @@ test("the queue must run from its first call until a while after its last", asyn
   expect(isMarked()).toBe(false);
 });
 
-test("a parent beyond the limit of followed children gets its turn", async () => {
+test("at the limit of followed children, a small parent is followed at once, and a large one is reported and gets its turn", async () => {
   const cluster = new PayloadCluster();
-  cluster.budgets = { ...cluster.budgets, queueSleepers: 3 };
+  cluster.budgets = { ...cluster.budgets, queueSleepers: 5 };
   await using family = await Family.create(cluster);
-  await family.waiting(Array(3).fill({ delayMs: HOUR_MS }));
-  const parent = await family.waiting();
+  await family.waiting(Array(5).fill({ delayMs: HOUR_MS }));
+  const large = await family.waiting(Array(5).fill({}));
+  expect((await family.parents.describe()).stalled).toContain("limit of 5 open children");
+  await family.children.rejectAll();
+  const small = await family.waiting();
   await family.finishChild(1);
+  expect(await family.woken(small)).toEqual([result(1)]);
   await cluster.clock.advance(UPKEEP_MS);
-  expect(await family.endsOf(parent)).toEqual([]);
+  expect(await family.endsOf(large)).toEqual([]);
   await cluster.clock.advance(300_000 + UPKEEP_MS);
-  expect(await family.woken(parent)).toEqual([result(1)]);
+  expect(await family.woken(large)).toHaveLength(5);
+  await cluster.clock.advance(UPKEEP_MS);
+  await eventually(async () => (await family.parents.describe()).stalled === null);
+});
+
+test("a new coordinator finds a small parent behind large ones that exceed its limit", async () => {
+  const cluster = new PayloadCluster();
+  cluster.budgets = { ...cluster.budgets, queueSleepers: 5 };
+  await using family = await Family.create(cluster);
+  for (let count = 0; count < 2; count++) await family.waiting(Array(5).fill({ delayMs: HOUR_MS }));
+  const small = await family.waiting();
+  await family.restart();
+  await family.finishChild(1);
+  expect(await family.woken(small)).toEqual([result(1)]);
 });
 
 test("ends wait for a worker whose record they have kept out twice", async () => {
