@@ -19,6 +19,8 @@ export interface SearchedRecord extends EncodedRecord {
   /** The stored key or body, if its decoded form does not show all of its text. */
   readonly hiddenKey?: Uint8Array | null;
   readonly hiddenBody?: Uint8Array | null;
+  /** The headers to look in, if not all of them. */
+  readonly searchedHeaders?: EncodedRecord["headers"];
 }
 
 export function compileTextSearch(text: string): (record: SearchedRecord) => Steps<boolean> {
@@ -33,15 +35,15 @@ export function compileTextSearch(text: string): (record: SearchedRecord) => Ste
   };
   // Windows overlap, so that any match is whole in one of them.
   const windowBytes = STEP_BYTES + CHARACTER_BYTES_MAX * (fold(text).length + 2 * MARGIN_LENGTH);
-  return function* ({ key, headers, body, hiddenKey = null, hiddenBody = null }) {
-    for (const bytes of [body, key, hiddenBody, hiddenKey, ...headers.map(({ value }) => value)]) {
+  return function* ({ key, headers, searchedHeaders = headers, body, hiddenKey = null, hiddenBody = null }) {
+    for (const bytes of [body, key, hiddenBody, hiddenKey, ...searchedHeaders.map(({ value }) => value)]) {
       for (let start = 0; bytes !== null && start < bytes.length; start += STEP_BYTES) {
         if (start > 0) yield;
         const window = bytes.length > STEP_BYTES ? bytes.subarray(start, start + windowBytes) : bytes;
         if (hasText(lenientDecoder.decode(window), start + windowBytes < bytes.length ? MARGIN_LENGTH : 0)) return true;
       }
     }
-    return headers.some(({ name }) => hasText(name, 0));
+    return searchedHeaders.some(({ name }) => hasText(name, 0));
   };
 }
 

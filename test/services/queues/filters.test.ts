@@ -48,6 +48,21 @@ test("each filter finds a job while it is ready, leased, asleep and dead, and a 
   await check("ready");
 });
 
+test("text finds the id and the unique name that a sender chose, but nothing that was generated", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const parent = "abc-0-4711-1798677346061";
+  await queue.sendAll([
+    { body: "due", headers: headersOf({ "pico-deliver-at": "4711" }) },
+    { body: "child", headers: headersOf({ "pico-parent": parent, "pico-message-id": `${parent} resize 0` }) },
+  ]);
+  await queue.post({ body: "named", id: "order-4711" });
+  await queue.post({ body: "single", unique: "order-4711" });
+  expect(await find(queue, "text=4711")).toEqual(["named", "single"]);
+  expect(await find(queue, "text=pico")).toEqual([]);
+  expect(await find(queue, "text=child&header=pico-parent")).toEqual(["child"]);
+});
+
 test("id finds a job in a dead-letter queue and after each move, but not a job that has only inherited its headers", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } });

@@ -11,6 +11,7 @@ import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { membersOf } from "../../../lib/encoding/json-text.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { rejectEmptyTerms } from "../../../services/queues/filters/job-filter.ts";
+import { searchedHeadersOf } from "../../../services/queues/filters/searched-headers.ts";
 import { textHeader } from "../../../services/queues/message-format.ts";
 import { compileTextSearch } from "../../../services/search/byte-search.ts";
 import { type Condition, parseConditions } from "../../../services/search/condition-parser.ts";
@@ -77,7 +78,7 @@ export async function* findFinishedJobs(
   const hasText = compileTextSearch(text ?? "");
   let hasMatch = false;
   for await (const job of search(where.flatMap(parseConditions).map(toConditionOnBody), text)) {
-    if (text !== undefined && !runInline(hasText(job.record))) continue;
+    if (text !== undefined && !runInline(hasText({ ...job.record, searchedHeaders: searchedHeadersOf(job.record) }))) continue;
     hasMatch = true;
     yield job;
   }

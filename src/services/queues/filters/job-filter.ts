@@ -12,6 +12,7 @@ import { compileFilter, type FilterTerms, pathsOf } from "../../search/record-fi
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { hasMessageId } from "../message-format.ts";
 import type { SentMessage } from "../queue-service.ts";
+import { searchedHeadersOf } from "./searched-headers.ts";
 
 /** What a job costs in a step besides its bytes. */
 const JOB_COST_BYTES = 128;
@@ -38,7 +39,7 @@ export function compileJobFilter(terms: JobFilterTerms, decoder: RecordDecoder |
     if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
     const decoded = decodeForFilter(record, decoder, needsTypes);
     stepBytes += sizeOf(record) + decoded.decodedBytes;
-    const result = yield* filter(decoded);
+    const result = yield* filter(terms.text === undefined ? decoded : { ...decoded, searchedHeaders: searchedHeadersOf(record) });
     if (result === "match") return result;
     return omissionOf({ ...decoded, isPayload: record.isReference === true }, result) ?? "mismatch";
   }
