@@ -77,6 +77,8 @@ export async function changeJob(name, job, action) {
     const hasMovedOn = now.state !== job.state || now.dueAt !== job.dueAt || now.deadAt !== job.deadAt;
     if (hasMovedOn) return { changed: false, previousState: now.state };
   }
+  // The letter could still be redriven after that lookup. A tag shows that all nodes can check its state.
+  if (action === "cancel" && job.state === "dead" && job.retryTag !== undefined) return sendJson("POST", `${path}/cancel?state=dead`, {});
   if (action === "cancel") return (await sendForJson(path, { method: "DELETE" })).value;
   return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
 }

@@ -113,6 +113,11 @@ export class PicoJob<Value = unknown> {
     return (await this.#routes.repeat("DELETE", this.#path, onlySignal("cancel", options))).changed === true;
   }
 
+  /** Like `cancel`, but leaves a job that is in another state. @internal */
+  async cancelIf(state: JobState, { signal }: CallOptions): Promise<boolean> {
+    return (await this.#routes.repeat("POST", `${this.#path}/cancel${queryOf({ state })}`, signal)).changed === true;
+  }
+
   /**
    * Makes a delayed job ready and ends its sleeps and waits, or redrives a dead one with fresh attempts. A wait for a signal times out.
    * Returns false if the job was neither. It acts only on the state in which it finds the job, even if it has to repeat its request.

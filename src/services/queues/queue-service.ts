@@ -351,6 +351,8 @@ export interface JobService {
   retryTagOf(job: Job): string | null;
   /** Retries the job only if it still has this tag. */
   retryIf(ref: string, tag: string): Promise<JobChange>;
+  /** Cancels the job only if it is in this state. */
+  cancelIf(ref: string, state: ListedState): Promise<JobChange>;
   /** Returns the name of the stream. */
   openOutput(ref: string): Promise<string>;
   report(ref: string, report: Report): Promise<ReportStatus>;

@@ -3,6 +3,7 @@ import { afterAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
+import { MARKS_MAX } from "../../../src/services/queues/state/marks.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -75,8 +76,13 @@ test("the client refuses a filter without a value, and by default warns once of 
   for (const body of ["plain", '{"shop":7}', "plain", '{"shop":7}']) await queue.send(Buffer.from(body));
   using warn = spyOn(console, "warn").mockReturnValue();
   expect(await Array.fromAsync(queue.jobs({ where: ".shop = 7", pageSize: 1 }))).toHaveLength(2);
-  await queue.deadLetters({ wher: ".shop = 7" }).next();
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("skipped 2 records")], [expect.stringContaining('no option "wher"')]]);
+  await queue.deadLetters({ limit: 7 }).next();
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("skipped 2 records")], [expect.stringContaining('no option "limit"')]]);
+});
+
+test.each(["wher", "Where", "filter", "ids", "keys", "headers", "messageId"])("deadLetters refuses the option %s", async (name) => {
+  const letters = client.queue("misspelled").deadLetters({ [name]: "a" });
+  await expect(letters.next()).rejects.toThrow(`no option "${name}"`);
 });
 
 test("a command with a doubtful selection changes nothing", async () => {
@@ -103,7 +109,7 @@ test("a redrive does not wake a job that someone else has redriven meanwhile", a
     await queue.settle({ snooze: (await queue.receive()).map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) });
     return PASS;
   });
-  expect(errors).toBe("redriven=0\npico: 1 of 1 matching jobs had already left the dead letters\n");
+  expect(errors).toBe("redriven=0\npico: 1 of 1 matching jobs were no longer dead\n");
   expect(await queue.describe()).toMatchObject({ delayed: 1 });
 });
 
@@ -120,6 +126,28 @@ test("a cancel finds a job whose delay ends between the lists of two states, and
   const output = { write: () => Promise.reject(new OutputClosed()) };
   expect((await pico("cancel cancelled --state ready --where .shop=8", undefined, { output })).errors).toBe("cancelled=40\n");
   expect(await queue.describe()).toMatchObject({ ready: 0, delayed: 0, dead: 1 });
+});
+
+test("a cancel with --state leaves a job that has left that state just before the request arrives", async () => {
+  const { queue, refs } = await createWithLetters("revived");
+  const result = await pico("cancel revived --state dead --where .shop=7", async ({ method, target }) => {
+    if (method !== "GET" && target.includes(refs[0])) await queue.job(refs[0]).retry();
+    return PASS;
+  });
+  expect(result).toMatchObject({ refs: [refs[2]], errors: "cancelled=1\npico: 1 of 2 matching jobs were no longer dead\n" });
+  await pico("cancel revived --state ready --where .shop=7", async ({ method }) => {
+    if (method !== "GET") await queue.receive();
+    return PASS;
+  });
+  expect(await queue.describe()).toMatchObject({ leased: 1, dead: 1 });
+});
+
+test("a command changes nothing if more jobs match than a queue can change singly", async () => {
+  const { refs } = await createWithLetters("flooded");
+  const messages = Array.from({ length: MARKS_MAX + 1 }, (_, at) => ({ ref: refs[0].replace(/-0-0-/, `-0-${at}-`), state: "done" }));
+  const page = { kind: "answer", status: 200, body: JSON.stringify({ messages, filtered: true, omissions: [] }) } as const;
+  const { errors } = await pico("cancel flooded --state dead --key anna", ({ method }) => (method === "GET" ? page : PASS));
+  expect(errors).toMatch(/^cancelled=0\n.*more than 100,000 jobs match/);
 });
 
 test("an interrupt waits for the job in progress, and prints what was done", async () => {
@@ -168,7 +196,7 @@ test("with --state done, the filters apply to this queue's finished jobs as they
   }
   expect(JSON.parse((await find("--id first --json")).output)).toMatchObject({ ref: wanted, outcome: "succeeded", body, result: "paid" });
   expect((await find("--text plain")).output).toStartWith(`${plain}\tdone\t1\t-\t-\tplain text\tsucceeded\t`);
-  for (const filter of ["--text succeeded", "--where .attempts=1"]) {
+  for (const filter of ["--text succeeded", "--text message-id", "--where .attempts=1"]) {
     expect(await find(filter)).toMatchObject({ output: "", errors: expect.stringMatching(/body of 1 of the jobs.*no job in \/finished/s) });
   }
   expect((await find("--id first --since 2999-01-01T00:00:00Z")).output).toBe("");

@@ -283,6 +283,7 @@ export const QUEUE_ACTIONS: Actions = {
     prepare: sendJob({ output: true }),
     ways: {
       HTTP: request("DELETE", "/messages/{ref}"),
+      "HTTP with a state": request("POST", "/messages/{ref}/cancel?state=ready"),
       client: (caller, scene) => jobOf(caller, scene).cancel(),
       pico: command("cancel", "{ref}"),
     },

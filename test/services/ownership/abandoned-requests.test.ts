@@ -76,6 +76,7 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/purge` },
   { request: `POST ${QUEUE}/messages`, input: () => ({ body: "late" }), waitsOnlyFor: "failover" },
   { request: `DELETE ${QUEUE}/messages/{ref}`, ref: "delayedRef" },
+  { request: `POST ${QUEUE}/messages/{ref}/cancel`, query: "?state=delayed", ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/retry`, ref: "delayedRef" },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/output`, ref: "leasedRef", input: ({ receipt }) => ({ receipt, progress: [1] }) },

@@ -7,6 +7,7 @@
 import type { PicoQueue } from "../../../client/queue/queue.ts";
 import { hashKey, partitionOf } from "../../../domain/key-hash.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { MARKS_MAX } from "../../../services/queues/state/marks.ts";
 import type { ListedState } from "../../../wire/jobs.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { printNote } from "../../framework/print-note.ts";
@@ -14,7 +15,6 @@ import { EXIT_CODE_INTERRUPTED, OutputClosed, type ProgramProcess } from "../../
 import { printLines } from "../../output/stream-lines.ts";
 import { type GivenFilters, noteSkipped } from "./filter-flags.ts";
 
-const MATCHES_MAX = 1_000_000;
 /** A *lane* changes its jobs one after another. */
 const LANE_COUNT = 32;
 
@@ -72,8 +72,11 @@ export class MatchChanger {
       const onSkipped = pass === passCount ? noteSkipped(this.self) : () => {};
       for await (const { ref, message } of this.queue.jobs({ ...options, onSkipped })) {
         if (found.has(ref)) continue;
-        if (found.size === MATCHES_MAX) {
-          throw new PicoError("bad_request", `more than ${MATCHES_MAX.toLocaleString("en-US")} jobs match; narrow the filter`);
+        // Each change may need a mark. A narrower filter is no remedy, because the marks stay until the queue has passed their jobs.
+        if (found.size === MARKS_MAX) {
+          const problem = `more than ${MARKS_MAX.toLocaleString("en-US")} jobs match, which is too many to change one by one`;
+          const remedy = "let the handler skip the unwanted jobs, or use pico queue purge or pico queue redrive without a filter";
+          throw new PicoError("bad_request", `${problem}; ${remedy}`);
         }
         const key = change === "redriven" ? message?.key : null;
         lanes[partitionOf(key ? hashKey(key) : found.size, LANE_COUNT)]?.push(ref);
@@ -85,17 +88,22 @@ export class MatchChanger {
   }
 
   async #changeInTurn(refs: readonly string[]): Promise<void> {
-    const { signal } = this.#abandoning;
     for (const ref of refs) {
       if (this.#stopping.signal.aborted) return;
       this.#counts.started += 1;
-      const job = this.queue.job(ref);
-      // Someone else may have redriven the job by now, and a plain retry would then end its sleeps and waits.
-      const hasChanged =
-        this.selection.change === "cancelled" ? await job.cancel({ signal }) : (await job.retryAndDescribe({ signal }, "dead")) !== null;
+      const hasChanged = await this.#change(ref);
       this.#counts[hasChanged ? "changed" : "unchanged"] += 1;
       if (hasChanged) await this.#print(ref);
     }
+  }
+
+  async #change(ref: string): Promise<boolean> {
+    const { change, state } = this.selection;
+    const { signal } = this.#abandoning;
+    const job = this.queue.job(ref);
+    // Someone else may have redriven the job by now, and a plain retry would then end its sleeps and waits.
+    if (change === "redriven") return (await job.retryAndDescribe({ signal }, "dead")) !== null;
+    return state === null ? job.cancel({ signal }) : job.cancelIf(state, { signal });
   }
 
   /** A reader such as `head` must not end the command halfway. */
@@ -108,11 +116,11 @@ export class MatchChanger {
   }
 
   #report(): void {
-    const { change } = this.selection;
+    const { change, state } = this.selection;
     const { found, started, changed, unchanged } = this.#counts;
     this.self.errors.write(`${change}=${changed}\n`);
     const others = [
-      { count: unchanged, fate: change === "cancelled" ? "had already ended" : "had already left the dead letters" },
+      { count: unchanged, fate: state === null ? "had already ended" : `were no longer ${state}` },
       { count: started - changed - unchanged, fate: `may not have been ${change}, because the request failed` },
       { count: found - started, fate: "had not been reached when the command stopped" },
     ];
