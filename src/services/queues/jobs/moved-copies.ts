@@ -6,7 +6,6 @@ import type { LetterIndex } from "../letters/letter-index.ts";
 import { firstOriginOf, fromDeadLetter, originOf } from "../message-format.ts";
 import type { BacklogIndex } from "../messages/backlog-index.ts";
 import type { QueueContext } from "../messages/context.ts";
-import type { Entry } from "../state/entry.ts";
 import { readRecords } from "./job-list.ts";
 
 /**
@@ -25,15 +24,11 @@ export async function* copiesOf(
   if (!hasHadDeadLetters || state.history.find(first) !== null) return;
   // Reading the backlog is costly, so a queue without a dead-letter queue is spared that.
   if (queuesOf(view, state.config.settings.deadLetters).length > 0) yield* unreadCopiesOf(context, backlog, first);
-  const entry = findTakenCopy(context, first);
+  const entry = state.entries.findCopy(first);
   const taken = entry === undefined ? null : originOfEntry(state, entry);
   if (taken !== null) yield taken;
   const dead = await findDeadCopy(letters, first);
   if (dead !== null) yield dead;
-}
-
-export function findTakenCopy({ state }: QueueContext, first: JobOrigin): Entry | undefined {
-  return state.entries.all().find(({ traits }) => traits?.firstOrigin !== undefined && isSameOrigin(traits.firstOrigin, first));
 }
 
 /** Returns the origin of the copy that has died last, or null if none has. */

@@ -9,6 +9,8 @@ const CHILDREN_PER_WEIGHT = 100;
 
 export class CallProgress {
   readonly counts = { result: 0, dead: 0, removed: 0 };
+  /** A cancel that has failed goes on at this index. It is not stored, since starting again only takes longer. */
+  nextToCancel = 0;
   readonly #codes: Uint8Array;
 
   constructor(

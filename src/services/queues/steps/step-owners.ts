@@ -10,7 +10,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
-import { findDeadCopy, findTakenCopy } from "../jobs/moved-copies.ts";
+import { findDeadCopy } from "../jobs/moved-copies.ts";
 import type { LetterReader } from "../letters/letter-reader.ts";
 import { firstOriginOf, originOf } from "../message-format.ts";
 import { noteOrigin, type QueueContext } from "../messages/context.ts";
@@ -112,7 +112,7 @@ export class StepOwners {
   }
 
   #findTakenCopy(first: JobOrigin): StepOwner | null {
-    const entry = findTakenCopy(this.context, first);
+    const entry = this.context.state.entries.findCopy(first);
     return entry === undefined ? null : this.ofEntry(entry);
   }
 

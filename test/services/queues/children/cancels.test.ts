@@ -3,6 +3,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { ChildCanceller } from "../../../../src/services/queues/children/child-canceller.ts";
+import { EntryTable } from "../../../../src/services/queues/state/entries.ts";
 import { refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
@@ -216,4 +217,42 @@ test.each([
   await family.parents.cancel(parent.ref);
   await family.untilCleaned();
   expect(await family.children.fates(...parent.refs)).toEqual(["ready", "ready", "cancelled"]);
+});
+
+test("a child is not cancelled for a partial call if it has a result in the whole one, nor twice", async () => {
+  await using family = await Family.create();
+  const parent = await family.startParent();
+  const refs = [await family.sendChild(parent), await family.sendChild(parent)];
+  await family.store(parent, family.callOf(refs, "work (partial 2)"));
+  await family.store(parent, family.callOf(refs));
+  await family.finishChild(1);
+  await family.untilOpen(parent, 1);
+  using cancel = spyOn(ChildCanceller.prototype, "cancel");
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(cancel.mock.calls.flatMap(([, , named]) => named)).toEqual([refs[1]]);
+});
+
+test("a cancel that fails does not hold up the other calls, and only it is repeated", async () => {
+  await using family = await Family.create();
+  const parent = await family.calling();
+  const [failing, last] = [await family.sendChild(parent), await family.sendChild(parent)];
+  for (const ref of [failing, last]) await family.store(parent, family.callOf([ref], ref));
+  using cancel = spyOn(ChildCanceller.prototype, "cancel").mockResolvedValue();
+  cancel.mockResolvedValueOnce().mockImplementationOnce(() => Promise.reject(unavailable("the queue is moving")));
+  await family.parents.cancel(parent.ref);
+  await eventually(() => cancel.mock.calls.length >= 2);
+  await family.cluster.clock.advance(2 * UPKEEP_MS);
+  await family.untilCleaned();
+  expect(cancel.mock.calls.flatMap(([, , named]) => named)).toEqual([...parent.refs, failing, last, failing]);
+});
+
+test("the search for a dead parent does not go through all entries", async () => {
+  await using family = await Family.create();
+  const parent = await family.calling();
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  await family.parents.dead();
+  using all = spyOn(EntryTable.prototype, "all");
+  expect(await family.endsOf(parent)).toEqual([]);
+  expect(all.mock.calls.length).toBe(0);
 });

@@ -80,7 +80,8 @@ class Parent {
 
   cancelChildren() {
     // A child whose result has arrived has ended, even if its worker has yet to acknowledge it.
-    const withoutResult = this.children.filter(({ storedEnd }) => storedEnd?.type !== "result");
+    const inLatestRound = new Map(this.children.map((child) => [`${child.call.replace(/ \(.*\)$/, "")} ${child.job.ref}`, child]));
+    const withoutResult = [...inLatestRound.values()].filter(({ storedEnd }) => storedEnd?.type !== "result");
     for (const { queue, job } of withoutResult) cancelIfOwn(this.first, queue, job);
   }
 
