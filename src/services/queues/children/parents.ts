@@ -11,9 +11,9 @@
  */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import { formatRef, type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, OPEN_CHILDREN_MAX, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import { adviceForMoreRoom } from "../messages/capacity.ts";
@@ -102,12 +102,20 @@ export class Parents implements CallKeeper {
     this.#followed.poke(childQueueId);
   }
 
-  storeCall(first: JobOrigin, step: NewStep, tail: number): Promise<boolean> {
+  async storeCall(first: JobOrigin, step: NewStep, tail: number): Promise<boolean> {
     const { queue, state, runMark, store } = this.context;
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
+    const call = parseCall(step);
+    const { next, calls } = await streams.outlineOf(stream);
+    if (next !== tail) return false;
+    const openCount = calls.openCountWith(step.name, call.refs.length);
+    if (openCount > OPEN_CHILDREN_MAX) {
+      const problem = `the job would have ${openCount} open children, and the limit is ${OPEN_CHILDREN_MAX}`;
+      throw new PicoError("conflict", `${problem}; wait for its earlier calls first, or let its children make the calls`);
+    }
     // The request's own `parent` counts only if the job has ended, because the queue then no longer knows its first reference.
-    const value = formatCall({ ...parseCall(step), parent: formatRef(refPrefixOf(queue), first) });
+    const value = formatCall({ ...call, parent: formatRef(refPrefixOf(queue), first) });
     return runMark.setFor(async () => {
       this.#noteActivity();
       if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
@@ -131,6 +139,19 @@ export class Parents implements CallKeeper {
     if (!hasEnded) return;
     await this.context.store();
     await cancelCall(this.deps, this.context.queueId, call);
+  }
+
+  async cancelRefused(first: JobOrigin, step: NewStep): Promise<void> {
+    const { queue, queueId } = this.context;
+    const { streams } = this.deps;
+    const stream = streams.nameOf(first);
+    // The children of a partial call stay, because a later delivery does not send them again.
+    const earlier = (await streams.outlineOf(stream)).calls.latestOf(step.name);
+    const stored = earlier === undefined ? undefined : await streams.readOne(stream, earlier.offset);
+    const listed = new Set(stored === undefined ? [] : parseCall(stored).refs);
+    const call = parseCall(step);
+    const refs = call.refs.filter((ref) => !listed.has(ref));
+    await cancelCall(this.deps, queueId, { ...call, parent: formatRef(refPrefixOf(queue), first), refs });
   }
 
   /** Cancels the children of a parent whose end is durable. */

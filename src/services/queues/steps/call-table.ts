@@ -1,4 +1,5 @@
 /** The calls of one job, as its records show them. A child costs one byte here, and its reference stays in the call's record. Pure. */
+import { CALL_RESULTS_BYTES_MAX } from "../../../wire/jobs.ts";
 import type { ChildCounts, NewStep } from "../queue-service.ts";
 import { callOfPartial, callOfRound, parseCall, parseEndedStep } from "./call-format.ts";
 
@@ -6,9 +7,12 @@ const OPEN = 0;
 const END_CODES = { result: 1, dead: 2, removed: 3 } as const;
 /** This many children take about as much memory as one wait. */
 const CHILDREN_PER_WEIGHT = 100;
+/** Each delivery still reads the results of replaced calls, so beyond this they count after all. */
+const REPLACED_BYTES_MAX = 2 * CALL_RESULTS_BYTES_MAX;
 
 export class CallProgress {
   readonly counts = { result: 0, dead: 0, removed: 0 };
+  resultBytes = 0;
   /** A cancel that has failed goes on at this index. It is not stored, since starting again only takes longer. */
   nextToCancel = 0;
   readonly #codes: Uint8Array;
@@ -45,8 +49,9 @@ export class CallTable {
   readonly all: CallProgress[] = [];
   /** The number of `ended` records, which do not count towards a job's limit of records. */
   endCount = 0;
-  /** The size of the values of those that have a result. */
-  resultBytes = 0;
+  /** The size of the values of those that have a result, and the part of it in partial calls that have been replaced. */
+  #storedBytes = 0;
+  #replacedBytes = 0;
   /** Whether a call has ended since a worker last stored a record. */
   hasUnseenEnd = false;
   /** For the cache of outlines. */
@@ -63,23 +68,45 @@ export class CallTable {
     const call = new CallProgress(step.name, offset, parseCall(step).refs.length);
     this.all.push(call);
     this.weight += Math.ceil(call.childCount / CHILDREN_PER_WEIGHT);
-    const wholeName = callOfPartial(call.name) ?? call.name;
-    const earlierName = this.#byName.get(wholeName)?.name;
-    if (earlierName !== wholeName && earlierName !== call.name) this.#byName.set(wholeName, call);
+    if (this.#isRepeat(call.name)) return;
+    this.#replacedBytes += this.latestOf(call.name)?.resultBytes ?? 0;
+    this.#byName.set(callOfPartial(call.name) ?? call.name, call);
+  }
+
+  /** Returns the stored call that one of this name would replace or repeat. */
+  latestOf(name: string): CallProgress | undefined {
+    return this.#byName.get(callOfPartial(name) ?? name);
+  }
+
+  #isRepeat(name: string): boolean {
+    const earlierName = this.latestOf(name)?.name;
+    return earlierName === name || earlierName === callOfPartial(name);
+  }
+
+  /** What counts towards the job's limit. The call that replaces a partial one gets the same results again. */
+  get resultBytes(): number {
+    return this.#storedBytes - Math.min(this.#replacedBytes, REPLACED_BYTES_MAX);
+  }
+
+  /** Returns what `openCount` would be after one more call. */
+  openCountWith(name: string, childCount: number): number {
+    return this.#isRepeat(name) ? this.openCount : this.openCount - (this.latestOf(name)?.openCount ?? 0) + childCount;
   }
 
   #addEnd(step: NewStep): void {
     const { index, type } = parseEndedStep(step);
     const call = this.find(step.name);
     this.endCount += 1;
-    if (type === "result") this.resultBytes += Buffer.byteLength(step.value ?? "");
+    const sizeBytes = type === "result" ? Buffer.byteLength(step.value ?? "") : 0;
+    this.#storedBytes += sizeBytes;
     if (call?.isOpen(index) !== true) return;
+    call.resultBytes += sizeBytes;
     call.end(index, type);
     if (call.openCount === 0) this.hasUnseenEnd = true;
   }
 
   find(name: string): CallProgress | undefined {
-    const call = this.#byName.get(callOfPartial(name) ?? name);
+    const call = this.latestOf(name);
     return call?.name === name ? call : undefined;
   }
 

@@ -6,6 +6,7 @@ import { PicoClient } from "../../../../src/client/index.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { toStorableEnd, withinTotal } from "../../../../src/services/queues/children/end-limits.ts";
 import { askCalledQueue } from "../../../../src/services/queues/children/messages.ts";
+import { Parents } from "../../../../src/services/queues/children/parents.ts";
 import { Watchers } from "../../../../src/services/queues/children/watchers.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/record-format.ts";
 import { formatCall, parseCall, parseEndedStep, toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
@@ -67,6 +68,32 @@ describe("limits", () => {
     table.add(steps[0], 1);
     const ends = withinTotal(steps, CALL_RESULTS_BYTES_MAX - table.resultBytes).map(({ value }) => JSON.parse(value).end);
     expect(ends).toEqual([{ type: "result", value: 1 }, tooLarge("64 MiB in total"), { type: "dead", error: "bad" }]);
+  });
+
+  test("the results of a partial call do not count once it is replaced, because they are stored again", () => {
+    const table = new CallTable();
+    const sizes = ["a (partial 1)", "a (partial 2)", "a"].map((name, at) => {
+      table.add({ type: "call", name, value: '{"refs":["b-0-2-6"]}', ms: null }, 2 * at);
+      table.add(toEndedStep(name, 0, resultOf("1")), 2 * at + 1);
+      return table.resultBytes;
+    });
+    expect(sizes).toEqual([45, 45, 45]);
+  });
+
+  test("a call beyond a job's open children is refused, and those that no stored call lists are cancelled", async () => {
+    await using family = await Family.create();
+    // Following 100,000 children would only take time.
+    using _ = spyOn(Parents.prototype, "noteCalls").mockResolvedValue();
+    const parent = await family.startParent();
+    const listed = await family.sendChild(parent);
+    const unlisted = await family.sendChild(parent);
+    const calls = Array.from({ length: 9 }, (_, at) => family.callOf(Array(10_000).fill(listed), `full ${at}`));
+    calls.push(family.callOf([listed], "a (partial 1)"), family.callOf([listed], "b (partial 1)"));
+    calls.push(family.callOf(Array(9999).fill(listed), "a"));
+    for (const [from, call] of calls.entries()) expect((await family.exchange(parent, from, call)).stored).toBe(true);
+    const request = { receipt: parent.receipt, from: calls.length, step: family.callOf([listed, unlisted], "b") };
+    expect(await family.parents.errorOf("POST", `/messages/${parent.ref}/steps`, request)).toMatch(/^409 .*100001 open children/);
+    expect(await family.children.fates(listed, unlisted)).toEqual(["ready", "cancelled"]);
   });
 
   test("the ends of 1,100 children take several messages, and do not count as the job's records", async () => {
