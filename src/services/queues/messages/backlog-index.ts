@@ -1,8 +1,9 @@
 /**
  * Finds the records beyond a cursor that have a given id or unique name. The index is not stored: the first search reads the backlog, and
- * later ones read only what is new. It keeps two hashes of four bytes for each record, until the queue has taken it.
+ * later ones read only what is new. It keeps eight bytes for each id and each name, until the queue has taken the record.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
+import { type HashOfItem, SortedHashes } from "../../../lib/collections/sorted-hashes.ts";
 import { MIB } from "../../../lib/units.ts";
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
@@ -22,10 +23,11 @@ interface Page {
   /** The records' offsets, or null if the page has no gaps. */
   readonly offsets: Float64Array | null;
   /**
-   * Two hashes for each record: that of the record's id, and that of its unique name. 0 means that it has none. The copy of
-   * a moved job has no unique name, so its second hash is that of its first reference.
+   * The hashes of the records' ids and unique names. The copy of a moved job has no unique name, so that of its first reference stands in.
+   * They are sorted, because each child of a cancelled parent has a search of its own.
    */
-  readonly hashes: Uint32Array;
+  readonly hashes: SortedHashes;
+  readonly recordCount: number;
   readonly lastTimestampMs: number;
 }
 
@@ -46,19 +48,10 @@ export class BacklogIndex {
     await this.#reading;
     const wanted = new Set(digests.map(hashOf));
     const offsets = new Set<number>();
-    const few = wanted.size <= 2 ? [...wanted] : null;
     for (const page of this.#pages.get(streamId) ?? []) {
-      const { from, hashes } = page;
-      // Each child of a cancelled parent has a search of its own, and `includes` is far faster than the loop.
-      if (few !== null && !few.some((hash) => hashes.includes(hash))) continue;
-      for (let at = 0; at < hashes.length; at++) {
-        const hash = hashes[at] ?? 0;
-        if (hash === 0 || !wanted.has(hash)) continue;
-        const index = Math.floor(at / 2);
-        offsets.add(page.offsets?.[index] ?? from + index);
-      }
+      for (const index of page.hashes.find(wanted)) offsets.add(page.offsets?.[index] ?? page.from + index);
     }
-    return [...offsets];
+    return [...offsets].sort((left, right) => left - right);
   }
 
   /** Like `find`, for the copies that a redrive has made of the job that was first sent there. */
@@ -80,7 +73,7 @@ export class BacklogIndex {
     const { state, cluster, clock } = this.context;
     const position = state.cursors.get(streamId)?.position ?? tail;
     const ahead = (this.#pages.get(streamId) ?? []).filter(({ from }) => from >= position);
-    let indexedCount = ahead.reduce((sum, { hashes }) => sum + hashes.length / 2, 0);
+    let indexedCount = ahead.reduce((sum, { recordCount }) => sum + recordCount, 0);
     for (let sizeBytes = 0; sizeBytes < SEARCH_BYTES_MAX && indexedCount < INDEXED_RECORDS_MAX; ) {
       const last = this.#pages.get(streamId)?.at(-1);
       const from = Math.max(position, last?.next ?? 0);
@@ -100,20 +93,20 @@ export class BacklogIndex {
 function toPage(queue: string, records: readonly StoredRecord[], from: number, next: number): Page {
   const included = records.filter(({ offset }) => offset < next);
   const offsets = included.length === next - from ? null : Float64Array.from(included, ({ offset }) => offset);
-  const hashes = new Uint32Array(2 * included.length);
+  const hashes: HashOfItem[] = [];
   let lastTimestampMs = 0;
   for (const [index, record] of included.entries()) {
     const id = messageIdOf(record);
     const name = uniqueNameOf(record);
     const first = firstOriginOf(queue, record);
-    if (id !== null) hashes[2 * index] = hashOf(digestOf(id));
-    if (name !== null) hashes[2 * index + 1] = hashOf(digestOf(name));
-    else if (first !== null) hashes[2 * index + 1] = hashOf(formatRef("", first));
+    if (id !== null) hashes.push([hashOf(digestOf(id)), index]);
+    if (name !== null) hashes.push([hashOf(digestOf(name)), index]);
+    else if (first !== null) hashes.push([hashOf(formatRef("", first)), index]);
     lastTimestampMs = record.timestampMs;
   }
-  return { from, next, offsets, hashes, lastTimestampMs };
+  return { from, next, offsets, hashes: new SortedHashes(hashes), recordCount: included.length, lastTimestampMs };
 }
 
 function hashOf(digest: string): number {
-  return Bun.hash.crc32(digest) || 1;
+  return Bun.hash.crc32(digest);
 }
