@@ -23,7 +23,7 @@ export class RunMark {
   /** The number of `setFor` calls whose work has not ended. */
   #holdCount = 0;
   /**
-   * This coordinator's command that sets the mark, unless a removal has followed. The view is no proof of the mark, because a command that
+   * This coordinator's command that sets the mark, unless a removal has followed. The view does not prove the mark, because a command that
    * removes it may be in flight.
    */
   #setting: Promise<void> | null = null;

@@ -62,7 +62,7 @@ export class CallTable {
   /** Call this once with each of the job's records, in order. */
   add(step: NewStep, offset: number): void {
     if (step.type === "ended") this.#addEnd(step);
-    // A retry stores `elapsed` too, so that record is no proof of a worker.
+    // A retry stores `elapsed` too, so that record may not come from a worker.
     else if (step.type !== "signal" && step.type !== "elapsed") this.hasUnseenEnd = false;
     if (step.type !== "call") return;
     const call = new CallProgress(step.name, offset, parseCall(step).refs.length);
