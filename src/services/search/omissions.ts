@@ -49,14 +49,14 @@ export function explainOmission(reason: OmissionReason): string {
   return EXPLANATIONS[reason];
 }
 
-export function listOmissions(counts: OmissionCounts): Omission[] {
+export function listOmissions(counts: OmissionCounts, ownExplanations: Partial<typeof EXPLANATIONS> = {}): Omission[] {
   return OMISSION_REASONS.flatMap((reason): Omission[] => {
     const count = counts[reason] ?? 0;
     if (count === 0) return [];
     const records = `${count.toLocaleString("en-US")} ${count === 1 ? "record" : "records"}`;
     if (reason === "older_node") return [{ reason, count, message: `searched up to ${records} by older rules: ${EXPLANATIONS[reason]}` }];
     // The records behind an open transaction may yet be aborted, and are not counted one by one.
-    const message = `skipped ${reason === "open_transaction" ? "up to " : ""}${records}: ${EXPLANATIONS[reason]}`;
+    const message = `skipped ${reason === "open_transaction" ? "up to " : ""}${records}: ${ownExplanations[reason] ?? EXPLANATIONS[reason]}`;
     return [{ reason, count, message }];
   });
 }

@@ -28,6 +28,8 @@ export interface FilterTerms {
   readonly header: readonly string[];
   /** Conditions such as `.total > 100`. */
   readonly where: readonly string[];
+  /** Whether the records are those of finished jobs (`job-bodies.ts`). */
+  readonly isOfJobs?: boolean;
 }
 
 /**

@@ -25,6 +25,7 @@ import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
 import { parseConditions } from "./condition-parser.ts";
 import { decodeForFilter } from "./decoded-record.ts";
+import { compileJobBodyTest, JOB_BODY_EXPLANATIONS } from "./job-bodies.ts";
 import {
   addOmissions,
   compileOmissionTest,
@@ -110,7 +111,8 @@ export class Search {
     const result = (next: string | null) => {
       const { searched, skipped } = state;
       const total = next === null ? searched : Math.max(state.total, searched);
-      const progress = { searched, total, skipped, omissions: listOmissions(state.omissions), next };
+      const omissions = listOmissions(state.omissions, terms.isOfJobs ? JOB_BODY_EXPLANATIONS : {});
+      const progress = { searched, total, skipped, omissions, next };
       return { matches, matchBytes, decoder: this.#decoderOf(first), progress };
     };
     const bytesMax = Math.min(PAGE_BYTES, account?.lowest("readBytesPerSec") ?? PAGE_BYTES);
@@ -211,6 +213,7 @@ export class Search {
     };
     const omissionOf = compileOmissionTest(terms);
     const filter = compileFilter(terms);
+    const unreadJobBodyOf = terms.isOfJobs ? compileJobBodyTest(terms) : null;
     const quickTest = compileQuickTest(terms);
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
     const needsTypes = pathsOf(terms).some(isTypePath);
@@ -225,6 +228,11 @@ export class Search {
         if (stepBytes >= STEP_BYTES) {
           stepBytes = 0;
           yield;
+        }
+        const unread = unreadJobBodyOf?.(cursor) ?? null;
+        if (unread !== null) {
+          skip(unread.reason);
+          if (!unread.mayMatchElsewhere) continue;
         }
         const quickResult = decoder === null && !cursor.isReference ? quickTest(cursor) : null;
         if (quickResult !== null && !mayHaveHeaderFrame(cursor)) {

@@ -197,8 +197,36 @@ test("with --state done, the filters apply to this queue's finished jobs as they
   expect(JSON.parse((await find("--id first --json")).output)).toMatchObject({ ref: wanted, outcome: "succeeded", body, result: "paid" });
   expect((await find("--text plain")).output).toStartWith(`${plain}\tdone\t1\t-\t-\tplain text\tsucceeded\t`);
   for (const filter of ["--text succeeded", "--text message-id", "--where .attempts=1"]) {
-    expect(await find(filter)).toMatchObject({ output: "", errors: expect.stringMatching(/body of 1 of the jobs.*no job in \/finished/s) });
+    expect(await find(filter)).toMatchObject({
+      output: "",
+      errors: expect.stringMatching(/1 record: .* was not kept.*no job in \/finished/s),
+    });
   }
   expect((await find("--id first --since 2999-01-01T00:00:00Z")).output).toBe("");
   expect((await find("--header pico-output")).errors).toContain("keeps no pico-* headers");
+});
+
+test("one pass over the finished jobs also counts this queue's bodies that it cannot read", async () => {
+  const queue = await create("mixed", { finishedJobs: "/mixed-ends" });
+  const other = await create("neighbour", { finishedJobs: "/mixed-ends" });
+  const wanted = await queue.send({ shop: 7, bodyText: "a" });
+  const unreadable = [Buffer.from("plain"), Buffer.from([0, 0, 0, 0, 1, 14]), Buffer.from([0, 0, 0, 0, 1, 0xce, 0x49])];
+  for (const each of [queue, other]) {
+    await Promise.all(unreadable.map((body) => each.send(body, { key: "anna" })));
+    await each.purge();
+  }
+  const ends = () => Array.fromAsync(client.topic("/mixed-ends").records({ live: "off" }));
+  await eventually("the ends are appended", async () => (await ends()).length === 7);
+
+  const find = (filter: string, rule?: FaultRule) => pico(`jobs mixed --state done ${filter}`, rule);
+  let passCount = 0;
+  const { refs, errors } = await find("--where .shop!=8", ({ target }) => {
+    if (target.startsWith("/_sys/search") && !/cursor=\d/.test(target)) passCount += 1;
+    return PASS;
+  });
+  expect([refs, passCount]).toEqual([[wanted], 1]);
+  expect(errors).toMatch(/skipped 1 record: the body is not JSON.*\n.*skipped 2 records: the body is binary/);
+  expect((await find("--text shop")).errors).toMatch(/^pico: skipped 2 records: the body is binary.*\n$/);
+  for (const filter of ["--key anna", "--text anna", "--key ben --where .shop=7"])
+    expect((await find(filter)).errors).not.toContain("skipped");
 });

@@ -1,6 +1,7 @@
 /** `GET /_sys/search/{name}`: finds records by key, text, header or field. */
 import { Type as t } from "@sinclair/typebox";
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import { OneOf } from "../../../wire/schemas/parts.ts";
 import { PicoRecord } from "../../../wire/schemas/records.ts";
 import { onStream } from "../access/permissions.ts";
 import type { Chunks } from "../codec/chunks.ts";
@@ -33,6 +34,10 @@ const search = routeOf(FAMILY)({
   description: "Searches for a moment, and returns the records that match all filters. Repeat it with `cursor`. Any node can respond.",
   query: {
     ...SEARCH_FILTERS,
+    of: {
+      description: "For a stream of finished jobs: also counts the jobs whose own body `text` or a condition on `.body` cannot read.",
+      schema: OneOf(["jobs"], "What the records are"),
+    },
     since: { description: "Only records from this time on, in RFC 3339 or Unix milliseconds.", schema: t.String() },
     until: { description: "Only records before this time.", schema: t.String() },
     partition: { description: "Only this partition.", schema: t.Integer({ minimum: 0 }) },
@@ -51,10 +56,11 @@ const search = routeOf(FAMILY)({
     409: failure("The stream was deleted and created again", "conflict", "/orders/live was replaced during the search; start again"),
   },
   async handle({ protocol, context, exchange, params, query }) {
-    const { key, text, header = [], where = [], since, until, partition, segment = partition, count = 1000, cursor } = query();
+    const { key, text, header = [], where = [], of, since, until, partition, segment = partition, count = 1000, cursor } = query();
     const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
     const untilMs = until === undefined ? null : parseTimeParameter("until", until);
-    const request = { terms: { key, text, header, where }, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor };
+    const terms = { key, text, header, where, isOfJobs: of === "jobs" };
+    const request = { terms, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor };
     const found = await context.search.find(params.name, request, exchange.grant?.account, exchange.request.signal);
     await found.decoder.load(found.matches.map(({ record }) => record));
     function* chunks(): Chunks {

@@ -61,34 +61,23 @@ export async function* findFinishedJobs(
   const { id, text, where = [], ...keyAndHeaders } = filters;
   // The field `queue` has the stored name, which a token with an automatic prefix does not know.
   const ofJob = [`.ref ~ "${refPrefix}-"`, ...(id === undefined ? [] : [`.id = ${JSON.stringify(id)}`])];
-  const path = withFilters(withQuery(`/_sys/search${pathOf(finishedJobs)}`, { since: sinceMs }), keyAndHeaders);
-  const notes = new Set<string>();
-
-  async function* search(conditions: readonly string[], wantedText?: string): AsyncGenerator<FinishedJob> {
-    const filtered = withFilters(withQuery(path, { text: wantedText }), { where: [...ofJob, ...conditions] });
-    for (let cursor: string | null = ""; cursor !== null; ) {
-      const { records, omissions = [], next } = await fetchSearchPage(transport, filtered, cursor);
-      yield* records.map(readFinishedJob).filter((job) => parseRef(job.ref)?.prefix === refPrefix && (id === undefined || job.id === id));
-      if (next === null) for (const { message } of omissions) notes.add(message);
-      cursor = next;
-    }
-  }
-
-  // The server also finds the text in the other fields, as it would find an order's number in a timestamp.
+  const conditions = [...ofJob, ...where.flatMap(parseConditions).map(toConditionOnBody)];
+  const route = withQuery(`/_sys/search${pathOf(finishedJobs)}`, { of: "jobs", since: sinceMs, text });
+  const path = withFilters(route, { ...keyAndHeaders, where: conditions });
   const hasText = compileTextSearch(text ?? "");
   let hasMatch = false;
-  for await (const job of search(where.flatMap(parseConditions).map(toConditionOnBody), text)) {
-    if (text !== undefined && !runInline(hasText({ ...job.record, searchedHeaders: searchedHeadersOf(job.record) }))) continue;
-    hasMatch = true;
-    yield job;
+  for (let cursor: string | null = ""; cursor !== null; ) {
+    const { records, omissions = [], next } = await fetchSearchPage(transport, path, cursor);
+    for (const job of records.map(readFinishedJob)) {
+      if (parseRef(job.ref)?.prefix !== refPrefix || (id !== undefined && job.id !== id)) continue;
+      // The server also finds the text in the other fields, as it would find an order's number in a timestamp.
+      if (text !== undefined && !runInline(hasText({ ...job.record, searchedHeaders: searchedHeadersOf(job.record) }))) continue;
+      hasMatch = true;
+      yield job;
+    }
+    if (next === null) for (const { message } of omissions) printNote(self, message);
+    cursor = next;
   }
-  if (text !== undefined || where.length > 0) {
-    let omittedCount = 0;
-    // A search for text is much faster than one for a condition alone.
-    for await (const _ of search([".bodyOmitted = true"], "bodyOmitted")) omittedCount += 1;
-    if (omittedCount > 0) notes.add(`skipped the body of ${omittedCount} of the jobs: a payload or a body above 1 MiB is not kept`);
-  }
-  for (const note of notes) printNote(self, note);
   if (!hasMatch) noteNoMatch(self, filters, `no job in ${finishedJobs} matches; leave out --state to look among the unfinished jobs`);
 }
 
