@@ -1,13 +1,18 @@
 /** How the dashboard reads references, queries and the records of finished jobs. */
 import { afterEach, expect, mock, spyOn, test } from "bun:test";
 import { join } from "node:path";
-import { refPrefixOf } from "../../src/wire/jobs.ts";
+import { searchedHeadersOf } from "../../src/services/queues/filters/searched-headers.ts";
+import { textHeader, tickIdOf } from "../../src/services/queues/message-format.ts";
+import { parseConditions } from "../../src/services/search/condition-parser.ts";
+import { formatCopyId, refPrefixOf } from "../../src/wire/jobs.ts";
+import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue", path));
 const refs = await load("refs.js");
 const { finishedFilterOf } = await load("search/query.js");
-const { toFinishedJob } = await load("search/finished-record.js");
+const { isAccidentalMatch, toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
+const { openJobView } = await load("panel/job-view.js");
 
 afterEach(() => mock.restore());
 
@@ -22,6 +27,31 @@ test("an id with a date is not taken for a reference", () => {
 
 test("each condition applies to the body of a finished job, and strings are left alone", () => {
   expect(finishedFilterOf('.a = "x and .b" and [0].c > .5')).toEqual({ where: '.body.a = "x and .b" and .body[0].c > .5' });
+});
+
+test.each([".a = 7 && .id = 5", ".a=7&&[0].b=5", ".a = 7 AND  .b = 5", '.a = 5" and .b = 7"', ".a ~ x and [y]", '."x && .y" = "&&.z"'])(
+  "finds the same conditions in %j as the server",
+  (query) => {
+    const onBody = parseConditions(query).map((condition) => ({ ...condition, steps: ["body", ...condition.steps] }));
+    expect(parseConditions(finishedFilterOf(query).where)).toEqual(onBody);
+  },
+);
+
+test.each([
+  ["order-4711", true],
+  ["abc-0-1-1798677346061 charge-4711 0", true],
+  ["abc-0-4711-1798677346061 charge 0", false],
+  [tickIdOf(1, 4711, "daily"), false],
+  [formatCopyId(1, 4711, 2), false],
+])("agrees with the server whether a text finds the id %j", (id, isFound) => {
+  const searched = searchedHeadersOf({ key: null, body: null, headers: [textHeader("pico-message-id", id)] });
+  expect(searched.some(({ value }) => Buffer.from(value ?? []).includes("4711"))).toBe(isFound);
+  expect(isAccidentalMatch({ body: JSON.stringify({ id }) }, "4711")).toBe(!isFound);
+});
+
+test("a finished job has its failed step, and tells whether it was sent with output", () => {
+  const job = toFinishedJob({ seq: 0, body: '{"outcome":"dead","failedStep":"charge","output":true}' });
+  expect(job).toMatchObject({ failedStep: "charge", hasOutput: true });
 });
 
 test.each([' {"b": 1.0,\n"1": 12345678901234567890, "body": [{}]}\n', '"a\\\\"', '"\\",\\"result\\":}"', "null"])(
@@ -70,4 +100,24 @@ test("finished jobs come once each, latest first, while the stream grows and is 
     stream.start = 3000;
   }
   expect(bodies).toEqual(Array.from({ length: 3000 }, (_, at) => 5999 - at));
+});
+
+test.each([
+  { early: "succeeded", reachesTail: false },
+  { early: "dead", reachesTail: true },
+])("the view of an old job searches beyond its time only if it must: %j", async ({ early, reachesTail }) => {
+  const ref = `${refPrefixOf("orders")}-0-0-${Date.UTC(2020, 0)}`;
+  let hasReachedTail = false;
+  const respond = (path: string): unknown => {
+    if (path === "/admin/identity") return { scope: {} };
+    if (path.endsWith(`/messages/${ref}`)) return { ref, state: "done" };
+    hasReachedTail ||= !path.includes("until=");
+    const body = JSON.stringify({ ref, outcome: hasReachedTail ? "succeeded" : early });
+    return { records: [{ seq: 0, body }], searched: 1, total: 1, next: null };
+  };
+  spyOn(globalThis, "fetch").mockImplementation((async (path) => Response.json(respond(String(path)))) as typeof fetch);
+  const view = openJobView({ name: "orders", ref, stream: "/ends", render: () => {}, signal: new AbortController().signal });
+  await view.start();
+  await eventually("the record is found", () => view.content().jobs[0].outcome === "succeeded");
+  expect(hasReachedTail).toBe(reachesTail);
 });

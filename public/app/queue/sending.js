@@ -5,7 +5,8 @@ import { queueHref } from "../routes.js";
 import { sendJob } from "./api.js";
 
 export const SEND_AGAIN_TEXT =
-  "A new job gets the same body, key and headers. It runs from the start, here and in any other queue of this source.";
+  "A new job gets the same body, key and headers, except pico-* headers such as a subject, schedule or file name. " +
+  "It runs from the start, here and in any other queue of this source.";
 export const GENERATED_ID_PREFIX = "dashboard-";
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";
@@ -25,10 +26,9 @@ export function canSendAgain({ state, body, body_b64: encoded }) {
 }
 
 /** Returns the new job's reference. It does not get the old id, which could make it a duplicate. */
-export function sendAgain(name, { body, body_b64, key, key_b64, headers, resultJson, isResultOmitted }, id) {
+export function sendAgain(name, { body, body_b64, key, key_b64, headers, hasOutput }, id) {
   const ownHeaders = headers.filter((header) => !header.name.startsWith("pico-") && header.name !== SQS_ID_HEADER);
-  const output = resultJson !== undefined || isResultOmitted;
-  return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, ...(output && { output }) });
+  return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, ...(hasOutput && { output: true }) });
 }
 
 export function openSendAgainDialog(name, job, onSent) {

@@ -72,23 +72,29 @@ function remedyFor(text) {
   return condition === undefined ? null : `start with a dot: .${condition}`;
 }
 
+/** Returns `{ node, show(text) }`. It is hidden unless the text was probably meant as a condition. */
+export function makeConditionHint() {
+  const node = element("p", { class: "filter-hint", "aria-live": "polite" });
+  const show = (text) => {
+    const remedy = remedyFor(text.trim());
+    node.hidden = remedy === null;
+    setText(node, node.hidden ? "" : `This looks for the text. To compare a field, ${remedy}`);
+  };
+  return { node, show };
+}
+
 /** Calls `onChange` when the form is submitted or emptied. Typing starts nothing, because a search may read the whole stream. */
 export function makeFilterForm(filter, { isLive = false, onChange }) {
   const input = (name, attributes) => Object.assign(element("input", { name, ...attributes }), { value: filter.values[name] });
   const verbatim = { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   const text = (name, label, placeholder) => field(label, input(name, { ...verbatim, placeholder }));
   const time = (name, label) => field(label, input(name, { type: "datetime-local", max: "9999-12-30T00:00" }));
-  const hint = element("p", { class: "filter-hint", "aria-live": "polite" });
-  const showHint = () => {
-    const remedy = remedyFor(filter.values.text.trim());
-    hint.hidden = remedy === null;
-    setText(hint, hint.hidden ? "" : `This looks for the text. To compare a field, ${remedy}`);
-  };
+  const hint = makeConditionHint();
   const apply = (event) => {
     event.preventDefault();
     Object.assign(filter.values, Object.fromEntries(new FormData(form)));
     filter.showInAddress();
-    showHint();
+    hint.show(filter.values.text);
     onChange();
   };
   const oninput = (event) => {
@@ -103,8 +109,8 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
     isLive ? [] : [time("since", "Since"), time("until", "Until")],
     element("button", { type: "submit", class: "primary" }, isLive ? "Apply" : "Search"),
     isLive ? [] : element("button", { type: "submit", onclick: () => form.reset() }, "Show all"),
-    hint,
+    hint.node,
   );
-  showHint();
+  hint.show(filter.values.text);
   return form;
 }

@@ -166,6 +166,37 @@ describeInBrowser("finding jobs", () => {
   );
 
   test(
+    "a resend that is stopped and begun again sends each job once, in its key's order and with its output",
+    async () => {
+      const queue = await createQueue("undone", { finishedJobs: "/undone-ends" });
+      const jobs = ["a", "b", "c", "b", "d", "e"].map((id, at) => {
+        const ending = { queue: "undone", ref: `q-0-${at + 8}-1700000000000`, sentAtMs: 1_700_000_000_000, outcome: "purged" };
+        return { key: "anna", body: JSON.stringify({ ...ending, id, output: true, body: at }) };
+      });
+      const ends = new PicoClient({ url: dashboard.picoUrl }).stream("/undone-ends");
+      await ends.append([...jobs, { body: '{"queue":"undone","outcome":"purged","bodyOmitted":true}' }]);
+      const page = await dashboard.open("#/queues/undone?tab=finished&search=key:anna");
+      const sent: { body: string; output?: boolean }[] = [];
+      await page.route("**/undone/messages", async (route) => {
+        if (sent.push(route.request().postDataJSON()) === 2) await page.keyboard.press("Escape");
+        await route.continue();
+      });
+      for (const report of [/^Resent .* not done/, /^Resent [^.]*\.$/]) {
+        await page.getByRole("button", { name: /^Resend \d matching/ }).click();
+        await button(page, "Resend").click();
+        await page.getByText(report).waitFor();
+      }
+      expect(sent.map(({ body, output }) => [body, output])).toEqual(["0", "1", "2", "4", "5"].map((body) => [body, true]));
+      expect(await queue.describe()).toMatchObject({ ready: 5 });
+
+      await search(page, "order = 4711");
+      await page.getByText("start with a dot: .order = 4711").waitFor();
+      await page.getByText("1 record could not be read").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "a call is one step with the counts of its children, and a dead child names its step and links back",
     async () => {
       const albums = await createQueue("albums");

@@ -6,20 +6,21 @@ import { mapLimited } from "../../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../../requests.js";
 import { changeJob, listAllJobs, purgeQueue, redriveQueue } from "../api.js";
 import { waitsForOthers } from "../row/job-wait.js";
-import { canSendAgain, newJobId, SEND_AGAIN_TEXT, sendAgain } from "../sending.js";
+import { SEND_AGAIN_TEXT } from "../sending.js";
+import { resend, selectForResend } from "./resend.js";
 
 const changing = (change) => async (name, job) => (await changeJob(name, job, change)).changed;
 
 /**
- * `apply` returns whether it has changed the job. An action with `accepts` leaves the other jobs, for the reason in `left`. One with
- * `applyToAll` needs only one request if there is no filter.
+ * `apply` returns whether it has changed the job. An action with `select` leaves the other jobs, for the reason in `left`. One with
+ * `applyToAll` needs only one request if there is no filter. One with `keepsOrder` takes the jobs of a key one after another.
  */
 const RUN = {
   verb: "Run",
   done: "Ended the wait of",
   text: "They become ready, and their sleeps end now.",
   // A retry would time out a wait for a signal.
-  accepts: (job) => !waitsForOthers(job),
+  select: (jobs) => jobs.filter((job) => !waitsForOthers(job)),
   left: "waiting for a signal or for children",
   apply: changing("retry"),
 };
@@ -36,6 +37,7 @@ const REDRIVE = {
   text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first.",
   apply: changing("retry"),
   applyToAll: redriveQueue,
+  keepsOrder: true,
 };
 const DISCARD = {
   verb: "Discard",
@@ -49,15 +51,26 @@ const RESEND = {
   verb: "Resend",
   done: "Resent",
   text: SEND_AGAIN_TEXT,
-  // A dead job may have been redriven, and a duplicate has an original. Either would run twice.
-  accepts: (job) => canSendAgain(job) && job.outcome !== "dead" && job.outcome !== "duplicate",
-  left: "(dead, duplicate or without a stored body)",
-  apply: (name, job, batchId) => sendAgain(name, job, `${batchId}-${job.position}`).then(() => true),
+  select: selectForResend,
+  left: "(already resent, dead, with a repeated id or without a stored body)",
+  apply: (name, job) => resend(name, job).then(() => true),
+  keepsOrder: true,
 };
 const ACTIONS = { ready: [CANCEL], leased: [CANCEL], delayed: [RUN, CANCEL], dead: [REDRIVE, DISCARD], done: [RESEND] };
 const NOUNS = { ready: "ready job", leased: "leased job", delayed: "delayed job", dead: "dead letter", done: "finished job" };
 
-const acceptedBy = ({ accepts = () => true }, jobs) => jobs.filter(accepts);
+const acceptedBy = ({ select }, jobs) => select?.(jobs) ?? jobs;
+
+/** Returns lists of jobs. Those of one list must be taken in turn. */
+function lanesOf({ keepsOrder }, jobs) {
+  const lanes = new Map();
+  for (const job of jobs) {
+    const lane = keepsOrder ? (job.key ?? job.key_b64 ?? job) : job;
+    if (!lanes.has(lane)) lanes.set(lane, []);
+    lanes.get(lane).push(job);
+  }
+  return [...lanes.values()];
+}
 
 /**
  * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, where the selection is null, `{ state, count }` for a
@@ -99,7 +112,7 @@ export function makeBulkActions(name, onChanged, signal) {
 /** Returns null if the action would apply to no job. */
 function labelOf(action, { count, matches }) {
   // Only the list shows how many jobs an action accepts, so that count has to wait for the dialog.
-  if (matches === undefined) return action.accepts === undefined ? `${action.verb} all ${formatCount(count)}` : `${action.verb} all`;
+  if (matches === undefined) return action.select === undefined ? `${action.verb} all ${formatCount(count)}` : `${action.verb} all`;
   const { length } = acceptedBy(action, matches);
   return length === 0 ? null : `${action.verb} ${formatCount(length)} matching`;
 }
@@ -124,7 +137,6 @@ function confirmEach(request, candidates) {
   const jobs = acceptedBy(action, candidates);
   const leftCount = candidates.length - jobs.length;
   const left = `${formatNumberOf(leftCount, "job")} ${action.left}`;
-  const batchId = newJobId();
   const remaining = new Set(jobs);
   let changedCount = 0;
 
@@ -139,16 +151,18 @@ function confirmEach(request, candidates) {
   };
   const applyTo = async (job) => {
     if (!dialog.open) return;
-    if (await action.apply(name, job, batchId)) changedCount += 1;
+    if (await action.apply(name, job)) changedCount += 1;
     remaining.delete(job);
     setText(progress, `${formatCount(jobs.length - remaining.size)} of ${formatCount(jobs.length)} done`);
   };
   const submit = async () => {
     let failure = null;
-    await mapLimited([...remaining], async (job) => {
-      if (failure !== null) return;
+    await mapLimited(lanesOf(action, remaining), async (lane) => {
       try {
-        await waitingOutLimits(() => applyTo(job));
+        for (const job of lane) {
+          if (failure !== null) return;
+          await waitingOutLimits(() => applyTo(job));
+        }
       } catch (error) {
         failure = error;
       }

@@ -2,12 +2,9 @@
 import { RequestError, UnreachableError } from "../../requests.js";
 import { findJob } from "../api.js";
 import { findQueueOf, parseRef } from "../refs.js";
-import { FinishedScan } from "../search/finished-scan.js";
 import { JobSearch } from "../search/job-search.js";
-import { equals } from "../search/query.js";
+import { RecordScan } from "../search/record-scan.js";
 
-/** The queue and its finished jobs may be on nodes whose clocks differ. */
-const CLOCK_SKEW_MS = 60_000;
 /** The record follows a moment after the job's end. So for a recent end, this many polls look for it again. */
 const REPEATS_MAX = 2;
 const RECENT_MS = 60_000;
@@ -23,8 +20,7 @@ export function openJobView({ name, ref, stream, redirect, render, signal }) {
 
   const resume = () => void search.run({ matches: 1 });
   const findRecord = (sinceMs) => {
-    const filter = { where: equals("ref", ref) };
-    search = new JobSearch(new FinishedScan({ stream, queue: name, filter, sinceMs: sinceMs - CLOCK_SKEW_MS }), render);
+    search = new JobSearch(new RecordScan({ stream, queue: name, ref, sinceMs, likelyEndMs: earliestEndMs() }), render);
     resume();
   };
   const load = async () => {

@@ -1,5 +1,6 @@
 /** The one box that finds jobs. Typing starts no search, because a search may read a whole backlog. */
 import { element } from "../../dom.js";
+import { makeConditionHint } from "../../search/filter.js";
 import { parseRef } from "../refs.js";
 
 /** `onSearch` gets the text. Returns `{ node, show(text) }`. */
@@ -25,15 +26,18 @@ export function makeSearchBox(onSearch) {
   });
   const [id, key, condition] = ["id:order-7", "key:alice", ".shop = 7"].map((example) => element("code", {}, example));
   const hint = element("p", { id: "search-hint", class: "hint" }, "Or try ", id, ", ", key, " or ", condition);
+  const conditionHint = makeConditionHint();
   const node = element(
     "form",
     { role: "search", class: "job-search", onsubmit },
     input,
     element("button", { type: "submit" }, "Search"),
     hint,
+    conditionHint.node,
   );
   const show = (text) => {
     input.value = text;
+    conditionHint.show(text);
   };
   return { node, show };
 }

@@ -6,8 +6,8 @@ import { PAGE_JOBS } from "./list-view.js";
 const OMISSION_LABELS = {
   not_json: "not JSON",
   too_large: "too large",
-  payload: "stored as a payload",
-  framed: "encoded with a schema",
+  payload: "a payload, or a body that was not kept",
+  framed: "binary",
   unreadable_field: "a field of another type",
   unreadable_value: "a field of another type",
 };

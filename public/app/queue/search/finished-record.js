@@ -2,7 +2,9 @@
 import { memberTextsOf } from "../exact-json.js";
 
 /** The members in which a user expects a text to be found. */
-const SEARCHED_MEMBERS = ["id", "outcome", "error", "body", "bodyText", "result"];
+const SEARCHED_MEMBERS = ["outcome", "error", "failedStep", "body", "bodyText", "result"];
+/** What was generated of an id, as in `src/services/queues/filters/searched-headers.ts`. */
+const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} )/;
 
 const textOf = (value) => (typeof value === "string" ? value : undefined);
 const countOf = (value) => (Number.isSafeInteger(value) && value >= 0 && value < 1e15 ? value : undefined);
@@ -23,6 +25,7 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
     ref: textOf(ending.ref),
     id: textOf(ending.id),
     error: textOf(ending.error),
+    failedStep: textOf(ending.failedStep),
     duplicateOf: textOf(ending.duplicateOf),
     parent: textOf(ending.parent),
     attempts: countOf(ending.attempts),
@@ -36,6 +39,7 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
     body: texts.get("body") ?? textOf(ending.bodyText),
     body_b64: textOf(ending.bodyBase64),
     isBodyOmitted: ending.bodyOmitted === true,
+    hasOutput: ending.output === true,
     resultJson: texts.get("result"),
     isResultOmitted: ending.resultOmitted === true,
   };
@@ -47,7 +51,8 @@ export function isAccidentalMatch({ key, headers = [], body: json }, text) {
   // The node also ignores escapes and Unicode's normal forms, so it finds more than this does.
   if (!hasText(json)) return false;
   const texts = memberTextsOf(json);
-  const parts = [key, ...headers.flatMap(({ name, value }) => [name, value]), ...SEARCHED_MEMBERS.map((name) => texts.get(name))];
+  const id = textOf(parseOrNull(texts.get("id")))?.replace(GENERATED_START, "");
+  const parts = [id, key, ...headers.flatMap(({ name, value }) => [name, value]), ...SEARCHED_MEMBERS.map((name) => texts.get(name))];
   return !parts.some(hasText);
 }
 

@@ -88,7 +88,7 @@ export class FinishedScan {
   async #searchWindow(window, signal) {
     const { stream, filter } = this.#options;
     const range = { since: timeParameter(window.sinceMs), until: this.#untilMs && timeParameter(this.#untilMs) };
-    const page = await searchPage(stream, { ...filter, where: this.#where, ...range, cursor: window.cursor }, signal);
+    const page = await searchPage(stream, { ...filter, of: "jobs", where: this.#where, ...range, cursor: window.cursor }, signal);
     for (const record of page.records) {
       const job = toFinishedJob(record);
       if (job === null || (filter.text && isAccidentalMatch(record, filter.text))) continue;

@@ -2,8 +2,8 @@
 import { isCondition } from "../../search/filter.js";
 
 const EXACT_TERM = /^(id|key|parent):\s*(\S.*)$/s;
-/** A quoted string, which is left alone, or the place where a condition's path starts. */
-const STRING_OR_PATH_START = /"(?:[^"\\]|\\.)*"|(^|\sand\s+)(?=[.[])/gi;
+/** A quoted string, which is left alone, or the place where a condition's path starts, as in `src/services/search/condition-parser.ts`. */
+const STRING_OR_PATH_START = /(?<=[.=<>~]\s*)"(?:[^"\\]|\\.)*"|((?:^|\sand\s|&&)\s*)(?=\.|\[\d+\])/gi;
 
 /** Returns the parameters for a list of jobs. A text also finds ids, because a job's id is one of its headers. */
 export function listFilterOf(query) {

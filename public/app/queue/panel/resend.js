@@ -1,0 +1,30 @@
+/** Chooses the finished jobs that a bulk resend takes. What it remembers of a match outlasts the dialog, and ends with the search. */
+import { parseRef } from "../refs.js";
+import { canSendAgain, newJobId, sendAgain } from "../sending.js";
+
+/** A send that has failed may still be stored, so its repeat has the same id. */
+const newIds = new WeakMap();
+const resent = new WeakSet();
+
+/** Returns the matches that are still to be sent, in the order in which they were first sent. */
+export function selectForResend(matches) {
+  // A dead job may have been redriven, and a duplicate has an original. Either would run twice.
+  const jobs = matches.filter((job) => canSendAgain(job) && job.outcome !== "dead" && job.outcome !== "duplicate").sort(bySending);
+  // A purge also takes the duplicates that the queue has not read yet. A cancel frees its id for the next job.
+  const originals = new Map();
+  for (const job of jobs) {
+    if (!originals.has(job.id) || originals.get(job.id).outcome === "cancelled") originals.set(job.id, job);
+  }
+  return jobs.filter((job) => (job.id === undefined || originals.get(job.id) === job) && !resent.has(job));
+}
+
+export async function resend(name, job) {
+  if (!newIds.has(job)) newIds.set(job, newJobId());
+  await sendAgain(name, job, newIds.get(job));
+  resent.add(job);
+}
+
+function bySending(left, right) {
+  const offsetOf = ({ ref = "" }) => parseRef(ref)?.offset ?? 0;
+  return left.timestamp - right.timestamp || offsetOf(left) - offsetOf(right);
+}

@@ -1,0 +1,42 @@
+/**
+ * Finds the latest record of one finished job. For an old job, it first searches the hour in which the job has probably ended, because a
+ * scan from the tail would read everything since.
+ */
+import { RequestError } from "../../requests.js";
+import { searchPage } from "../../search/api.js";
+import { timeParameter } from "../../streams-api.js";
+import { toFinishedJob } from "./finished-record.js";
+import { FinishedScan } from "./finished-scan.js";
+import { equals } from "./query.js";
+
+/** The queue and its finished jobs may be on nodes whose clocks differ. */
+const CLOCK_SKEW_MS = 60_000;
+const LIKELY_SPAN_MS = 3_600_000;
+
+export class RecordScan extends FinishedScan {
+  #stream;
+  /** The next request for that hour, or null if there is none. */
+  #request = null;
+
+  constructor({ stream, queue, ref, sinceMs, likelyEndMs }) {
+    const where = equals("ref", ref);
+    super({ stream, queue, filter: { where }, sinceMs: sinceMs - CLOCK_SKEW_MS });
+    this.#stream = stream;
+    const untilMs = likelyEndMs + LIKELY_SPAN_MS;
+    if (untilMs < Date.now()) this.#request = { where, since: timeParameter(likelyEndMs - CLOCK_SKEW_MS), until: timeParameter(untilMs) };
+  }
+
+  async next(signal) {
+    if (this.#request === null) return super.next(signal);
+    try {
+      const { records, next } = await searchPage(this.#stream, this.#request, signal);
+      this.#request = next === null ? null : { ...this.#request, cursor: next };
+      // A dead job may have been redriven, and have a later record.
+      return records.map(toFinishedJob).filter((job) => job !== null && job.outcome !== "dead");
+    } catch (error) {
+      if (!(error instanceof RequestError) || error.status !== 404) throw error;
+      this.isDone = true;
+      return [];
+    }
+  }
+}
