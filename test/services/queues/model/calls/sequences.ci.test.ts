@@ -16,6 +16,21 @@ const SEQUENCES = {
   ...Object.fromEntries(SAMPLE.map(({ name, steps }) => [name, steps])),
   "a parent that is cancelled during its sends cancels its children": [...START, sendChild("c"), ...onParent("cancel"), call("c")],
   "a running child whose record is gone is left to its worker": [...CALL, ...onChild("receive", "trim"), ...onParent("cancel")],
+  "a dead child loses its own children": [
+    ...CALL,
+    ...onChild("receive"),
+    sendChild("grandchild", { parent: "c" }),
+    { ...call("grandchild"), queue: "children", job: "c" },
+    ...onChild("reject"),
+    ...onParent("cancel"),
+  ],
+  "a child with a stranger's duplicate is spared": [
+    ...START,
+    sendChild("c", { id: "x" }),
+    call("c"),
+    sendChild("stranger", { id: "x", parent: undefined }),
+    ...onParent("crash", "cancel"),
+  ],
   "a dead parent gets its child's result after a crash": [...CALL, ...onParent("reject", "crash"), ...onChild("receive", "result")],
 };
 
