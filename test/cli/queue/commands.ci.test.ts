@@ -188,6 +188,22 @@ test("the stream of finished jobs is shown only while it is set", async () => {
   await client.queue("recorded").delete();
 });
 
+test("--finished-jobs does not take a word such as off or on for the name of a stream", async () => {
+  const queue = client.queue("switched");
+  await start("create switched");
+  for (const word of ["off", "False", "no", "0", "NONE"]) {
+    await start("set switched --finished-jobs /off");
+    expect(await queue.describe()).toMatchObject({ finishedJobs: "/off" });
+    await start(`set switched --finished-jobs ${word}`);
+    expect(await queue.describe()).toMatchObject({ finishedJobs: null });
+  }
+  for (const word of ["on", "True", "yes", "1", "default"]) {
+    expect((await start(`set switched --finished-jobs ${word}`)).errors).toContain(`"${word}" does not name a stream`);
+  }
+  expect(await queue.describe()).toMatchObject({ finishedJobs: null });
+  await queue.delete();
+});
+
 test("jobs show how they ended, and result tells a success without a result from a cancel", async () => {
   await start("create ends --history-max 10");
   const send = async (flags: string) => (await start(`send ends a --output ${flags}`)).output.trim();
