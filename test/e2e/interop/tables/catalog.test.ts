@@ -74,17 +74,23 @@ test("the guide to finished jobs leads from the setting to DuckDB", async () => 
   const output = await runInShell(commands.join(""), folder.path, node.url);
   expect(output.split("\n", 2).map((line) => `#> ${line.trim()}`)).toEqual(JOBS_GUIDE.match(/^#> .*/gm));
 
+  // A job that dies again after a redrive has two records, but is one job.
+  await runInShell("pico queue redrive orders; pico queue work orders --until-empty -- false", folder.path, node.url);
+  await eventually("the second death is in the stream", async () => (await readJobs()).length === 5);
+  await runInShell("pico topic flush /orders/finished", folder.path, node.url);
+  const latest = new Map((await readJobs()).map((job) => [job.body.order, job]));
+
   const query = /^```sql\n(.*?)^```$/ms.exec(JOBS_GUIDE)?.[1]?.replace("http://127.0.0.1:4437", node.url) ?? "";
   const rows = await run(["env", "TZ=UTC", await installReader("duckdb"), join(import.meta.dir, "query_catalog.py"), query]);
   // The jobs may have run around midnight.
-  const byDay = Map.groupBy(await readJobs(), ({ endedAtMs }) => new Date(endedAtMs).toISOString().split("T")[0]);
+  const byDay = Map.groupBy(latest.values(), ({ endedAtMs }) => new Date(endedAtMs).toISOString().split("T")[0]);
   const expected = Array.from(byDay, ([day, jobs]) => ({
     day,
     jobs: jobs.length,
     failure_rate: jobs.filter(({ body }) => body.order === 4711).length / jobs.length,
     p95_ms: Math.max(...jobs.map(({ startedAtMs, endedAtMs }) => endedAtMs - startedAtMs)),
   }));
-  expect(JSON.parse(rows)).toEqual(expected);
+  expect(JSON.parse(rows)).toEqual(expected.sort((left, right) => String(left.day).localeCompare(String(right.day))));
 });
 
 describeOnMinio("with a token, after a kill", (minio) => {
