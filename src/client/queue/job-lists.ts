@@ -14,7 +14,7 @@ export interface JobFilters {
   readonly id?: string;
   /** The whole key. */
   readonly key?: string;
-  /** Text in the key, a header or the body, in any case. */
+  /** Text in the key, a header, the body or the last error, in any case. */
   readonly text?: string;
   /** `name` or `name=value`. */
   readonly header?: string | readonly string[];

@@ -63,6 +63,39 @@ test("text finds the id and the unique name that a sender chose, but nothing tha
   expect(await find(queue, "text=child&header=pico-parent")).toEqual(["child"]);
 });
 
+test("text finds the last error while a job is delayed, ready, leased and dead", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  await queue.sendAll(["wanted", "other"]);
+  const [wanted, other] = await queue.receive();
+  await queue.settle({ retry: [{ receipt: wanted.receipt, error: "Card declined", delayMs: HOUR_MS }] });
+  expect(await find(queue, "state=delayed&text=card")).toEqual(["wanted"]);
+  await queue.call("POST", `/messages/${wanted.ref}/retry`);
+  expect(await find(queue, "state=ready&text=card")).toEqual(["wanted"]);
+  const [again] = await queue.receive();
+  expect(await find(queue, "state=leased&text=card")).toEqual(["wanted"]);
+  await queue.settle({
+    reject: [
+      { receipt: again.receipt, error: "Card expired" },
+      { receipt: other.receipt, error: "bad" },
+    ],
+  });
+  expect(await find(queue, "state=dead&text=expired")).toEqual(["wanted"]);
+  expect(bodiesOf((await queue.call("GET", "/dead?text=expired")).messages)).toEqual(["wanted"]);
+  expect(await find(queue, "state=dead&text=declined")).toEqual([]);
+});
+
+test("id finds an SQS MessageId, also beside a deduplication id", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  await queue.sendAll([
+    { body: "standard", headers: headersOf({ "sqs:id": "first" }) },
+    { body: "fifo", headers: headersOf({ "sqs:id": "second", "pico-message-id": "order-7" }) },
+  ]);
+  expect(await find(queue, "id=first")).toEqual(["standard"]);
+  expect(await find(queue, "id=second")).toEqual(["fifo"]);
+});
+
 test("id finds a job in a dead-letter queue and after each move, but not a job that has only inherited its headers", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } });
@@ -138,7 +171,7 @@ test("an empty or mistyped filter is refused", async () => {
   for (const [query, problem] of Object.entries(problems)) {
     for (const list of ["/messages", "/dead"]) expect(await queue.errorOf("GET", `${list}?${query}`)).toStartWith(`400 ${problem}`);
   }
-  expect(await queue.errorOf("GET", "/messages?state=done&id=a")).toMatch(/^400 .* finishedJobs/);
+  expect(await queue.errorOf("GET", "/messages?state=done&id=a")).toMatch(/^400 .* if the queue has .* finishedJobs.* pico queue jobs/);
 });
 
 test("a token needs view, and pays for the jobs that do not match", async () => {

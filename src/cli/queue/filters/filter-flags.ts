@@ -12,7 +12,7 @@ import { shellQuote } from "../../framework/shell-quote.ts";
 export const JOB_FILTER_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--id", "ID", "only jobs that were sent with this id", null),
   defineCallFlag("--key", "KEY", "only jobs with this key", null),
-  defineCallFlag("--text", "TEXT", "only jobs with this text in the key, a header or the body, in any case", null),
+  defineCallFlag("--text", "TEXT", "only jobs with this text in the key, a header, the body or the last error, in any case", null),
   defineCallFlag("--header", "NAME[=VALUE]", "only jobs with this header", null),
   defineCallFlag("--where", "CONDITION", "only jobs whose JSON body has such a field, as in '.order = 4711'", null),
 ].map((flag) => ({ ...flag, isRepeatable: true }));

@@ -12,7 +12,7 @@ import type { Account } from "../../auth/account.ts";
 import { addOmissions, OMISSION_REASONS, type OmissionCounts } from "../../search/omissions.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { SentMessage } from "../queue-service.ts";
-import type { JobFilter, JobVerdict } from "./job-filter.ts";
+import type { FilteredJob, JobFilter, JobVerdict } from "./job-filter.ts";
 
 /** A request fetches no further page once it has reached one of these, or its matches have `MATCH_BYTES`. */
 const REQUEST_MS = 250;
@@ -46,7 +46,7 @@ interface FilterRequest {
   readonly signal: AbortSignal;
 }
 
-export async function filterList<Item extends SentMessage>(
+export async function filterList<Item extends FilteredJob>(
   { clock, work }: { readonly clock: Pick<Clock, "monotonicMs">; readonly work: WorkQueue },
   fetchPage: FetchPage<Item>,
   { filter, cursor, limit, account, signal }: FilterRequest,

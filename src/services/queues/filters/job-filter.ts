@@ -1,5 +1,4 @@
 /** Decides whether a job matches the filters of a list, which are those of a search and the job's id. */
-import type { StoredRecord } from "../../../engine/records/record.ts";
 import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { RecordDecoder } from "../../schemas/record-decoder.ts";
@@ -24,8 +23,12 @@ export interface JobFilterTerms extends FilterTerms {
 /** A reason means that the job could not be read, and so might have matched. */
 export type JobVerdict = "match" | "mismatch" | OmissionReason;
 
+export interface FilteredJob extends SentMessage {
+  readonly error: string | null;
+}
+
 /** Returns a verdict for each job. */
-export type JobFilter = (jobs: readonly SentMessage[]) => Job<JobVerdict[]>;
+export type JobFilter = (jobs: readonly FilteredJob[]) => Job<JobVerdict[]>;
 
 /** `decoder` is that of the queue's source. Throws `bad_request`. */
 export function compileJobFilter(terms: JobFilterTerms, decoder: RecordDecoder | null): JobFilter {
@@ -35,20 +38,20 @@ export function compileJobFilter(terms: JobFilterTerms, decoder: RecordDecoder |
   const needsTypes = pathsOf(terms).some(isTypePath);
   let stepBytes = 0;
 
-  function* verdictOf(record: StoredRecord): Job<JobVerdict> {
+  function* verdictOf({ record, error }: FilteredJob): Job<JobVerdict> {
     if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
     const decoded = decodeForFilter(record, decoder, needsTypes);
-    stepBytes += sizeOf(record) + decoded.decodedBytes;
-    const result = yield* filter(terms.text === undefined ? decoded : { ...decoded, searchedHeaders: searchedHeadersOf(record) });
+    stepBytes += sizeOf(record) + decoded.decodedBytes + (error?.length ?? 0);
+    const result = yield* filter(terms.text === undefined ? decoded : { ...decoded, searchedHeaders: searchedHeadersOf(record, error) });
     if (result === "match") return result;
     return omissionOf({ ...decoded, isPayload: record.isReference === true }, result) ?? "mismatch";
   }
 
   return function* (jobs) {
     const verdicts: JobVerdict[] = [];
-    for (const { record } of jobs) {
-      const hasId = terms.id === undefined || hasMessageId(record, terms.id);
-      verdicts.push(hasId ? yield* verdictOf(record) : "mismatch");
+    for (const job of jobs) {
+      const hasId = terms.id === undefined || hasMessageId(job.record, terms.id);
+      verdicts.push(hasId ? yield* verdictOf(job) : "mismatch");
       stepBytes += JOB_COST_BYTES;
       if (stepBytes >= STEP_BYTES) {
         stepBytes = 0;

@@ -15,11 +15,13 @@ const NAME_HEADERS: ReadonlySet<string> = new Set([
 /** What was generated of the id of a moved job, a schedule's job or a child. */
 const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} )/;
 
-export function searchedHeadersOf({ headers }: NewRecord): RecordHeader[] {
-  return headers.flatMap(({ name, value }) => {
+/** The job's last error is searched like a header without a name. */
+export function searchedHeadersOf({ headers }: NewRecord, error: string | null = null): RecordHeader[] {
+  const chosen = headers.flatMap(({ name, value }) => {
     if (isUserHeader(name)) return [{ name, value }];
     if (!NAME_HEADERS.has(name) || value === null) return [];
     const [generated = ""] = GENERATED_START.exec(Buffer.from(value).toString()) ?? [];
     return [{ name: "", value: value.subarray(generated.length) }];
   });
+  return error === null ? chosen : [...chosen, { name: "", value: Buffer.from(error) }];
 }

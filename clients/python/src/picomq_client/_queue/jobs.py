@@ -78,7 +78,7 @@ class JobMethods(QueueBase, Generic[Body]):
             page_size: The most jobs that one request fetches, 100 by default and at most 1,000.
             id: The `id` that the job was sent with.
             key: The whole key.
-            text: Text in the key, a header or the body, in any case.
+            text: Text in the key, a header, the body or the last error, in any case.
             header: `name` or `name=value`, or a list of them.
             where: A condition on the JSON body, such as `.order = 4711`, or a list of them.
             on_skipped: Called with the last page of each state, once for each reason why the filters could not read some jobs. By

@@ -2,8 +2,8 @@
 import { Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../../lib/errors.ts";
 import { type FetchPage, filterList } from "../../../../services/queues/filters/filtered-list.ts";
-import { compileJobFilter, type JobFilterTerms } from "../../../../services/queues/filters/job-filter.ts";
-import type { JobService, SentMessage } from "../../../../services/queues/queue-service.ts";
+import { compileJobFilter, type FilteredJob, type JobFilterTerms } from "../../../../services/queues/filters/job-filter.ts";
+import type { JobService } from "../../../../services/queues/queue-service.ts";
 import { listOmissions } from "../../../../services/search/omissions.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import { Count } from "../../../../wire/schemas/parts.ts";
@@ -13,7 +13,11 @@ import type { Call } from "../framework/call.ts";
 import type { QueryValues } from "../framework/parameters.ts";
 import { Omission, SEARCH_FILTERS } from "../framework/search-filters.ts";
 
-export const JOB_FILTERS = { id: { description: "The id that the job was sent with.", schema: t.String() }, ...SEARCH_FILTERS };
+export const JOB_FILTERS = {
+  id: { description: "The id that the job was sent with, or its SQS `MessageId`.", schema: t.String() },
+  ...SEARCH_FILTERS,
+  text: { description: "Text in the key, a header, the body or the last error, in any case.", schema: t.String() },
+};
 
 export const FILTER_FIELDS = {
   filtered: t.Optional(t.Boolean({ description: "The filters were applied. A server up to 0.6.0 ignores them, and lists every job" })),
@@ -53,7 +57,7 @@ function rejectIgnoredParameters({ exchange, query }: ListCall): void {
 }
 
 /** Returns the page that the request asks for, with or without filters, and the other members of the response. */
-export async function readList<Item extends SentMessage>(
+export async function readList<Item extends FilteredJob>(
   call: ListCall,
   jobs: JobService,
   limit: number,
