@@ -4,6 +4,7 @@
  * A redrive has two forms:
  * - *In place*, the queue delivers the jobs from their letters. It appends nothing to the source, which other readers may share.
  * - A *move* appends a copy of each letter to the source. It is used if the queue has a dead-letter queue, and `allowsMoves` is true.
+ *   A child job is not moved, because its parent knows only its first reference.
  *
  * Each letter that is taken is also *withdrawn* from the dead-letter queue, if there is one, so that its workers do not get it. The two
  * queues cannot change in one write. So a redrive withdraws a letter only once its job is durable again: an interruption then leaves the
@@ -18,7 +19,7 @@ import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import { fromDeadLetter, messageIdOf, toRedriven, wantsOutput } from "../message-format.ts";
+import { fromDeadLetter, messageIdOf, parentOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { isRedriving } from "../state/cursors.ts";
@@ -116,8 +117,9 @@ export class LetterTaker {
     const holder = await reader.findDeadLetterQueue();
     if (action === "redrive") await mark.ensure();
     if (!isListed(await reader.statusOf({ streamId, offset })) || !ledger.has(streamId, offset)) return false;
-    if (holder?.allowsMoves !== true) state.marks.requireRoom(streamId);
-    if (isInPlace(action, holder)) {
+    const isInPlace = action === "redrive" && (holder?.allowsMoves !== true || isChild(letter));
+    if (isInPlace || holder?.allowsMoves !== true) state.marks.requireRoom(streamId);
+    if (isInPlace) {
       ledger.remove(streamId, [offset]);
       this.deps.intake.takeNow(streamId, letter);
       ledger.noteTaken(1);
@@ -151,9 +153,13 @@ export class LetterTaker {
   async #takePages(action: Action, holder: DeadLetterQueue, tails: Tails): Promise<TakenCounts> {
     let taken = 0;
     let left = 0;
-    if (isInPlace(action, holder)) for (const streamId of tails.keys()) await this.#withdrawRedriven(holder, streamId);
+    let hasMetChild = false;
+    if (action === "redrive") for (const streamId of tails.keys()) await this.#withdrawRedriven(holder, streamId);
     for await (const page of this.deps.reader.pages(holder, tails)) {
-      if (isInPlace(action, holder)) {
+      left += page.unknown.length;
+      hasMetChild ||= page.listed.some(isChild);
+      // The cursor takes all letters that it passes, so none may be left. Moves after that would each need one of the limited marks.
+      if (action === "redrive" && (!holder.allowsMoves || (hasMetChild && left === 0))) {
         await this.#redriveInPlace(holder, page);
         taken += page.listed.length;
       } else {
@@ -161,7 +167,6 @@ export class LetterTaker {
         await this.#moveOrDrop(action, holder, page);
         taken += this.#endLetters(action, page);
       }
-      left += page.unknown.length;
     }
     // The caller lowers the count of letters. That must not share a record with new marks, or `lost-letters.ts` would conclude after a
     // restore that only a single letter was taken.
@@ -289,8 +294,8 @@ export class LetterTaker {
   }
 }
 
-function isInPlace(action: Action, holder: DeadLetterQueue | null): boolean {
-  return action === "redrive" && holder?.allowsMoves !== true;
+function isChild(letter: StoredRecord): boolean {
+  return parentOf(fromDeadLetter(letter).record) !== null;
 }
 
 function offsetsOf(items: Iterable<{ readonly offset: number }>): number[] {

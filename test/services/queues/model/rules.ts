@@ -258,10 +258,10 @@ export class QueueModel {
   /** Returns the number of dead letters. */
   redrive() {
     // It also withdraws the letters of the jobs that already run from them.
-    if (!this.movesLetters) for (const job of this.unfinished) this.#takeFromDeadLetterQueue(job, job.record);
+    for (const job of this.unfinished) this.#takeFromDeadLetterQueue(job, job.record);
     this.#forgetFinishedLetters();
     const dead = this.inState("dead").sort((left, right) => left.letter.offset - right.letter.offset);
-    for (const job of dead) this.#redrive(job);
+    for (const job of dead) this.#redrive(job, dead);
     return dead.length;
   }
 
@@ -325,9 +325,10 @@ export class QueueModel {
     else if (copy?.state === "leased") copy.isWithdrawn = true;
   }
 
-  #redrive(job) {
+  /** A child is not moved, and neither are the other letters of its page. */
+  #redrive(job, page = [job]) {
     this.#takeFromDeadLetterQueue(job);
-    if (this.movesLetters) {
+    if (this.movesLetters && page.every(({ origin }) => origin.headers["pico-parent"] === undefined)) {
       this.world.expectRecord(this.settings.source, job.origin.body);
       this.#end(job, "moved");
       return;
