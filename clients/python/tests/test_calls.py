@@ -2,9 +2,11 @@
 
 import asyncio
 import contextvars
+import json
 import threading
 
 import pytest
+import urllib3
 
 from picomq_client import CallStep, ChildCounts, Client, JobError, NewJob, PicoError
 from picomq_client._worker.handling import Handling
@@ -167,16 +169,14 @@ def test_a_refused_send_uses_up_the_attempts_and_a_redrive_goes_on_from_it(queue
 
 def test_the_children_that_a_cancelled_task_has_sent_end_with_their_parent(queue, parent, children, intercept_sends):
     sending = threading.Event()
-    cancelled = threading.Event()
 
     async def handler(job):
+        intercept_sends(lambda _, send: sending.set() or (wait_until(job._open_steps().is_draining) and send()))
         task = asyncio.create_task(job.call_each_async("each", children, LARGE_VALUES))
         await asyncio.to_thread(sending.wait)
         task.cancel()
         await asyncio.wait([task])
-        cancelled.set()
 
-    intercept_sends(lambda _, send: sending.set() or (cancelled.wait() and send()))
     deliver(queue, handler)
     assert wait_until(lambda: [child.outcome for child in children.jobs(state="done")]) == ["cancelled"]
     assert children.describe().ready == 0
@@ -204,6 +204,112 @@ def test_a_child_with_a_stand_in_reference_is_sent_again(queue, parent, children
     run_children(parent, children)
     deliver(queue, handler)
     assert (parent.result(0), children.describe().succeeded) == ([1, 2], 2)
+
+
+def test_a_call_that_has_won_its_race_stays_the_winner_after_a_redrive(queue, parent, children):
+    async def handler(job):
+        return await race(job.call_async("bill", children, 7), job.sleep_async("limit", 3600))
+
+    deliver(queue, handler)
+    run_children(parent, children, fail)
+    queue.work(handler, until_empty=True)
+    children.redrive()
+    queue.redrive()
+    deliver(queue, handler)
+    parent.retry()
+    deliver(queue, handler)
+    assert parent.describe().state == "delayed"
+    assert parent.steps()[-1].type == "elapsed"
+    run_children(parent, children)
+    deliver(queue, handler)
+    assert parent.result(0) == 7
+
+
+def test_a_parent_hears_that_its_redriven_child_has_succeeded_even_if_the_result_is_gone(node, queue, parent, children):
+    def handler(job):
+        return job.call("bill", children, 7)
+
+    deliver(queue, handler)
+    run_children(parent, children, fail)
+    queue.work(handler, until_empty=True)
+    children.redrive()
+    url = f"{node.url}/_sys/queues/{children.name}"
+    with urllib3.PoolManager() as http:
+        [child] = json.loads(http.request("POST", f"{url}/receive", body='{"waitMs": 20000}').data)["messages"]
+        http.request("POST", f"{url}/settle", body=json.dumps({"ack": [child["receipt"]]}))
+    queue.redrive()
+    queue.work(handler, until_empty=True)
+    assert "Do not send it again" in parent.describe().error
+
+
+def test_children_that_no_record_lists_are_cancelled_although_the_timeout_wins_at_once(queue, parent, children):
+    async def handler(job):
+        await race(job.sleep_async("limit", 0), job.call_each_async("each", children, LARGE_VALUES))
+
+    def crash(job):
+        job.sleep("limit", 0)
+        for record in job._encoder("each", children, LARGE_VALUES, NewJob(None))().records:
+            children._sender.send(children.name, [record])
+        fail(job)
+
+    deliver(queue, crash)
+    assert children.describe().ready == 3
+    deliver(queue, handler)
+    wait_until(lambda: children.describe().ready == 0)
+
+
+def test_a_child_that_was_sent_after_a_failed_one_is_not_sent_again(queue, parent, children, intercept_sends):
+    def handler(job):
+        return job.call_each("each", children, [1, 2])
+
+    children.update_settings(deduplication=0)
+    intercept_sends(lambda records, send: ["x-0-0-1", send()[1]] if len(records) == 2 else fail(None))
+    deliver(queue, handler)
+    intercept_sends(lambda _, send: send())
+    deliver(queue, handler)
+    assert [child.message.json() for child in children.jobs()].count(2) == 1
+    run_children(parent, children)
+    deliver(queue, handler)
+    assert parent.result(0) == [1, 2]
+
+
+def test_a_cancelled_task_sends_all_its_children_while_the_handler_goes_on(queue, parent, children, intercept_sends):
+    cancelled = threading.Event()
+
+    async def handler(job):
+        await race(job.call_each_async("each", children, LARGE_VALUES), job.sleep_async("limit", 0))
+        await asyncio.sleep(0)
+        cancelled.set()
+        await job.wait_for_async("end")
+
+    intercept_sends(lambda _, send: cancelled.wait() and send())
+    deliver(queue, handler)
+    assert (call_names(parent), children.describe().ready) == (["each"], 3)
+
+
+def test_a_call_without_await_gets_a_warning(queue, parent, children, intercept_sends, caplog):
+    tasks = []
+
+    async def handler(job):
+        intercept_sends(lambda _, send: wait_until(job._open_steps().is_draining) and send())
+        tasks.append(asyncio.create_task(job.call_async("bill", children, 1)))
+        await asyncio.sleep(0)
+
+    deliver(queue, handler)
+    assert "await each call" in caplog.text
+
+
+def test_a_replay_does_not_encode_the_children_of_a_stored_call(node, queue, parent, children):
+    injected = []
+
+    def handler(job):
+        return job.call_each("each", traced.queue(children.name), job.step("list", lambda: [1, 2]))
+
+    with Client(node.url, inject=injected.append) as traced:
+        deliver(queue, handler)
+        run_children(parent, children)
+        deliver(queue, handler)
+    assert (parent.result(0), len(injected)) == ([1, 2], 2)
 
 
 def refuse_calls(monkeypatch, code):
@@ -235,7 +341,7 @@ def test_an_upgrade_snoozes_the_job_and_sends_no_child(queue, parent, children, 
 def test_a_mistake_makes_a_dead_letter_and_sends_no_child(node, queue, parent, children):
     for target, values, problem in [
         (children.name, [1], "in place of a queue"),
-        (Client(f"{node.url}/other").queue(children.name), [1], "get both queues from one client"),
+        (Client(f"{node.url}/other").queue(children.name), [1], "get both queues from one client, even if both URLs lead"),
         (children, "text", "pass a list of values"),
         (children, {1, 2}, "in a set"),
         (children, [1, NewJob(2, delay=-1)], "its child 1"),

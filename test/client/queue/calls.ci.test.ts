@@ -120,20 +120,6 @@ describe("results", () => {
     expect(await scene.job.result()).toBe(1001);
   });
 
-  test("a child keeps its parent in a dead-letter queue, and after its move back", async () => {
-    await using scene = await CallScene.withParent();
-    const failed = scene.client.queue("failed");
-    await failed.create();
-    await scene.children.updateSettings({ deadLetters: "/failed" });
-    await scene.deliver((message) => message.call("bill", scene.children, 1));
-    await scene.runChildren(fail);
-    await eventually(async () => (await failed.describe()).ready === 1);
-    await scene.children.redrive();
-    const [moved] = await scene.waitingChildren();
-    expect(moved.message.firstRef).not.toBe(moved.ref);
-    expect(moved.parent).toBe((await scene.job.describe()).ref);
-  });
-
   test("a child gets the trace, and does not pass its parent on", async () => {
     await using scene = await CallScene.withParent({}, { id: "order-7", headers: [{ name: "tenant", value: "acme" }] });
     const tracing = { inject: (headers) => Object.assign(headers, { traceparent: "span" }) };
@@ -158,7 +144,7 @@ describe("interrupted sends", () => {
     scene.interceptSends((_, send) => send());
     await scene.job.retry();
     await scene.deliver(handler);
-    expect(await scene.callNames()).toEqual(["each (partial 1)", "each"]);
+    expect(await scene.callNames()).toEqual(["each (partial 2)", "each"]);
     await scene.runChildren((child) => scene.does(child.json())());
     await scene.deliver(handler);
     expect((await scene.job.result()).map(({ value }) => value)).toEqual(["first", "bad", "last"]);
@@ -247,7 +233,7 @@ describe("refused calls", () => {
     const elsewhere = new PicoClient({ url: `${scene.node.url}/other` }).queue("children");
     for (const [queue, jobs, problem] of [
       ["children", jobsOf(1), "in place of a queue"],
-      [elsewhere, jobsOf(1), "get both queues from one client"],
+      [elsewhere, jobsOf(1), "get both queues from one client, even if both URLs lead to the same server"],
       [children, new Set(), "in place of its children"],
       [children, [{ value: 1 }, { file: 2 }], "its child 1: it has no value"],
       [children, [{ value: 1 }, { value: 2, delayMs: -1 }], "its child 1: invalid delayMs"],

@@ -3,14 +3,14 @@
  * job, so none of these may change.
  *
  * - `resize` lists all children.
- * - `resize (partial 17)` comes before it if the sends were interrupted. It lists the first 17 children, and then any others that were sent.
+ * - `resize (partial 17)` comes before it if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
  * - `resize (redriven 1)` comes after it, and lists the dead children that have been redriven.
  */
 import { PermanentError } from "../core/message.ts";
 
 /** Leaves room for a suffix within the limit of a step's name, and keeps a default id within the limit of ids. */
 const CALL_NAME_CHARACTERS_MAX = 240;
-const WITH_SUFFIX = /^(.+) \((partial|redriven) (\d+)\)$/s;
+const WITH_SUFFIX = /^(.+) \((partial|redriven) \d+\)$/s;
 
 export type CallSuffix = "partial" | "redriven";
 
@@ -19,9 +19,9 @@ export function withSuffix(name: string, suffix: CallSuffix, count: number): str
 }
 
 /** Returns null for a name that a handler has chosen. */
-export function parseSuffix(recordName: string): { readonly name: string; readonly suffix: CallSuffix; readonly count: number } | null {
-  const [, name, suffix, count] = WITH_SUFFIX.exec(recordName) ?? [];
-  return name === undefined ? null : { name, suffix: suffix as CallSuffix, count: Number(count) };
+export function parseSuffix(recordName: string): { readonly name: string; readonly suffix: CallSuffix } | null {
+  const [, name, suffix] = WITH_SUFFIX.exec(recordName) ?? [];
+  return name === undefined ? null : { name, suffix: suffix as CallSuffix };
 }
 
 export function defaultChildId(parentRef: string, name: string, index: number): string {

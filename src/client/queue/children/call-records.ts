@@ -13,13 +13,13 @@ interface Round {
 
 export class CallRecords {
   readonly #rounds = new Map<string, Round>();
-  readonly #sentRefs = new Map<string, readonly string[]>();
+  readonly #sentRefs = new Map<string, Map<number, string>>();
   readonly #resultsByRef = new Map<string, JobEnd>();
 
   /** `place` is the record's index among all of the job's. */
   add(record: JobCallStep, place: number): void {
     const round = this.#rounds.get(record.name);
-    if (record.type === "call" && round === undefined) this.#addRound(record.name, record.value.refs);
+    if (record.type === "call" && round === undefined) this.#addRound(record.name, record.value.refs, record.value.indexes);
     if (record.type !== "ended" || round === undefined) return;
     const { index, end } = record.value;
     const ref = round.refs[index];
@@ -30,11 +30,13 @@ export class CallRecords {
     if (round.endsByIndex.size === round.refs.length) round.place = place;
   }
 
-  #addRound(recordName: string, refs: readonly string[]): void {
+  #addRound(recordName: string, refs: readonly string[], indexes: readonly number[] = []): void {
     this.#rounds.set(recordName, { refs, endsByIndex: new Map(), place: null });
     const parsed = parseSuffix(recordName);
-    if (parsed?.suffix !== "partial" || parsed.count < (this.sentRefsOf(parsed.name)?.length ?? 0)) return;
-    this.#sentRefs.set(parsed.name, refs.slice(0, parsed.count));
+    if (parsed?.suffix !== "partial") return;
+    const sent = this.#sentRefs.get(parsed.name) ?? new Map<number, string>();
+    for (const [position, ref] of refs.entries()) sent.set(indexes[position] ?? position, ref);
+    this.#sentRefs.set(parsed.name, sent);
   }
 
   /** Returns the references of all children, or undefined if the call is not stored. */
@@ -42,14 +44,22 @@ export class CallRecords {
     return this.#rounds.get(name)?.refs;
   }
 
-  /** Returns the references of the first children, up to one that was not sent. Undefined unless the sends were interrupted. */
-  sentRefsOf(name: string): readonly string[] | undefined {
-    return this.#sentRefs.get(name);
+  /** Returns the references in the call's partial records, by the indexes of their children. */
+  sentRefsOf(name: string): ReadonlyMap<number, string> {
+    return this.#sentRefs.get(name) ?? new Map();
   }
 
-  /** Returns the place of the call's result, or null while it waits for a child. */
+  /**
+   * Returns the place of the call's result, or null until each child has had an end. A redrive does not change it, because the call would
+   * then lose a race that it has won.
+   */
   placeOf(name: string): number | null {
-    return this.#roundsOf(name).at(-1)?.place ?? null;
+    return this.#rounds.get(name)?.place ?? null;
+  }
+
+  /** Whether all children have ended, including the redriven ones. */
+  hasEnded(name: string): boolean {
+    return (this.#roundsOf(name).at(-1)?.place ?? null) !== null;
   }
 
   nextRoundName(name: string): string {

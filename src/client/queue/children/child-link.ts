@@ -22,5 +22,6 @@ export function linkOf(name: string, queue: unknown, workerUrl: string): ChildLi
   const link = (queue as { linkForChildren?(): ChildLink } | null | undefined)?.linkForChildren?.();
   if (link === undefined) throw mistakeInCall(name, `has ${describeValue(queue)} in place of a queue; pass client.queue(name)`);
   if (link.url === workerUrl) return link;
-  throw mistakeInCall(name, `has a queue at ${link.url}, but its job is at ${workerUrl}; get both queues from one client`);
+  const remedy = "get both queues from one client, even if both URLs lead to the same server or cluster, and then redrive the job";
+  throw mistakeInCall(name, `has a queue at ${link.url}, but its job is at ${workerUrl}; ${remedy}`);
 }

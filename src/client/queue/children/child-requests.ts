@@ -11,47 +11,47 @@ const SENDS_PER_CHILD_MAX = 3;
 const CONCURRENT_LOOKUPS_MAX = 16;
 
 export interface SentChildren {
-  /** The references of the children before the first that was not sent. */
   readonly refs: readonly string[];
-  /** Those of later children, which were sent together with one that failed. */
-  readonly laterRefs: readonly string[];
+  /** The index of each of those children, in ascending order. A failed send can leave a gap. */
+  readonly indexes: readonly number[];
   readonly failure: { readonly reason: unknown } | null;
 }
 
 /**
- * Sends the children that follow `earlierRefs`, about one request's worth at a time, until one fails or `isWanted` returns false. A send in
+ * Sends the children not in `earlierRefs`, about one request's worth at a time, until one fails or `isWanted` returns false. A send in
  * flight is never aborted, because a child whose reference is unknown cannot be cancelled. It never rejects.
  */
 export async function sendChildren(
   link: ChildLink,
   records: readonly NewRecord[],
-  earlierRefs: readonly string[] | undefined,
+  earlierRefs: ReadonlyMap<number, string>,
   isWanted: () => boolean,
 ): Promise<SentChildren> {
-  const refs = [...(earlierRefs ?? [])];
-  const laterRefs: string[] = [];
+  const refsByIndex = new Map(earlierRefs);
+  const unsent = records.flatMap((record, index) => (earlierRefs.has(index) ? [] : { index, record }));
   let failure: SentChildren["failure"] = null;
-  while (refs.length < records.length && failure === null && isWanted()) {
-    // The child at which an earlier delivery stopped goes alone. If it fails again, there is nothing new to store, and the attempt counts.
-    const countMax = refs.length === earlierRefs?.length ? 1 : PRODUCER_BATCH_RECORDS;
-    const batch = withinBatchBytes(records.slice(refs.length, refs.length + countMax));
-    for (const outcome of await Promise.allSettled(batch.map((record) => sendChild(link, record)))) {
-      if (outcome.status === "rejected") failure ??= outcome;
-      else if (failure === null) refs.push(outcome.value);
-      else laterRefs.push(outcome.value);
-    }
+  // The child at which an earlier delivery stopped goes alone. If it fails again, there is nothing new to store, and the attempt counts.
+  let countMax = earlierRefs.size > 0 ? 1 : PRODUCER_BATCH_RECORDS;
+  while (unsent.length > 0 && failure === null && isWanted()) {
+    const batch = unsent.splice(0, countWithinBatchBytes(unsent.slice(0, countMax).map(({ record }) => record)));
+    const outcomes = await Promise.allSettled(
+      batch.map(async ({ index, record }) => refsByIndex.set(index, await sendChild(link, record))),
+    );
+    failure = outcomes.find((outcome) => outcome.status === "rejected") ?? null;
+    countMax = PRODUCER_BATCH_RECORDS;
   }
-  return { refs, laterRefs, failure };
+  const sent = [...refsByIndex].sort(([left], [right]) => left - right);
+  return { refs: sent.map(([, ref]) => ref), indexes: sent.map(([index]) => index), failure };
 }
 
-/** Returns at least the first record. */
-function withinBatchBytes(records: readonly NewRecord[]): readonly NewRecord[] {
+/** The first record always counts. */
+function countWithinBatchBytes(records: readonly NewRecord[]): number {
   let sizeBytes = 0;
   for (const [index, { body }] of records.entries()) {
     sizeBytes += body?.length ?? 0;
-    if (index > 0 && sizeBytes > PRODUCER_BATCH_BYTES) return records.slice(0, index);
+    if (index > 0 && sizeBytes > PRODUCER_BATCH_BYTES) return index;
   }
-  return records;
+  return records.length;
 }
 
 /** After a lost response, a send may return a stand-in reference. The child is then sent again, since a duplicate's reference leads to it. */
@@ -64,15 +64,15 @@ async function sendChild(link: ChildLink, record: NewRecord): Promise<string> {
 }
 
 /**
- * Returns those of these dead children that are open again or have succeeded. It reads their outputs, as the server does, so that the two
- * agree. `beforeEach` may throw to end the search.
+ * Returns those of these dead children that are open again or may have succeeded. It reads their outputs, as the server does, so that the
+ * two agree. `beforeEach` may throw to end the search.
  */
 export async function findRedriven({ routes }: ChildLink, refs: readonly string[], beforeEach: () => void): Promise<string[]> {
   const isRedriven = await mapConcurrently(refs, CONCURRENT_LOOKUPS_MAX, async (ref) => {
     beforeEach();
     try {
       const { end } = await routes.repeat("GET", `/messages/${ref}/output?waitMs=0`, undefined);
-      return end === undefined || (end as JobEnd).type === "result";
+      return end === undefined || mayHaveSucceeded(end as JobEnd);
     } catch (error) {
       // The queue has been deleted, or no longer knows the job.
       if (isStreamError(error, "not_found") || isStreamError(error, "bad_request")) return false;
@@ -80,4 +80,9 @@ export async function findRedriven({ routes }: ChildLink, refs: readonly string[
     }
   });
   return refs.filter((_, index) => isRedriven[index]);
+}
+
+/** A result expires. The parent must not report the old death then, or somebody would have the work done again. */
+function mayHaveSucceeded(end: JobEnd): boolean {
+  return end.type === "result" || (end.type === "removed" && (end.outcome === undefined || end.outcome === "succeeded"));
 }

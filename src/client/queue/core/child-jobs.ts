@@ -32,6 +32,9 @@ export type JobCallStep = {
   /** When it was stored, in milliseconds since 1970. */
   readonly atMs: number;
 } & (
-  | { readonly type: "call"; readonly value: { readonly queue: string; readonly refs: readonly string[] } }
+  | {
+      readonly type: "call";
+      readonly value: { readonly queue: string; readonly refs: readonly string[]; readonly indexes?: readonly number[] };
+    }
   | { readonly type: "ended"; readonly value: { readonly index: number; readonly end: JobEnd } }
 );

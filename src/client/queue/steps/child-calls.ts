@@ -5,6 +5,7 @@
  * - No child is sent before the server has agreed to store a call for that queue, or without room for the record.
  * - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only
  *   the children that it finds there.
+ * - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
  * - A dead child that has been redriven is awaited again, unless a record may depend on its death.
  * - A delivery that gets no further stores nothing, because a record gives the job its attempts back.
  */
@@ -47,6 +48,7 @@ export interface CallHost {
   readonly records: StepRecords;
   requireRunning(): void;
   isLeaseConfirmed(): boolean;
+  isSucceeding(): boolean;
   reserveRoom(call: StepCall): boolean;
   store(call: StepCall, step: NewStep): Promise<KnownStep>;
   park(call: StepCall): Promise<void>;
@@ -97,14 +99,13 @@ export class ChildCalls {
   async #run(call: StepCall, link: ChildLink, children: readonly NewRecord[], count: number): Promise<StepResult> {
     const { records } = this.host;
     const { name } = call;
-    call.hasChildren = true;
     this.#requireSameCount(name, count);
     if (records.find("call", name) === undefined) await this.#start(call, link, children);
     else await this.#addRoundIfRedriven(call, link);
     for (;;) {
       const start = records.find("call", name);
       const place = records.children.placeOf(name);
-      if (start !== undefined && place !== null) {
+      if (start !== undefined && place !== null && records.children.hasEnded(name)) {
         return { start, place, value: records.children.endsOf(name).map(({ end }) => toSettled(end)) };
       }
       // If the sends were cut short, the call is not stored, and this throws the reason.
@@ -117,7 +118,7 @@ export class ChildCalls {
     const { records } = this.host;
     const value = records.find("value", name)?.value;
     const wasEmpty = Array.isArray(value) && value.length === 0;
-    const sentCount = records.children.sentRefsOf(name)?.length ?? 0;
+    const sentCount = Math.max(-1, ...records.children.sentRefsOf(name).keys()) + 1;
     const earlierCount = records.children.refsOf(name)?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
     if (earlierCount === count) return;
     throw mistakeInCall(name, `has ${count} children, but an earlier delivery has sent ${earlierCount}; compute the list in a step`);
@@ -129,7 +130,7 @@ export class ChildCalls {
     if (this.deps.checkedQueues.get(link.routes.queue) !== "accepted") await permanentIfRefused(name, this.#check(name, link));
     else if (!host.isLeaseConfirmed()) await permanentIfRefused(name, host.log.read());
     if (host.records.find("call", name) !== undefined) return;
-    host.requireRunning();
+    if (!this.#mustCompleteSends) host.requireRunning();
     if (!host.reserveRoom(call)) throw noRoomFor(name);
     const sending = this.#sendAndStore(call, link, children);
     this.#sendings.add(sending);
@@ -144,6 +145,11 @@ export class ChildCalls {
       this.#sendings.delete(sending);
       call.isSending = false;
     }
+  }
+
+  get #mustCompleteSends(): boolean {
+    const { attempt, isRedelivered, ref, firstRef } = this.host.delivery.message;
+    return this.host.isSucceeding() && (attempt > 1 || isRedelivered || ref !== firstRef);
   }
 
   /** Asks whether the server would store a call to this queue. */
@@ -182,9 +188,9 @@ export class ChildCalls {
     const isWanted = (): boolean => {
       delivery.checkLease();
       const isAwaited = !delivery.hasReached("draining") || call.ancestors.length > 0;
-      return isAwaited && delivery.halt === null && delivery.abortReason === null;
+      return delivery.abortReason === null && (this.#mustCompleteSends || (isAwaited && delivery.halt === null));
     };
-    const { refs, laterRefs, failure } = await sendChildren(link, children, records.children.sentRefsOf(name), isWanted);
+    const { refs, indexes, failure } = await sendChildren(link, children, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));
     if (refs.length === children.length && (await store(this.#recordOf(name, link, refs))) === null) {
       // The job has ended, so the server has cancelled the children instead.
@@ -192,9 +198,8 @@ export class ChildCalls {
     }
 
     // Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
-    const sent = [...refs, ...laterRefs];
     const listed = new Set(records.children.refsOf(name));
-    if (sent.some((ref) => !listed.has(ref))) await store(this.#recordOf(withSuffix(name, "partial", refs.length), link, sent));
+    if (refs.some((ref) => !listed.has(ref))) await store(this.#recordOf(withSuffix(name, "partial", refs.length), link, refs, indexes));
     if (failure !== null) throw failure.reason;
   }
 
@@ -202,7 +207,7 @@ export class ChildCalls {
     const { host } = this;
     const { children } = host.records;
     const place = children.placeOf(call.name);
-    if (place === null || host.records.mayDependOn(place)) return;
+    if (place === null || !children.hasEnded(call.name) || host.records.mayDependOn(place)) return;
     const roundName = children.nextRoundName(call.name);
     const deadRefs = children.endsOf(call.name).flatMap(({ ref, end }) => (end.type === "dead" ? ref : []));
     const refs = await findRedriven(link, deadRefs, () => host.requireRunning());
@@ -212,8 +217,9 @@ export class ChildCalls {
   }
 
   /** If the job has ended, the server needs `parent` to cancel the children, because it no longer knows a moved job's first reference. */
-  #recordOf(name: string, { routes }: ChildLink, refs: readonly string[]): NewStep {
-    return { type: "call", name, value: JSON.stringify({ queue: routes.queue, parent: this.host.delivery.message.firstRef, refs }) };
+  #recordOf(name: string, { routes }: ChildLink, refs: readonly string[], indexes?: readonly number[]): NewStep {
+    const value = { queue: routes.queue, parent: this.host.delivery.message.firstRef, refs, indexes };
+    return { type: "call", name, value: JSON.stringify(value) };
   }
 }
 

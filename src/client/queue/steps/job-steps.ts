@@ -40,6 +40,7 @@ import {
   interruptedWorkWarning,
   lateCallWarning,
   skippedCallsWarning,
+  unawaitedCallWarning,
   unawaitedFailureWarning,
 } from "./step-warnings.ts";
 
@@ -86,10 +87,14 @@ export class JobSteps implements StepMethods {
   readonly #failures = new Map<string, unknown>();
   /** The steps whose functions have returned in this delivery. */
   readonly #finishedNames = new Set<string>();
+  /** The calls of children that have no result. One that a halt has ended stays here, so that no later result overtakes it. */
+  readonly #undecidedCalls = new Set<StepCall>();
   /** Created on first use. */
   #childCalls: ChildCalls | null = null;
   #loading: Promise<void> | null = null;
   #hasHandlerReturned = false;
+  /** Whether the handler has returned before any halt. */
+  #isSucceeding = false;
   /** Whether two calls were ever open side by side. If not, there is no race that a skip could change, so it needs no warning. */
   #hadConcurrentCalls = false;
   #hasWarnedOfSkip = false;
@@ -125,7 +130,8 @@ export class JobSteps implements StepMethods {
   step(name: string, run: () => unknown): Promise<unknown> {
     const followsOwnWork = this.#order.isIdle;
     const running = followsOwnWork ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
-    return this.#call(name, async (call) => {
+    const call = this.#newCall(name);
+    return this.#start(call, async () => {
       for (const other of running) if (call.ancestors.length === 0 && other.seen === call.seen) other.fallbackName = name;
       if (!this.#isLeaseConfirmed && this.#records.find("value", name) === undefined) await permanentIfRefused(name, this.#log.read());
       if (running.length > call.ancestors.length && this.#records.find("value", name) === undefined) await this.#requireNoneFailed(running);
@@ -134,7 +140,8 @@ export class JobSteps implements StepMethods {
   }
 
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown> {
-    return this.#call(name, async (call) => {
+    const call = this.#newCall(name);
+    return this.#start(call, async () => {
       const wholeMs = toWaitMs(name, ms);
       const start = this.#records.find("start", name) ?? (await this.#storeStart(call, { type, name, ms: wholeMs }));
       if (this.#records.find("end", name) === undefined) await this.#park(call, start.atMs + (start.ms ?? 0));
@@ -149,6 +156,7 @@ export class JobSteps implements StepMethods {
       records: this.#records,
       requireRunning: () => this.#requireRunning(),
       isLeaseConfirmed: () => this.#isLeaseConfirmed,
+      isSucceeding: () => this.#isSucceeding,
       reserveRoom: (call) => this.#reserveRoom(call),
       store: (call, step) => this.#store(call, step),
       park: (call) => {
@@ -158,7 +166,10 @@ export class JobSteps implements StepMethods {
     });
     const running = this.#order.isIdle ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
     const run = this.#childCalls.prepare(name, queue, jobs);
-    return this.#call(name, async (call) => {
+    const call = this.#newCall(name);
+    call.hasChildren = true;
+    this.#undecidedCalls.add(call);
+    return this.#start(call, async () => {
       if (running.length > call.ancestors.length && this.#records.find("call", name) === undefined) await this.#requireNoneFailed(running);
       return run(call);
     });
@@ -188,7 +199,9 @@ export class JobSteps implements StepMethods {
   /** Call it when the handler has ended. It resolves once the steps that still run are stored, and never rejects. */
   async drain(handlerEnd: "returned" | "threw"): Promise<void> {
     this.#hasHandlerReturned = handlerEnd === "returned";
+    this.#isSucceeding = this.#hasHandlerReturned && this.delivery.halt === null;
     if (this.#hasHandlerReturned) this.#warnIfAsleep();
+    if (this.#isSucceeding) this.#warnOfUnawaitedCall();
     this.#quiet.cancel();
     if (this.#calls.size === 0) return;
     this.#noteActivity();
@@ -209,15 +222,18 @@ export class JobSteps implements StepMethods {
 
   // The life of one call.
 
-  #call(name: string, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
+  #newCall(name: string): StepCall {
+    return new StepCall(name, this.#order.seen, this.delivery, this.#calls.keys());
+  }
+
+  #start(call: StepCall, findOrStore: () => Promise<StepResult>): Promise<unknown> {
     this.#warnIfAsleep();
-    const call = new StepCall(name, this.#order.seen, this.delivery, this.#calls.keys());
     this.#hadConcurrentCalls ||= this.#calls.size > call.ancestors.length;
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
       // Prevent an unhandled rejection. If the handler starts two waits and awaits them in turn, a halt makes the first throw, and the
       // second is never awaited. `#noteFailure` deals with the errors of a step's own function.
-      if (!this.#failures.has(name)) result.catch(() => {});
+      if (!this.#failures.has(call.name)) result.catch(() => {});
       throw error;
     });
     const leave = (): void => this.#leave(call);
@@ -226,7 +242,7 @@ export class JobSteps implements StepMethods {
   }
 
   /** Finds or stores the call's result, and returns it in its turn. Any error but that of a step's own function halts the delivery. */
-  async #work(call: StepCall, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
+  async #work(call: StepCall, findOrStore: () => Promise<StepResult>): Promise<unknown> {
     const followsOwnWork = this.#order.isIdle && call.ancestors.length === 0;
     this.#noteActivity();
     try {
@@ -235,8 +251,9 @@ export class JobSteps implements StepMethods {
       this.#order.noteCall(call.name);
       this.#loading ??= permanentIfRefused(call.name, this.#log.read());
       await this.#loading;
-      const result = await findOrStore(call);
+      const result = await findOrStore();
       call.hasResult = true;
+      this.#undecidedCalls.delete(call);
       if (call.hasChildren) this.#failedSteps.noteEnds(call.name, result.value as PromiseSettledResult<unknown>[]);
       await this.#order.turnOf(result);
       const canWinRace = result.start.type !== "step" && call.ancestors.length === 0;
@@ -404,7 +421,9 @@ export class JobSteps implements StepMethods {
     const parked = this.#parked.calls;
     if (parked.length === 0 && !this.#order.isHolding) return;
 
-    const blocked = new Set(parked.flatMap((call) => [call, ...call.dependents]));
+    // Unless results are held for missing calls, those that are left wait for redriven children.
+    const behindRedrive = this.#order.isHolding ? [] : [...this.#calls.keys()].filter((call) => call.hasResult);
+    const blocked = new Set([...parked, ...behindRedrive].flatMap((call) => [call, ...call.dependents]));
     const isBlocked = [...this.#calls.keys()].every((call) => blocked.has(call) || call.hasResult);
     if (delivery.abortReason !== null) this.#halt(delivery.abortReason);
     else if (isBlocked && delivery.hasReached("draining")) this.#halt(handlerEndedBefore("wait"));
@@ -415,7 +434,7 @@ export class JobSteps implements StepMethods {
   #isUndecidedBefore(place: number): boolean {
     if (this.#childCalls === null) return false;
     const { children } = this.#records;
-    return [...this.#calls.keys()].some((call) => call.hasChildren && !call.hasResult && (children.placeOf(call.name) ?? place) < place);
+    return [...this.#undecidedCalls].some(({ name }) => (children.placeOf(name) ?? place) < place);
   }
 
   #sleepAfterQuiet(): void {
@@ -476,6 +495,12 @@ export class JobSteps implements StepMethods {
   #warnOfFallback(name: string, fallbackName: string): void {
     if (!this.#hasWarnedOfFallback) this.delivery.warn(fallbackWarning(name, fallbackName));
     this.#hasWarnedOfFallback = true;
+  }
+
+  /** If the handler has got any result since a call, that call may have lost a race. */
+  #warnOfUnawaitedCall(): void {
+    const unawaited = [...this.#undecidedCalls].find(({ seen, ancestors }) => seen === this.#order.seen && ancestors.length === 0);
+    if (unawaited !== undefined) this.delivery.warn(unawaitedCallWarning(unawaited.name));
   }
 
   #warnIfAsleep(): void {

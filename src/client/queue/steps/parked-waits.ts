@@ -48,7 +48,7 @@ export class ParkedWaits {
   }
 
   #hasEnd({ name, hasChildren }: StepCall): boolean {
-    return hasChildren ? this.records.children.placeOf(name) !== null : this.records.find("end", name) !== undefined;
+    return hasChildren ? this.records.children.hasEnded(name) : this.records.find("end", name) !== undefined;
   }
 
   /** Until `watchDeadlines`, only a signal ends a wait. */

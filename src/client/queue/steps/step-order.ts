@@ -50,8 +50,8 @@ export class StepOrder {
 
   /**
    * `onIdle` is called when the handler has had every result that is not held, and has made the calls that follow directly from them.
-   * `isUndecidedBefore` says whether a call whose children have ended before that place is still looking for redriven ones. Later results
-   * wait for it, since it keeps its place if it finds none.
+   * `isUndecidedBefore` says whether a call whose children have ended before that place still looks or waits for redriven ones. Later
+   * results wait for it, since it keeps its place.
    */
   constructor(
     private readonly records: StepRecords,

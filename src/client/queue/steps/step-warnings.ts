@@ -33,6 +33,11 @@ export function unawaitedFailureWarning(name: string, failure: string): string {
   return `the step ${JSON.stringify(name)} has failed after its handler had returned: ${failure}; await each step`;
 }
 
+export function unawaitedCallWarning(name: string): string {
+  const problem = `the handler has returned before its call ${JSON.stringify(name)}, so the children are cancelled or not sent`;
+  return `${problem}; await each call, or use send in a step`;
+}
+
 export function lostGettersWarning(name: string, getters: readonly string[]): string {
   const problem = `the value of the step ${JSON.stringify(name)} is stored without ${listOf(getters)}, because JSON leaves out getters`;
   return `${problem}; return a plain object with the members that you need`;

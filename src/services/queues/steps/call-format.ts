@@ -20,10 +20,12 @@ export interface StoredCall extends CalledQueue {
   /** The parent's first reference. It is stored because the children are also cancelled after the parent's queue is gone. */
   readonly parent: string;
   readonly refs: readonly string[];
+  /** In a partial call, the position of each child in the whole call. Only workers read it. */
+  readonly indexes?: readonly number[] | undefined;
 }
 
-export function formatCall({ queue, queueId, parent, refs }: StoredCall): string {
-  return JSON.stringify({ queue, queueId, parent, refs });
+export function formatCall({ queue, queueId, parent, refs, indexes }: StoredCall): string {
+  return JSON.stringify({ queue, queueId, parent, refs, indexes });
 }
 
 export function parseCall({ value }: NewStep): StoredCall {

@@ -135,8 +135,7 @@ class Attempt:
 
     def _has_stored_result(self) -> bool:
         """An earlier delivery may have stored a result, and died before its acknowledgement."""
-        is_first_delivery = self._message["attempt"] == 1 and not self._message.get("redelivered")
-        if self.output is None or is_first_delivery:
+        if self.output is None or self.lease.is_first_delivery:
             return False
         self.output.start()
         status = self.output.flush(START_WAIT_SECONDS_MAX)

@@ -258,4 +258,4 @@ class Job(Record[Body_co]):
 
     def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob) -> Callable[[], NewChildren]:
         parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), self.key if self._is_ordered else None)
-        return lambda: encode_children(parent, name, queue, values, options)
+        return lambda: encode_children(parent, name, queue, values, options, is_stored=self._open_steps().has_stored_call(name))

@@ -38,6 +38,7 @@ class Lease:
         self.milliseconds: int = message["leaseMs"]
         #: The attempt as the queue counts it now.
         self.attempt: int = message["attempt"]
+        self.is_first_delivery = self.attempt == 1 and not message.get("redelivered")
         self.started_at = time.monotonic()
         #: `writing` lasts from the end of the handler until its output is stored, and `settling` until the queue has the outcome.
         self.phase: Literal["running", "writing", "settling"] = "running"

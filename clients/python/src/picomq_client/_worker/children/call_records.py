@@ -21,15 +21,17 @@ class _Round:
 class CallRecords:
     def __init__(self) -> None:
         self._rounds: dict[str, _Round] = {}
-        self._sent_refs: dict[str, list[str]] = {}
+        self._sent_refs: dict[str, dict[int, str]] = {}
         self._results_by_ref: dict[str, Document] = {}
 
-    def add_call(self, record_name: str, refs: list[str]) -> None:
+    def add_call(self, record_name: str, value: Document) -> None:
         """Call it only for the first record of each name."""
+        refs = value["refs"]
         self._rounds[record_name] = _Round(refs)
         parts = WITH_SUFFIX.fullmatch(record_name)
-        if parts is not None and parts["suffix"] == "partial" and int(parts["count"]) >= len(self.sent_refs_of(parts["name"])):
-            self._sent_refs[parts["name"]] = refs[: int(parts["count"])]
+        if parts is not None and parts["suffix"] == "partial":
+            indexes = value.get("indexes", range(len(refs)))
+            self._sent_refs.setdefault(parts["name"], {}).update(zip(indexes, refs, strict=True))
 
     def add_end(self, record: Document, place: int) -> None:
         listed = self._rounds.get(record["name"])
@@ -50,14 +52,21 @@ class CallRecords:
         """Returns the references of all children, or none if the call is not stored."""
         return self._rounds[name].refs if name in self._rounds else []
 
-    def sent_refs_of(self, name: str) -> list[str]:
-        """If the sends were interrupted, returns the references of the first children, up to one that was not sent."""
-        return self._sent_refs.get(name, [])
+    def sent_refs_of(self, name: str) -> dict[int, str]:
+        """Returns the references in the call's partial records, by the indexes of their children."""
+        return self._sent_refs.get(name, {})
 
     def place_of(self, name: str) -> int | None:
-        """Returns the place of the call's result, or None while it waits for a child."""
+        """Returns the place of the call's result, or None until each child has had an end.
+
+        A redrive does not change it, because the call would then lose a race that it has won.
+        """
+        return self._rounds[name].place if name in self._rounds else None
+
+    def has_ended(self, name: str) -> bool:
+        """Whether all children have ended, including the redriven ones."""
         rounds = self._rounds_of(name)
-        return rounds[-1].place if rounds else None
+        return bool(rounds) and rounds[-1].place is not None
 
     def next_round_name(self, name: str) -> str:
         return with_suffix(name, "redriven", len(self._rounds_of(name)))

@@ -1,7 +1,7 @@
 """The names of a call's records, and the default ids of its children. They must equal those of the TypeScript client.
 
 - `resize` lists all children.
-- `resize (partial 17)` comes before it if the sends were interrupted. It lists the first 17 children, and then any others that were sent.
+- `resize (partial 17)` comes before it if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
 - `resize (redriven 1)` comes after it, and lists the dead children that have been redriven.
 """
 
@@ -14,7 +14,7 @@ from ..._errors import PermanentError
 
 #: Leaves room for a suffix within the limit of a step's name, and keeps a default id within the limit of ids.
 NAME_CHARACTERS_MAX = 240
-WITH_SUFFIX = re.compile(r"(?P<name>.+) \((?P<suffix>partial|redriven) (?P<count>[0-9]+)\)", re.DOTALL)
+WITH_SUFFIX = re.compile(r"(?P<name>.+) \((?P<suffix>partial|redriven) [0-9]+\)", re.DOTALL)
 
 
 def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -> str:

@@ -27,11 +27,13 @@ class Parent:
 @dataclass(frozen=True)
 class NewChildren:
     queue: QueueBase
+    count: int
+    #: Empty if the call is stored already.
     records: list[bytes]
     parent_ref: str
 
 
-def encode_children(parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob) -> NewChildren:
+def encode_children(parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_stored: bool) -> NewChildren:
     """Raises `PermanentError` if any child is invalid, so that none is sent."""
     check_call_name(name)
     if not isinstance(queue, QueueBase):
@@ -39,14 +41,18 @@ def encode_children(parent: Parent, name: str, queue: object, values: Iterable[o
     # The worker's server looks for the children by their queue's name. It would report them as lost, and could not cancel them.
     if queue._transport.url != parent.url:
         problem = f"has a queue at {queue._transport.url}, but its job is at {parent.url}"
-        raise mistake_in_call(name, f"{problem}; get both queues from one client")
+        remedy = "get both queues from one client, even if both URLs lead to the same server or cluster, and then redrive the job"
+        raise mistake_in_call(name, f"{problem}; {remedy}")
+    listed = _checked_list(name, values)
+    if is_stored:
+        return NewChildren(queue, len(listed), [], parent.first_ref)
     records = []
-    for index, value in enumerate(_checked_list(name, values)):
+    for index, value in enumerate(listed):
         try:
             records.append(_encode_child(parent, queue, with_options(value, options), default_child_id(parent.first_ref, name, index)))
         except (TypeError, ValueError) as error:
             raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
-    return NewChildren(queue, records, parent.first_ref)
+    return NewChildren(queue, len(listed), records, parent.first_ref)
 
 
 def _checked_list(name: str, values: Iterable[object]) -> list[object]:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from ..._errors import PicoError
 from ..._http.messages import Request
@@ -21,42 +21,39 @@ STAND_IN_ENDINGS = ("-0-0-0", "-0-0-1")
 
 @dataclass
 class SentChildren:
-    #: The references of the children before the first that was not sent.
-    refs: list[str]
-    #: Those of later children, which were sent together with one that failed.
-    later_refs: list[str] = field(default_factory=list)
+    refs_by_index: dict[int, str]
     failure: Exception | None = None
 
 
-def send_children(children: NewChildren, earlier_refs: Sequence[str], is_wanted: Callable[[], bool]) -> SentChildren:
-    """Sends the children that follow `earlier_refs`, one request at a time, until one fails or they are no longer wanted."""
-    sent = SentChildren(list(earlier_refs))
-    for batch in split_into_batches(children.records[len(earlier_refs) :]):
+def send_children(children: NewChildren, earlier_refs: Mapping[int, str], is_wanted: Callable[[], bool]) -> SentChildren:
+    """Sends the children that are not in `earlier_refs`, one request at a time, until one fails or they are no longer wanted."""
+    sent = SentChildren(dict(earlier_refs))
+    unsent = [index for index in range(children.count) if index not in sent.refs_by_index]
+    for batch in split_into_batches([children.records[index] for index in unsent]):
         if sent.failure is not None or not is_wanted():
             break
-        refs_by_index: dict[int, str] = {}
         try:
-            _send_batch(children.queue, batch, refs_by_index)
+            _send_batch(children, unsent[: len(batch)], sent.refs_by_index)
         except Exception as error:
             sent.failure = error
-        for position, (index, ref) in enumerate(sorted(refs_by_index.items())):
-            (sent.refs if index == position else sent.later_refs).append(ref)
+        del unsent[: len(batch)]
     return sent
 
 
-def _send_batch(queue: QueueBase, batch: Sequence[bytes], refs_by_index: dict[int, str]) -> None:
+def _send_batch(children: NewChildren, indexes: Sequence[int], refs_by_index: dict[int, str]) -> None:
     """A child that gets a stand-in is sent again, since a duplicate's reference leads to it."""
+    queue = children.queue
     for _ in range(SENDS_PER_CHILD_MAX):
-        indexes = [index for index in range(len(batch)) if index not in refs_by_index]
-        refs = queue._sender.send(queue.name, [batch[index] for index in indexes])
+        refs = queue._sender.send(queue.name, [children.records[index] for index in indexes])
         refs_by_index.update((index, ref) for index, ref in zip(indexes, refs, strict=True) if not ref.endswith(STAND_IN_ENDINGS))
-        if len(refs_by_index) == len(batch):
+        indexes = [index for index in indexes if index not in refs_by_index]
+        if not indexes:
             return
     raise RuntimeError(f"a child was sent to {queue.name} {SENDS_PER_CHILD_MAX} times, but its reference never arrived")
 
 
 def find_redriven(queue: QueueBase, refs: Sequence[str], is_wanted: Callable[[], bool]) -> list[str]:
-    """Returns those of these dead children that are open again or have succeeded. The list is incomplete if it is no longer wanted."""
+    """Returns the dead children that are open again or may have succeeded. The list is incomplete if it is no longer wanted."""
     with ThreadPoolExecutor(CONCURRENT_LOOKUPS_MAX, "picomq-client") as pool:
         findings = pool.map(lambda ref: is_wanted() and _is_redriven(queue, ref), refs)
         return [ref for ref, is_redriven in zip(refs, findings, strict=True) if is_redriven]
@@ -72,4 +69,7 @@ def _is_redriven(queue: QueueBase, ref: str) -> bool:
         if error.code in ("not_found", "bad_request") and not error.is_temporary:
             return False
         raise
-    return end is None or end["type"] == "result"
+    if end is None or end["type"] == "result":
+        return True
+    # A result expires. The parent must not report the old death then, or somebody would have the work done again.
+    return end["type"] == "removed" and end.get("outcome") in (None, "succeeded")

@@ -143,11 +143,13 @@ class OpenCalls:
         if phase is not None:
             self._by_phase[phase][call] = None
 
-    def are_all_blocked(self) -> bool:
-        """Whether nothing is left but parked waits, and the steps that contain them."""
-        if self.count("parked") == 0 or self.count("reading", "ready", "calling", "storing", "held") > 0:
+    def are_all_blocked(self, undecided_place: float) -> bool:
+        """Whether nothing is left but parked waits, results after this place, and the steps that contain them."""
+        if self.count("parked") == 0 or self.count("reading", "ready", "calling", "storing") > 0:
             return False
-        containers = {ancestor for call in self._by_phase["parked"] for ancestor in call.ancestors}
+        if any(call.place <= undecided_place for call in self._by_phase["held"]):
+            return False
+        containers = {ancestor for call in self.that_are("parked", "held") for ancestor in call.ancestors}
         return containers.issuperset(self._by_phase["running"])
 
     def shared_loop(self) -> asyncio.AbstractEventLoop | None:

@@ -6,6 +6,7 @@ Invariants:
 - No child is sent before the server has agreed to store a call for that queue.
 - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only the
   children that it finds there.
+- A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
 - A dead child that has been redriven is awaited again, unless a record may depend on its death.
 - A delivery that gets no further stores nothing, because a record gives the job its attempts back.
 """
@@ -57,14 +58,14 @@ class ChildCalls:
 
     def mistake_in_count(self, call: ChildCall) -> Exception | None:
         """The handler matches results to its list by index, so with another list it would take one child's result for another's."""
-        count = len(call.children.records)
+        count = call.children.count
         step = self._records.find("value", call.name)
         if refs := self._records.children.refs_of(call.name):
             earlier_count = len(refs)
         elif step is not None and step.get("value") == []:
             earlier_count = 0
         else:
-            earlier_count = max(count, len(self._records.children.sent_refs_of(call.name)))
+            earlier_count = max(count, max(self._records.children.sent_refs_of(call.name), default=-1) + 1)
         problem = f"has {count} children, but an earlier delivery has sent {earlier_count}"
         return None if earlier_count == count else mistake_in_call(call.name, f"{problem}; compute the list in a step")
 
@@ -122,14 +123,15 @@ class ChildCalls:
             except PicoError as error:
                 raise checks.permanent_if_rejected(call.name, error) from None
         sent = send_children(call.children, self._records.children.sent_refs_of(call.name), lambda: self._is_still_wanted(call))
-        all_refs = [*sent.refs, *sent.later_refs]
+        indexes = sorted(sent.refs_by_index)
+        refs = [sent.refs_by_index[index] for index in indexes]
         with self._lock:
             # If the job has ended, the server stores nothing, and cancels the children.
-            if len(sent.refs) == len(call.children.records) and not self._store(call, call.name, sent.refs):
+            if len(refs) == call.children.count and not self._store(call, call.name, refs):
                 return
             # Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
-            if not set(all_refs).issubset(self._records.children.refs_of(call.name)):
-                self._store(call, with_suffix(call.name, "partial", len(sent.refs)), all_refs)
+            if not set(refs).issubset(self._records.children.refs_of(call.name)):
+                self._store(call, with_suffix(call.name, "partial", len(refs)), refs, indexes)
         if sent.failure is not None:
             # The queue may have been deleted, or the token may have lost a right.
             self._checked_queues.pop(queue, None)
@@ -162,11 +164,13 @@ class ChildCalls:
             self._checked_queues.clear()
         self._checked_queues[queue] = outcome
 
-    def _store(self, call: ChildCall, record_name: str, refs: Sequence[str]) -> bool:
+    def _store(self, call: ChildCall, record_name: str, refs: Sequence[str], indexes: Sequence[int] | None = None) -> bool:
         """Returns whether the job has a record of this name afterwards. If not, the log has told the delivery why."""
         if self._records.find("call", record_name) is None:
             # If the job has ended, the server needs `parent` to cancel the children of a job that a redrive had moved.
-            value = {"queue": call.children.queue.name, "parent": call.children.parent_ref, "refs": refs}
+            value: dict[str, object] = {"queue": call.children.queue.name, "parent": call.children.parent_ref, "refs": refs}
+            if indexes is not None:
+                value["indexes"] = indexes
             self._log.store_call(call, record_name, encode_json(value))
             self._lock.wait_for(lambda: record_name not in self._log.writes)
         is_stored = self._records.find("call", record_name) is not None

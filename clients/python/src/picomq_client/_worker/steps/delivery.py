@@ -91,6 +91,10 @@ class Delivery:
         self._has_branches = False
         #: Whether the worker has told the handler to stop, at a timeout or through `cancel_coroutines`.
         self._is_interrupted = False
+        #: Whether the handler has returned before any halt.
+        self._is_succeeding = False
+        #: The calls of children that have no result, and are not cancelled. One that a halt has ended stays, so that nothing overtakes it.
+        self._undecided_calls: set[Call] = set()
         self._short_wait_count = 0
         self._waited_until = -math.inf
 
@@ -126,7 +130,13 @@ class Delivery:
             # No record may show that a task which this caller has just created comes first, to take a signal without a start.
             call.yields_to_new_tasks = self._records.early_signal_count > 0
             self._order.note_call(call.name)
+            if call.type == "call":
+                self._undecided_calls.add(call)
             self._look_up(call)
+
+    def has_stored_call(self, name: str) -> bool:
+        with self._changed:
+            return self._records.find("call", name) is not None
 
     def has_calls_beside(self, call: Call) -> bool:
         with self._changed:
@@ -202,6 +212,9 @@ class Delivery:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
         with self._event():
             self.note_cancel(call)
+            if isinstance(call, ChildCall) and call in self._calls:
+                self._undecided_calls.discard(call)
+                self._send_although_cancelled(call)
             self._give_up(call)
             self._turns.note_awake(call)
 
@@ -225,6 +238,11 @@ class Delivery:
     def note_return(self) -> None:
         with self._changed:
             self._warnings.note_return()
+            self._is_succeeding = self.halt is None
+            # If the handler has got any result since a call, that call may have lost a race.
+            unawaited = [call.name for call in self._undecided_calls if call.seen == self._order.seen and not call.ancestors]
+            if unawaited and self._is_succeeding:
+                self._warnings.unawaited_call(min(unawaited))
 
     def end_if_only_losers_run(self) -> bool:
         """Call it when the handler has returned. If steps still run, and a wait has ended since each began, no other can start anymore."""
@@ -303,7 +321,11 @@ class Delivery:
 
     def _is_waiting(self) -> bool:
         is_held = self._calls.count("held") > 0 and self._calls.count("ready", "running", "calling", "storing") == 0
-        return self._state == "running" and (is_held or self._calls.are_all_blocked())
+        return self._state == "running" and (is_held or self._is_blocked())
+
+    def _is_blocked(self) -> bool:
+        """A cancelled call may still be sending its children."""
+        return not self._children.busy_names and self._calls.are_all_blocked(self._undecided_place())
 
     def _note_end_of_waiting(self) -> None:
         if self._is_waiting():
@@ -431,7 +453,7 @@ class Delivery:
 
     def _look_up_children(self, call: ChildCall, is_confirmed: bool) -> None:
         responded_at = self._log.responded_at
-        is_empty = not call.children.records
+        is_empty = call.children.count == 0
         start = self._records.find("value" if is_empty else "call", call.name)
         place = start["index"] if is_empty and start is not None else self._records.children.place_of(call.name)
         # A cancelled call of the same name may have left a thread or a write.
@@ -441,7 +463,7 @@ class Delivery:
             self._read_for(call)
         elif (mistake := self._children.mistake_in_count(call)) is not None:
             self._refuse(call, mistake)
-        elif start is not None and place is not None:
+        elif start is not None and place is not None and (is_empty or self._has_end(call)):
             self._hold_unless_redriven(call, start, place)
         # A call whose sends were cut short has no record, and is parked until the delivery halts.
         elif start is not None or not call.is_new:
@@ -458,7 +480,7 @@ class Delivery:
             self._refuse(call, self._explain_failure())
         elif not self._has_room():
             self._refuse(call, checks.no_room(call.name))
-        elif not call.children.records:
+        elif call.children.count == 0:
             # The server stores no call without children. A step takes its place, so that the result has a place in a race.
             self._store(call, "step", value=b"[]")
         else:
@@ -466,11 +488,20 @@ class Delivery:
             self._calls.move(call, "calling")
             self._children.start_sending(call)
 
+    def _send_although_cancelled(self, call: ChildCall) -> None:
+        """A cancel only stops the wait. In a replay, a stored timeout wins its race before the sends have begun."""
+        if call.phase not in ("reading", "ready") or self._log.responded_at is None or self.has_stored_call(call.name):
+            return
+        may_start = self.halt is None and not self._failures and self._has_room() and call.name not in self._children.busy_names
+        if may_start and call.children.count > 0 and self._children.mistake_in_count(call) is None:
+            self._children.start_sending(call)
+
     def _hold_unless_redriven(self, call: ChildCall, start: Document, place: int) -> None:
         if call.is_new and self._has_room() and self._children.start_search(call, place):
             call.is_new = False
             self._calls.move(call, "calling")
             return
+        self._undecided_calls.discard(call)
         call.start = start
         call.place = place
         call.result = Result(self._children.results_of(call))
@@ -478,8 +509,13 @@ class Delivery:
 
     def _wants_children(self, call: ChildCall) -> bool:
         self._deps.leases.check(self._lease)
-        is_awaited = call in self._calls and (self._state != "draining" or bool(call.ancestors))
-        return is_awaited and self.halt is None and self._lease.loss is None
+        is_stored = self.has_stored_call(call.name)
+        if self._lease.loss is not None or (is_stored and call not in self._calls):
+            return False
+        may_follow_crash = not self._lease.is_first_delivery or call.children.parent_ref != self._lease.ref
+        if self._is_succeeding and may_follow_crash and not is_stored:
+            return True
+        return self.halt is None and (self._state != "draining" or bool(call.ancestors))
 
     def _end_calling(self, call: ChildCall, error: BaseException | None) -> None:
         self._quiet.note_activity()
@@ -491,10 +527,10 @@ class Delivery:
                 self._look_up(other)
         self._advance()
 
-    def _is_behind_search(self, call: Call) -> bool:
-        """A call that looks for redriven children keeps its place if it finds none, so later results wait for it."""
-        places = (self._records.children.place_of(other.name) for other in self._calls.that_are("calling"))
-        return any(place is not None and place < call.place for place in places)
+    def _undecided_place(self) -> float:
+        """A call keeps its place while it looks or waits for redriven children, so later results wait for it."""
+        places = (self._records.children.place_of(call.name) for call in self._undecided_calls)
+        return min((place for place in places if place is not None), default=math.inf)
 
     # What happens between calls.
 
@@ -524,8 +560,7 @@ class Delivery:
         self._advance()
 
     def _has_end(self, call: Call) -> bool:
-        end = self._records.children.place_of(call.name) if call.type == "call" else self._records.find("end", call.name)
-        return end is not None
+        return self._records.children.has_ended(call.name) if call.type == "call" else self._records.find("end", call.name) is not None
 
     def _advance(self) -> None:
         """Does all that is possible now. Each part returns the seconds after which it needs another look."""
@@ -538,7 +573,8 @@ class Delivery:
         if self.halt is None:
             seconds = min(seconds, self._begin_ready_calls(), self._watch_parked_waits(), self._sleep_if_blocked())
         if self.halt is not None:
-            for call in self._calls.that_are("reading", "ready", "parked"):
+            behind_redrive = [call for call in self._calls.that_are("held") if call.place > self._undecided_place()]
+            for call in [*self._calls.that_are("reading", "ready", "parked"), *behind_redrive]:
                 self._refuse(call, self.halt)
             self._stop_handler_if_halted()
         if seconds < math.inf:
@@ -551,7 +587,7 @@ class Delivery:
             is_step_running = self._calls.count("ready", "running", "calling", "storing") > 0
             if (seconds := self._turns.seconds_before(call)) > 0:
                 return seconds
-            if self._is_behind_running_step(call) or self._is_behind_search(call):
+            if self._is_behind_running_step(call) or call.place > self._undecided_place():
                 return math.inf
             if not self._order.must_hold(call):
                 self._give(call)
@@ -604,7 +640,7 @@ class Delivery:
             seconds = max(call.parked_until - self._log.server_time(), self._turns.seconds_before(call))
             if seconds > 0:
                 return min(seconds, self._log.poll())
-            if self._sleep_after() > 0 and self._calls.are_all_blocked():
+            if self._sleep_after() > 0 and self._is_blocked():
                 if self._short_wait_count >= SHORT_WAITS_MAX:
                     return self._log.poll()
                 self._short_wait_count += 1
@@ -613,7 +649,7 @@ class Delivery:
         return math.inf
 
     def _sleep_if_blocked(self) -> float:
-        if self.halt is not None or not self._calls.are_all_blocked():
+        if self.halt is not None or not self._is_blocked():
             return math.inf
         parked = self._calls.that_are("parked")
         if self._state == "draining":

@@ -68,7 +68,7 @@ class Records:
             used_place = index - 1 if kind == "value" else record.get("seen", index + 1) - 1
             self._last_used_place = max(self._last_used_place, used_place)
         if kind == "call":
-            self.children.add_call(name, record["value"]["refs"])
+            self.children.add_call(name, record["value"])
             # The handler makes no call under such a name, so a replay must not expect one.
             if WITH_SUFFIX.fullmatch(name):
                 return

@@ -40,6 +40,10 @@ class Warnings:
         remedy = "unless the code has changed, put the slow work before that call into a step, or raise the worker's sleep_after"
         self._warn(f"reached {name!r} only after it had got later results, so a race may have another winner now; {remedy}")
 
+    def unawaited_call(self, name: str) -> None:
+        remedy = "await each call, or use send in a step"
+        self._warn(f"has returned before its call {name!r}, so the children are cancelled or not sent; {remedy}")
+
     def note_concurrent_calls(self) -> None:
         self._had_concurrent_calls = True
 

@@ -1,0 +1,113 @@
+import { describe, expect, test } from "bun:test";
+import { toChildRecords } from "../../../src/client/queue/children/child-records.ts";
+import { eventually } from "../../support/eventually.ts";
+import { CallScene, jobsOf, refusal } from "./call-scene.ts";
+import { DAY_MS, fail } from "./step-scene.ts";
+
+/** The ends of a round may arrive before or after the parent has gone to sleep. */
+async function deliverRound(scene, handler) {
+  if (["delayed", "ready"].includes(await scene.deliver(handler))) await scene.deliver(handler);
+}
+
+describe("redriving the children, and then the parents", () => {
+  test.each(["all letters", "one letter"])("works with a dead-letter queue: %s", async (scope) => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const failed = scene.client.queue("failed");
+    await failed.create();
+    await scene.children.updateSettings({ deadLetters: "/failed" });
+    const handler = (message) => message.call("bill", scene.children, 7);
+    await scene.deliver(handler);
+    const [child] = await scene.waitingChildren();
+    await scene.runChildren(fail);
+    expect(await scene.deliver(handler)).toBe("dead");
+    await eventually(async () => (await failed.describe()).ready === 1);
+
+    await (scope === "all letters" ? scene.children.redrive() : scene.children.job(child.ref).retry());
+    expect(await scene.waitingChildren()).toMatchObject([{ ref: child.ref, parent: child.parent }]);
+    expect((await failed.describe()).ready).toBe(0);
+    const stop = new AbortController();
+    await scene.children.work(
+      (message) => {
+        stop.abort();
+        return message.json();
+      },
+      { signal: stop.signal },
+    );
+    await scene.queue.redrive();
+    await deliverRound(scene, handler);
+    expect(await scene.job.result()).toBe(7);
+  });
+
+  test.each(["plain", "nested"])("a call that has won its race stays the winner after a %s timeout", async (form) => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const handler = (message) => {
+      const limit = () => message.sleep("limit", DAY_MS).then(scene.does("timed out"));
+      return Promise.race([message.call("bill", scene.children, 7), form === "plain" ? limit() : message.step("outer", limit)]);
+    };
+    await scene.deliver(handler);
+    await scene.runChildren(fail);
+    expect(await scene.deliver(handler)).toBe("dead");
+    await scene.children.redrive();
+    await scene.queue.redrive();
+    await scene.deliver(handler);
+    await scene.job.retry();
+    expect(await scene.records()).toContain("elapsed limit");
+    expect(await scene.deliver(handler)).toBe("delayed");
+    expect(scene.ran).toEqual([]);
+    await scene.runChildren();
+    await scene.deliver(handler);
+    expect(await scene.job.result()).toBe(7);
+  });
+
+  test("a parent hears that its child has succeeded, even if the result is gone", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const handler = (message) => message.call("bill", scene.children, 7);
+    await scene.deliver(handler);
+    await scene.runChildren(fail);
+    await scene.deliver(handler);
+    await scene.children.redrive();
+    const [child] = await scene.children.receive({ waitMs: 30_000 });
+    await scene.children.settle({ ack: [child.receipt] });
+    await scene.queue.redrive();
+    await deliverRound(scene, handler);
+    expect((await scene.job.describe()).error).toContain("Do not send it again");
+  });
+});
+
+describe("children that no record lists", () => {
+  test("are cancelled, although the next delivery's timeout wins at once", async () => {
+    await using scene = await CallScene.withParent();
+    const jobs = jobsOf(...["a", "b", "c"].map((letter) => letter.repeat(600_000)));
+    // As after a crash, the children have arrived, and their references have not.
+    const link = scene.children.linkForChildren();
+    const [crashed] = await scene.queue.receive({ waitMs: 30_000 });
+    const caller = { name: "each", parent: crashed, parentQueue: "jobs", nowMs: Date.now() };
+    for (const record of toChildRecords(caller, link, jobs)) await link.send(record);
+    await scene.queue.settle({ release: [crashed.receipt] });
+
+    await scene.job.signal("limit");
+    const handler = (message) => Promise.race([message.waitFor("limit", DAY_MS), message.callEach("each", scene.children, jobs)]);
+    expect(await scene.deliver(handler)).toBe("succeeded");
+    await scene.childrenCancelled();
+    expect(scene.errors).toEqual([]);
+  });
+});
+
+test("a child that was sent after a refused one is not sent again", async () => {
+  await using scene = await CallScene.withParent({}, {}, { deduplicationMs: 0 });
+  const handler = (message) => message.callEach("each", scene.children, jobsOf("first", "bad", "last"));
+  scene.interceptSends((body, send) => (body.includes('"bad"') ? refusal(400, "schema_violation") : send()));
+  await scene.deliver(handler);
+  scene.interceptSends((_, send) => send());
+  await scene.deliver(handler);
+  expect(await scene.waitingChildren()).toHaveLength(3);
+  await scene.runChildren();
+  await scene.deliver(handler);
+  expect((await scene.job.result()).map(({ value }) => value)).toEqual(["first", "bad", "last"]);
+});
+
+test("a call without await gets a warning", async () => {
+  await using scene = await CallScene.withParent();
+  expect(await scene.deliver((message) => void message.call("bill", scene.children, 1))).toBe("succeeded");
+  expect(scene.errors).toEqual([expect.stringContaining("await each call")]);
+});
