@@ -155,6 +155,7 @@ test("an invalid call is refused, and neither it nor a call without children is 
     [{ queue: "children", refs: [`${refPrefixOf("children")}-0-0-0`] }, "only stands in for a reference"],
     [{ queue: "children", refs: Array(10_001).fill("a") }, "refs"],
     [{ queue: "children", refs: [child], queueId: 1 }, "queueId"],
+    [{ queue: "children", refs: [child], indexes: [0, 2] }, "2 indexes for 1 references"],
     [{ queue: "children", refs: [child], parent: child }, "pass the job's first reference"],
   ];
   for (const [value, text] of cases) {
