@@ -97,15 +97,15 @@ test.each([
   expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
 });
 
-test.each(["in place", "by a move"])("a dead child stays, but one that was redriven %s is cancelled", async (how) => {
+test.each(["without", "with"])("a dead child stays, but one that was redriven %s a dead-letter queue is cancelled", async (how) => {
   await using family = await Family.create();
-  if (how === "by a move") await addDeadLetterQueue(family.children);
+  if (how === "with") await addDeadLetterQueue(family.children);
   const parent = await family.waiting([{}, {}]);
   await family.children.rejectAll();
   await family.woken(parent);
   await family.children.call("POST", `/messages/${parent.refs[0]}/retry`, {});
   const redriven = await family.children.receiveOne();
-  expect(redriven.ref === parent.refs[0]).toBe(how === "in place");
+  expect(redriven.ref).toBe(parent.refs[0]);
   await family.parents.cancel(parent.ref);
   await family.untilCleaned();
   expect(await family.children.fates(redriven.ref, parent.refs[1])).toEqual(["cancelled", "dead"]);

@@ -73,3 +73,10 @@ test.each([
   const failure = await runSteps(WITH_CALLS, steps).finally(uninstall);
   expect(failure?.law).toBe(law);
 });
+
+test.each(["redrive", "moveBack"])("a parent cancels a child that has left a dead-letter queue beside a plain job: %s", async (kind) => {
+  const family = [...START, sendChild("c", { queue: "jobs" }), { ...call("c"), to: "jobs" }, SLEEP];
+  const deaths = [{ do: "send", name: "plain" }, { do: "receive" }, { do: "reject", job: "plain" }, { do: "reject", job: "c" }];
+  const steps = [...family, ...deaths, { do: kind }, ...onParent("cancel")];
+  expect(await runSteps({ ...WITH_CALLS, letters: "policy" }, steps)).toBeNull();
+});
