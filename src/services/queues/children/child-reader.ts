@@ -1,16 +1,17 @@
 /** Finds out, in the children's queue, whether and how they have ended. A child's end is what a read of its output says. */
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import type { JobOrigin } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
 import type { Outputs } from "../jobs/outputs.ts";
 import { wantsOutput } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import { plainEvent } from "../output-streams.ts";
+import { plainEvent, removedEvent } from "../output-streams.ts";
 import type { Position } from "../state/entry.ts";
 import { toStorableEnd } from "./end-limits.ts";
 
 const READ_BYTES_MAX = 4 * MIB;
+const DUPLICATE_END = removedEvent("duplicate").text;
 
 export class ChildReader {
   constructor(
@@ -21,8 +22,10 @@ export class ChildReader {
 
   /** Returns the JSON text of the child's end, or null if it has not ended. */
   async readEnd({ segmentId, offset, timestampMs }: JobOrigin): Promise<string | null> {
+    const child = { segmentId, offset, timestampMs };
     try {
-      const { page } = await this.outputs.read({ segmentId, offset, timestampMs }, null, 0, this.context.ended);
+      const { page } = await this.outputs.read(child, null, 0, this.context.ended);
+      if (page.end === DUPLICATE_END) return this.#explainDuplicate(child);
       return page.end === null ? null : toStorableEnd(page.end);
     } catch (error) {
       // There is no such job, it has no output, or that is damaged. Waiting would not help.
@@ -30,6 +33,17 @@ export class ChildReader {
       if (!isPermanent) throw error;
       return plainEvent({ type: "removed", error: error.message }).text;
     }
+  }
+
+  /** A duplicate has an end of its own only if it cannot share that of its original. Waiting for that job would bring no result. */
+  #explainDuplicate(child: JobOrigin): string {
+    const { queue, state } = this.context;
+    const original = state.originalOf(child);
+    if (original === null) return DUPLICATE_END;
+    const error =
+      `the job was dropped as a duplicate of ${formatRef(refPrefixOf(queue), original)}, which has no output to share, and may still run; ` +
+      "send every job that has this id or unique name with output";
+    return plainEvent({ type: "removed", error, outcome: "duplicate" }).text;
   }
 
   /** Whether the job has ended, died or been redriven, as far as its position in the source tells. */

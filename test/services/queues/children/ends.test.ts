@@ -58,6 +58,14 @@ test("a duplicate shares the end of its original", async () => {
   for (const parent of parents) expect(await family.woken(parent)).toEqual([result(1)]);
 });
 
+test("the end of a duplicate whose original has no output names that job, and the remedy", async () => {
+  await using family = await Family.create();
+  const original = await family.children.post({ unique: "a" });
+  const parent = await family.waiting([{ unique: "a" }]);
+  const error = expect.stringMatching(new RegExp(`duplicate of ${original}, .*send every job .* with output`));
+  expect(await family.woken(parent)).toEqual([{ type: "removed", outcome: "duplicate", error }]);
+});
+
 test("references that a restore has left beyond the tail or with another job end, as does a job without output", async () => {
   await using family = await Family.create();
   const parent = await family.startParent();
