@@ -35,9 +35,14 @@ export async function appendRecords(plan: CopyPlan, layout: TopicLayout): Promis
   });
   for (const cut of cuts ?? []) for (const [index, appendUpTo] of appends.entries()) await appendUpTo(cut[index] ?? 0);
   await mapConcurrently(appends, concurrency, (appendUpTo) => appendUpTo(Number.POSITIVE_INFINITY));
-  const { recordCount, finishedJobCount, coveredCount } = progress;
+  const { recordCount, finishedJobCount, coveredCount, childCount } = progress;
   report(`appended ${formatCount(recordCount, "record")} to ${target.name}${describeRouting(layout, routing)}`);
   progress.isReported = true;
+  if (plan.isAppendingJobs && childCount > 0) {
+    const problem = `no parent will hear of ${formatCount(childCount, "child job")} among them, because a copy has a new reference`;
+    const remedy = "cancel those copies, and finish the parents and their children on a copy from pico restore --rehearsal";
+    report(`${problem}; if the parents must go on, ${remedy}`);
+  }
   if (finishedJobCount > 0) report(`left out ${formatCount(finishedJobCount, "job")} that had ended before the backup`);
   if (coveredCount === 0) return;
   report(`left out ${formatCount(coveredCount, "offset")} that an earlier run has covered`);

@@ -1,5 +1,6 @@
 /** Counts what a copy has stored, and shows how far it has got. */
 import { formatCount } from "../../lib/format-count.ts";
+import { PARENT_HEADER } from "../../wire/jobs.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";
@@ -16,6 +17,8 @@ export class Progress {
   isReported = false;
   /** The records that it has left out because the backup's queue no longer held them. */
   finishedJobCount = 0;
+  /** The records that it has stored, and that name a parent job. */
+  childCount = 0;
   /** The offsets that it has left out because an earlier run has covered them. */
   coveredCount = 0;
   /** A lower bound of the bytes that it has stored, by the label of the target's partition. */
@@ -52,6 +55,7 @@ export class Progress {
     let bytes = this.storedBytes.get(label) ?? 0;
     for (const { body, body_b64: base64 = "" } of records) bytes += body?.length ?? Buffer.byteLength(base64, "base64");
     this.storedBytes.set(label, bytes);
+    this.childCount += records.filter(({ headers }) => headers?.some(({ name }) => name === PARENT_HEADER)).length;
   }
 
   #describe(): string {

@@ -1,8 +1,9 @@
 /** What the `pico queue` commands share that act on the job of a reference, or on those that filters find. */
-import type { PicoJob } from "../../client/queue/job.ts";
+import type { JobStatus, PicoJob } from "../../client/queue/job.ts";
 import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { MatchChanger, type Selection } from "./filters/change-matches.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
@@ -28,6 +29,12 @@ export function forOneJob(name: string, summary: string, text: string, use: UseJ
     examples: [{ line: `pico queue ${name} emails "$ref"`, description: summary }],
     run: (call) => withJob(call, use, retryMs),
   };
+}
+
+export function noteOpenCall({ self }: CommandCall, job: JobStatus | null): void {
+  if (job?.call === undefined) return;
+  const remedy = "to find them, use pico queue steps --children";
+  printNote(self, `the call ${JSON.stringify(job.call)} stays open until its children have finished or are cancelled; ${remedy}`);
 }
 
 /** Cancels or redrives the jobs that filters find. Resolves with the exit code. */

@@ -39,10 +39,11 @@ function toJson(job: JobStatus): string {
   });
 }
 
-function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait }: JobStatus): string {
+function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait, call }: JobStatus): string {
+  const awaited = wait ?? (call === undefined ? undefined : { type: "call", name: call, untilMs: null });
   const columns = [ref, state, attempts, timeOrDash(dueAtMs), escapeField(error ?? "-"), escapeField(message?.body ?? "-")];
-  if (outcome !== undefined || wait !== undefined) columns.push(outcome ?? "-", timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
-  if (wait !== undefined) columns.push(wait.type, escapeField(wait.name), timeOrDash(wait.untilMs));
+  if (outcome !== undefined || awaited !== undefined) columns.push(outcome ?? "-", timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
+  if (awaited !== undefined) columns.push(awaited.type, escapeField(awaited.name), timeOrDash(awaited.untilMs));
   return columns.join("\t");
 }
 

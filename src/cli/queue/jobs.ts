@@ -14,7 +14,7 @@ import { parseTime } from "../streams/read-flags.ts";
 import { compactJson } from "./exact-json.ts";
 import { JOB_FILTER_FLAGS, noteNoMatch, noteSkipped, readJobFilters } from "./filters/filter-flags.ts";
 import { findFinishedJobs } from "./filters/finished-search.ts";
-import { changeMatches, forOneJob, REF_OPERAND, withJob } from "./job-command.ts";
+import { changeMatches, forOneJob, noteOpenCall, REF_OPERAND, withJob } from "./job-command.ts";
 import { printFinishedJob, printJob } from "./job-lines.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
@@ -22,7 +22,7 @@ const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job,
 const COLUMNS =
   "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body. If the queue remembers how a " +
   "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate. A job that sleeps or " +
-  'waits has dashes in those, and three more: "sleep" or "wait", the name of that, and when it ends at the latest.';
+  'waits has dashes in those, and three more: "sleep", "wait" or "call", the name of that, and when it ends at the latest.';
 const RETRY_TEXT = "This also ends a delayed job's sleeps, and times out its waits for signals. Any other job stays as it is.";
 const STATES = [...LISTED_STATES, "done"] as const;
 
@@ -172,9 +172,11 @@ function noteFamily({ self }: CommandCall, { parent, call, children }: JobStatus
   printNote(self, `${subject}: ${succeeded} succeeded, ${dead} dead, ${removed} removed, ${open} open`);
 }
 
-async function retryJob(job: PicoJob, { self }: CommandCall): Promise<void> {
+async function retryJob(job: PicoJob, call: CommandCall): Promise<void> {
+  const { self } = call;
   const before = await job.retryAndDescribe();
   self.errors.write(`retried=${before !== null}\n`);
+  noteOpenCall(call, before);
   if (before?.wait?.type !== "wait") return;
   const names = (before.waits ?? [before.wait]).filter(({ type }) => type === "wait").map(({ name }) => JSON.stringify(name));
   printNote(self, `this has timed out the wait for ${names.join(", ")}; to answer a wait instead, use pico queue signal`);

@@ -1,5 +1,6 @@
 /** `pico queue steps` and `pico queue signal`. */
 
+import { isStreamError } from "../../client/core/stream-error.ts";
 import type { JobCallStep } from "../../client/index.ts";
 import { depthOf, isJson } from "../../lib/encoding/json-text.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -12,7 +13,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { compactJson, parseExactJson } from "./exact-json.ts";
-import { JOB_OPERANDS, withJob } from "./job-command.ts";
+import { JOB_OPERANDS, noteOpenCall, withJob } from "./job-command.ts";
 
 /** Its value is JSON text. */
 type Step = Omit<JobStep, "type"> & Pick<JobStep | JobCallStep, "type">;
@@ -66,7 +67,12 @@ export const QUEUE_SIGNAL_COMMAND: CommandDefinition = {
     checkName(name);
     const value = readValue(json);
     return withJob(call, async (job) => {
-      if (await job.signal(name, value)) return call.self.errors.write("accepted=true\n");
+      if (await job.signal(name, value)) {
+        call.self.errors.write("accepted=true\n");
+        // The signal is stored, so the command succeeds even if its token may not look the job up.
+        const status = await job.describe().catch((error: unknown) => (isStreamError(error) ? null : Promise.reject(error)));
+        return noteOpenCall(call, status);
+      }
       const reason = "the job has ended, or that wait has timed out or got another value; see pico queue job and pico queue steps";
       throw new PicoError("conflict", `the signal ${quoteInput(name)} is too late: ${reason}`);
     });
