@@ -117,6 +117,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   for (const method of ["describe", "cancel", "retry", "retryAndDescribe", "result", "outputStream", "steps"] as const) {
     calls[`PicoJob.${method}`] = () => job[method](options);
   }
+  calls["PicoJob.cancelIf"] = () => job.cancelIf("ready", options);
   for (const [name, producer] of Object.entries(producers)) {
     calls[`${name}.append`] = () => producer.append("a", options);
     // The first record fills the queue.
@@ -130,8 +131,8 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
 /** These have tests of their own below. */
 const TESTED_SEPARATELY = ["PicoClient.work", "PicoQueue.work", "QueueMessage.report"];
 
-/** These end with their delivery's lease, which `queue/steps.test.ts` checks. */
-const BOUND_TO_LEASE = ["QueueMessage.step", "QueueMessage.sleep", "QueueMessage.waitFor"];
+/** These end with their delivery's lease, which `queue/steps.test.ts` checks for the first three. */
+const BOUND_TO_LEASE = ["QueueMessage.step", "QueueMessage.sleep", "QueueMessage.waitFor", "QueueMessage.call", "QueueMessage.callEach"];
 
 const NEVER_WAITING = [
   ...["stream", "topic", "group", "queue", "relay"].map((method) => `PicoClient.${method}`),
@@ -139,6 +140,7 @@ const NEVER_WAITING = [
   "PicoTopic.segment",
   "PicoTopic.partition",
   "PicoQueue.job",
+  "PicoQueue.linkForChildren",
   ...["PicoStream", "PicoTopic", "PicoQueue"].map((name) => `${name}.outboxStatement`),
   "PicoQueue.outboxBatchStatement",
   "StreamError.with",

@@ -81,7 +81,17 @@ export interface JobStatus<Value = unknown> {
 /** A handle to one job, returned by `PicoQueue.job`. */
 export class PicoJob<Value = unknown> {
   static {
-    acceptSignals(PicoJob, { describe: 0, cancel: 0, retry: 0, retryAndDescribe: 0, result: 0, outputStream: 0, steps: 0, signal: 2 });
+    acceptSignals(PicoJob, {
+      describe: 0,
+      cancel: 0,
+      cancelIf: 1,
+      retry: 0,
+      retryAndDescribe: 0,
+      result: 0,
+      outputStream: 0,
+      steps: 0,
+      signal: 2,
+    });
   }
 
   readonly #routes: QueueRoutes;
