@@ -10,12 +10,12 @@ import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 export const REF_OPERAND: OperandDefinition = { name: "REF", help: "the job's reference, from pico queue jobs or pico queue send --ref" };
 export const JOB_OPERANDS: readonly OperandDefinition[] = [QUEUE_OPERAND, REF_OPERAND];
 
-type UseJob = (job: PicoJob, call: CommandCall) => unknown;
+type UseJob = (job: PicoJob, call: CommandCall, open: OpenQueue) => unknown;
 
 /** Runs `use` with the job that the operands name, and resolves with the exit code 0. `retryMs` replaces the default of `--retry-sec`. */
 export function withJob(call: CommandCall, use: UseJob, retryMs?: number): Promise<0> {
   const notice = new OutageNotice(call.self, readRetryMs(call.values, retryMs));
-  return withQueue(call, async ({ queue }) => use(queue.job(call.operands[1] ?? ""), call), notice);
+  return withQueue(call, async (open) => use(open.queue.job(call.operands[1] ?? ""), call, open), notice);
 }
 
 export function forOneJob(name: string, summary: string, text: string, use: UseJob, retryMs?: number): CommandDefinition {

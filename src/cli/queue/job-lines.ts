@@ -48,14 +48,28 @@ function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, dupl
 }
 
 /** Prints it like a job that is done, but with its record. The JSON also has its start and its result. */
-export function printFinishedJob({ self, values }: CommandCall, job: FinishedJob): Promise<unknown> {
-  return printLines(self, [values.isOn("--json") ? finishedToJson(job) : finishedToLine(job)]);
+export function printFinishedJob({ self, values }: CommandCall, job: FinishedJob, movedTo?: string): Promise<unknown> {
+  return printLines(self, [values.isOn("--json") ? finishedToJson(job, movedTo) : finishedToLine(job)]);
 }
 
-function finishedToJson(job: FinishedJob): string {
+function finishedToJson(job: FinishedJob, movedTo: string | undefined): string {
   const { ref, attempts, error = null, outcome, startedAtMs: startedAt, endedAtMs: endedAt, duplicateOf, resultJson } = job;
   const record: object = JSON.parse(encodePicoJsonRecord(job.record));
-  const json = JSON.stringify({ ref, state: "done", attempts, dueAt: null, error, outcome, startedAt, endedAt, duplicateOf, ...record });
+  const json = JSON.stringify({
+    ref,
+    state: "done",
+    attempts,
+    dueAt: null,
+    error,
+    outcome,
+    startedAt,
+    endedAt,
+    duplicateOf,
+    ...record,
+    movedTo,
+    failedStep: job.failedStep,
+    parent: job.parent,
+  });
   return resultJson === undefined ? json : `${json.slice(0, -1)},"result":${compactJson(resultJson)}}`;
 }
 

@@ -13,10 +13,12 @@ import { printLines } from "../output/stream-lines.ts";
 import { parseTime } from "../streams/read-flags.ts";
 import { compactJson } from "./exact-json.ts";
 import { JOB_FILTER_FLAGS, noteNoMatch, noteSkipped, readJobFilters } from "./filters/filter-flags.ts";
+import { finishedStreamOf, lookUpFinishedJob } from "./filters/finished-lookup.ts";
+import { oldestFirst } from "./filters/finished-order.ts";
 import { findFinishedJobs } from "./filters/finished-search.ts";
 import { changeMatches, forOneJob, noteOpenCall, REF_OPERAND, withJob } from "./job-command.ts";
 import { printFinishedJob, printJob } from "./job-lines.ts";
-import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
 const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job, with the key and headers", null);
 const COLUMNS =
@@ -32,13 +34,13 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     summary: "list jobs without leasing them",
     description: [
       COLUMNS,
-      "A job must match all filters. With --state done, they search the stream of the queue's --finished-jobs, oldest first.",
+      "A job must match all filters. With --state done, they and --since search the stream of the queue's --finished-jobs, oldest first.",
     ],
     operands: [QUEUE_OPERAND],
     flags: [
-      defineCallFlag("--state", "STATE", `one of ${STATES.join(", ")}`, "all but done"),
+      { ...defineCallFlag("--state", "STATE", `one of ${STATES.join(", ")}`, "all but done"), isRepeatable: true },
       ...JOB_FILTER_FLAGS,
-      defineCallFlag("--since", "TIME", "with --state done and a filter: search from this time on, given as for pico read", null),
+      defineCallFlag("--since", "TIME", "with --state done: search from this time on, given as for pico read", null),
       defineCallFlag("--limit", "NUMBER", "print at most this many", "all"),
       JSON_FLAG,
     ],
@@ -65,7 +67,7 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     operands: [QUEUE_OPERAND, { ...REF_OPERAND, isOptional: true }],
     flags: [
       ...JOB_FILTER_FLAGS,
-      defineCallFlag("--state", "STATE", `with a filter: one of ${LISTED_STATES.join(", ")}`, "all"),
+      { ...defineCallFlag("--state", "STATE", `with a filter: one of ${LISTED_STATES.join(", ")}`, "all"), isRepeatable: true },
       RETRY_FLAG,
     ],
     isClient: true,
@@ -93,17 +95,18 @@ function listJobs(call: CommandCall): Promise<number> {
   const state = values.choice("--state", STATES);
   const filters = readJobFilters(values);
   const since = values.text("--since");
-  if (state === "done" && filters !== null) {
+  if (state === "done" && (filters !== null || since !== null)) {
     const sinceMs = since === null ? undefined : parseTime(since, self.clock.nowMs());
     return withQueue(call, (open) =>
-      printUpTo(limit, findFinishedJobs(self, open, filters, sinceMs), (job) => printFinishedJob(call, job)),
+      printUpTo(limit, oldestFirst(self, findFinishedJobs(self, open, filters ?? {}, sinceMs)), (job) => printFinishedJob(call, job)),
     );
   }
-  if (since !== null)
-    throw new PicoError("settings", "--since needs --state done and a filter; add them, or leave it out", { flag: "--since" });
-  return withQueue(call, async ({ queue }) => {
-    const jobs = queue.jobs({ ...filters, ...(state !== null && { state }), onSkipped: noteSkipped(self) });
+  if (since !== null) throw new PicoError("settings", "--since needs --state done; add that, or leave it out", { flag: "--since" });
+  return withQueue(call, async (open) => {
+    const jobs = open.queue.jobs({ ...filters, ...(state !== null && { state }), onSkipped: noteSkipped(self) });
     const count = await printUpTo(limit, jobs, (job) => printJob(call, job));
+    const stream = state === "done" ? await finishedStreamOf(open) : null;
+    if (stream !== null) printNote(self, `these are only the latest ends; add --since 1h or a filter to list whole jobs from ${stream}`);
     if (filters === null || count > 0) return;
     const note =
       state === null
@@ -150,21 +153,23 @@ async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
   }
 }
 
-async function describeJob(job: PicoJob, call: CommandCall): Promise<void> {
+async function describeJob(job: PicoJob, call: CommandCall, open: OpenQueue): Promise<void> {
   const status = await job.describe();
-  await printJob(call, status);
+  const finished = await lookUpFinishedJob(call.self, open, status);
+  await (finished === null ? printJob(call, status) : printFinishedJob(call, finished, status.movedTo));
+  const { failedStep } = finished ?? status;
   if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
-  if (status.failedStep !== undefined && !call.values.isOn("--json")) {
-    printNote(call.self, `the last error came from the step ${JSON.stringify(status.failedStep)}`);
+  if (failedStep !== undefined && !call.values.isOn("--json")) {
+    printNote(call.self, `the last error came from the step ${JSON.stringify(failedStep)}`);
   }
-  if (!call.values.isOn("--json")) noteFamily(call, status);
+  if (!call.values.isOn("--json")) noteFamily(call, finished ?? status);
   const { waits = [] } = status;
   if (waits.length < 2 || call.values.isOn("--json")) return;
   const names = waits.map(({ type, name }) => `${type} ${JSON.stringify(name)}`);
   printNote(call.self, `the job has ${waits.length} open waits: ${names.join(", ")}`);
 }
 
-function noteFamily({ self }: CommandCall, { parent, call, children }: JobStatus): void {
+function noteFamily({ self }: CommandCall, { parent, call, children }: Pick<JobStatus, "parent" | "call" | "children">): void {
   if (parent !== undefined) printNote(self, `the job is a child of ${parent}`);
   if (children === undefined) return;
   const { succeeded, dead, removed, open } = children;

@@ -2,6 +2,7 @@
 import { afterAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
 import { runProgram } from "../../../src/cli/program.ts";
+import { oldestFirst } from "../../../src/cli/queue/filters/finished-order.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
 import { MARKS_MAX } from "../../../src/services/queues/state/marks.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
@@ -87,7 +88,15 @@ test.each(["wher", "Where", "filter", "ids", "keys", "headers", "messageId"])("d
 
 test("a command with a doubtful selection changes nothing", async () => {
   const { queue, refs } = await createWithLetters("doubtful");
-  for (const flags of ["", " --state dead", " --key=", " --text x --text shop", " --where .shop!=", ` ${refs[0]} --key anna`]) {
+  for (const flags of [
+    "",
+    " --state dead",
+    " --key=",
+    " --state ready --state dead --key anna",
+    " --text x --text shop",
+    " --where .shop!=",
+    ` ${refs[0]} --key anna`,
+  ]) {
     expect((await pico(`cancel doubtful${flags}`)).exitCode).not.toBe(0);
   }
   expect((await pico("redrive doubtful --where=")).exitCode).not.toBe(0);
@@ -229,4 +238,73 @@ test("one pass over the finished jobs also counts this queue's bodies that it ca
   expect((await find("--text shop")).errors).toMatch(/^pico: skipped 2 records: the body is binary.*\n$/);
   for (const filter of ["--key anna", "--text anna", "--key ben --where .shop=7"])
     expect((await find(filter)).errors).not.toContain("skipped");
+});
+
+function untilEnds(stream: string, count: number): Promise<unknown> {
+  const ends = () => Array.fromAsync(client.topic(stream).records({ live: "off" }));
+  return eventually("the ends are appended", async () => (await ends()).length === count);
+}
+
+test("a finished job is found by its error, its SQS MessageId, or only a time", async () => {
+  const queue = await create("declined", { finishedJobs: "/declined-ends" });
+  await client.stream("/declined").append([
+    {
+      body: "fifo",
+      headers: [
+        { name: "sqs:id", value: "4f2a" },
+        { name: "pico-message-id", value: "order-7" },
+      ],
+    },
+  ]);
+  await rejectAll(queue);
+  await untilEnds("/declined-ends", 1);
+  for (const flags of ["--text BAD", "--id 4f2a", "--text 4f2a", "--since 1h"]) {
+    expect((await pico(`jobs declined --state done ${flags}`)).output).toContain("\tbad\tfifo\tdead\t");
+  }
+  expect((await pico("jobs declined --state done")).errors).toMatch(/add --since .*\/declined-ends/);
+});
+
+test("job prints the latest record of a finished job, or what the queue knows if it cannot read that", async () => {
+  const queue = await create("recalled", { finishedJobs: "/recalled-ends", historyMax: 1 });
+  const [forgotten, recent, discarded] = await Promise.all([1, 2, 3].map((shop) => queue.send({ shop }, { output: true })));
+  await rejectAll(queue);
+  await untilEnds("/recalled-ends", 3);
+  for (const ref of [forgotten, recent]) {
+    await queue.job(ref).retry();
+    await queue.work(() => "paid", { untilEmpty: true });
+  }
+  await queue.job(discarded).cancel();
+  await untilEnds("/recalled-ends", 5);
+  expect((await pico(`job recalled ${forgotten}`)).output).toMatch(/^\S+\tdone\t1\t.*\t{"shop":1}\tsucceeded\t.*\n$/);
+  expect(JSON.parse((await pico(`job recalled ${recent} --json`)).output)).toMatchObject({ body: '{"shop":2}', result: "paid" });
+  expect((await pico(`job recalled ${discarded}`)).output).toContain('\tbad\t{"shop":3}\tcancelled\t');
+  expect((await pico(`jobs recalled --state done --text ${forgotten}`)).errors).toContain(`pico queue job QUEUE ${forgotten}`);
+
+  const forbidden = { kind: "answer", status: 403, body: '{"error":"forbidden","message":"no right"}' } as const;
+  const refused = await pico(`job recalled ${recent}`, ({ target }) => (target.startsWith("/_sys/search") ? forbidden : PASS));
+  expect(refused).toMatchObject({ exitCode: 0, refs: [recent], errors: expect.stringMatching(/recalled-ends.*no right/) });
+  await pico("set recalled --finished-jobs off");
+  expect(await pico(`job recalled ${recent}`)).toMatchObject({ output: refused.output, errors: "" });
+  expect((await pico("jobs recalled --state done")).errors).toBe("");
+});
+
+test("the finished jobs of a topic are listed in the order of their ends", async () => {
+  await client.topic("/spread-ends").create({ partitions: 3 });
+  const { refPrefix } = await (await create("spread", { finishedJobs: "/spread-ends" })).describe();
+  const refs = Array.from({ length: 9 }, (_, at) => `${refPrefix}-0-${at}-1700000000000`);
+  const ends = refs.map((ref, at) => ({ key: `k${at}`, body: JSON.stringify({ ref, id: "a", outcome: "purged", endedAtMs: at }) }));
+  await client.topic("/spread-ends").append(ends);
+  expect((await pico("jobs spread --state done --id a")).refs).toEqual(refs);
+  expect((await pico("jobs spread --state done --id a --limit 2")).refs).toEqual(refs.slice(0, 2));
+});
+
+test("matches that are too many to sort are all listed, with one note", async () => {
+  const record = { offset: 0, timestampMs: 0, key: null, headers: [], body: new Uint8Array(1_000_000) };
+  const times = Array.from({ length: 100 }, (_, at) => 100 - at);
+  async function* jobs() {
+    for (const endedAtMs of times) yield { ref: "", outcome: "purged", attempts: 0, endedAtMs, record, resultJson: "1", isFromTopic: true };
+  }
+  const self = new FakeProcess({});
+  expect(await Array.fromAsync(oldestFirst(self, jobs()), ({ endedAtMs }) => endedAtMs)).toEqual(times);
+  expect(self.errorText).toMatch(/^pico: .* too many to sort.*\n$/);
 });

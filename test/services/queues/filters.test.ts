@@ -94,6 +94,8 @@ test("id finds an SQS MessageId, also beside a deduplication id", async () => {
   ]);
   expect(await find(queue, "id=first")).toEqual(["standard"]);
   expect(await find(queue, "id=second")).toEqual(["fifo"]);
+  expect(await find(queue, "text=second")).toEqual(["fifo"]);
+  expect(await find(queue, "text=sec")).toEqual([]);
 });
 
 test("id finds a job in a dead-letter queue and after each move, but not a job that has only inherited its headers", async () => {

@@ -2,6 +2,7 @@
 import type { JobFilters, SkippedJobs } from "../../../client/queue/job-lists.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { suggestCondition } from "../../../services/search/condition-parser.ts";
+import { parseRef } from "../../../wire/jobs.ts";
 import { defineCallFlag, type FlagDefinition } from "../../framework/flag-definition.ts";
 import type { FlagValues } from "../../framework/flag-values.ts";
 import { printNote } from "../../framework/print-note.ts";
@@ -32,16 +33,21 @@ export function readJobFilters(values: FlagValues): GivenFilters | null {
       throw new PicoError("settings", `${flag} is given more than once; only --header and --where can be repeated`, { flag });
     return [name, terms[0]];
   });
-  return given.length === 0 ? null : Object.fromEntries(given);
+  if (given.length === 0) return null;
+  if (values.isGiven("--state") && values.list("--state").length > 1) {
+    throw new PicoError("settings", "--state is given more than once; run the command once for each state", { flag: "--state" });
+  }
+  return Object.fromEntries(given);
 }
 
 export function noteSkipped(self: ProgramProcess): (skipped: SkippedJobs) => void {
   return ({ message }) => printNote(self, message);
 }
 
-/** Says that nothing has matched, and points out a condition that was given as text. */
+/** Says that nothing has matched, and points out a condition or a reference that was given as text. */
 export function noteNoMatch(self: ProgramProcess, { text = "" }: GivenFilters, note: string): void {
   printNote(self, note);
+  if (parseRef(text) !== null) printNote(self, `to look up a reference, use pico queue job QUEUE ${text}`);
   const condition = suggestCondition(text);
   if (condition !== null) printNote(self, `to compare a field, use --where ${shellQuote(condition)}`);
 }

@@ -12,10 +12,10 @@ import { membersOf } from "../../../lib/encoding/json-text.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { rejectEmptyTerms } from "../../../services/queues/filters/job-filter.ts";
 import { searchedHeadersOf } from "../../../services/queues/filters/searched-headers.ts";
-import { textHeader } from "../../../services/queues/message-format.ts";
+import { headerText, textHeader } from "../../../services/queues/message-format.ts";
 import { compileTextSearch } from "../../../services/search/byte-search.ts";
 import { type Condition, parseConditions } from "../../../services/search/condition-parser.ts";
-import { parseRef, refPrefixOf } from "../../../wire/jobs.ts";
+import { parseRef, refPrefixOf, SQS_ID_HEADER } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { type ClientSettings, toClientOptions } from "../../connection/client-flags.ts";
 import { printNote } from "../../framework/print-note.ts";
@@ -32,6 +32,8 @@ interface FinishedFields {
   readonly startedAtMs?: number;
   readonly endedAtMs: number;
   readonly error?: string;
+  readonly failedStep?: string;
+  readonly parent?: string;
   readonly duplicateOf?: string;
   readonly bodyText?: string;
   readonly bodyBase64?: string;
@@ -41,6 +43,13 @@ export interface FinishedJob extends FinishedFields {
   /** The job as it was sent, as far as the stream has it. */
   readonly record: StoredRecord;
   readonly resultJson: string | undefined;
+  readonly isFromTopic: boolean;
+}
+
+/** Its filters apply to the whole record. */
+interface StreamSearch extends Omit<GivenFilters, "id"> {
+  readonly stream: string;
+  readonly sinceMs: number | undefined;
 }
 
 /** Yields the matches, oldest first in each partition, and says on stderr what it may have missed. */
@@ -57,28 +66,37 @@ export async function* findFinishedJobs(
     const problem = `queue ${JSON.stringify(queue.name)} does not keep its finished jobs, so they cannot be filtered`;
     throw new PicoError("not_found", `${problem}; to keep them from now on, run ${command}`);
   }
-  const transport = new Transport(toClientOptions(settings), picoError);
-  const { id, text, where = [], ...keyAndHeaders } = filters;
+  const { id, where = [], ...others } = filters;
+  const { text } = filters;
   // The field `queue` has the stored name, which a token with an automatic prefix does not know.
   const ofJob = [`.ref ~ "${refPrefix}-"`, ...(id === undefined ? [] : [`.id = ${JSON.stringify(id)}`])];
   const conditions = [...ofJob, ...where.flatMap(parseConditions).map(toConditionOnBody)];
-  const route = withQuery(`/_sys/search${pathOf(finishedJobs)}`, { of: "jobs", since: sinceMs, text });
-  const path = withFilters(route, { ...keyAndHeaders, where: conditions });
   const hasText = compileTextSearch(text ?? "");
   let hasMatch = false;
+  for await (const job of searchFinishedJobs(self, settings, { ...others, stream: finishedJobs, sinceMs, where: conditions })) {
+    if (parseRef(job.ref)?.prefix !== refPrefix || (id !== undefined && job.id !== id)) continue;
+    // The server also finds the text in the other fields, as it would find an order's number in a timestamp.
+    if (text !== undefined && !runInline(hasText({ ...job.record, searchedHeaders: searchedHeadersOf(job.record, job.error, text) })))
+      continue;
+    hasMatch = true;
+    yield job;
+  }
+  if (!hasMatch) noteNoMatch(self, filters, `no job in ${finishedJobs} matches; leave out --state to look among the unfinished jobs`);
+}
+
+export async function* searchFinishedJobs(
+  self: ProgramProcess,
+  settings: ClientSettings,
+  { stream, sinceMs, ...filters }: StreamSearch,
+): AsyncGenerator<FinishedJob> {
+  const transport = new Transport(toClientOptions(settings), picoError);
+  const path = withFilters(withQuery(`/_sys/search${pathOf(stream)}`, { of: "jobs", since: sinceMs }), filters);
   for (let cursor: string | null = ""; cursor !== null; ) {
     const { records, omissions = [], next } = await fetchSearchPage(transport, path, cursor);
-    for (const job of records.map(readFinishedJob)) {
-      if (parseRef(job.ref)?.prefix !== refPrefix || (id !== undefined && job.id !== id)) continue;
-      // The server also finds the text in the other fields, as it would find an order's number in a timestamp.
-      if (text !== undefined && !runInline(hasText({ ...job.record, searchedHeaders: searchedHeadersOf(job.record) }))) continue;
-      hasMatch = true;
-      yield job;
-    }
+    yield* records.map(readFinishedJob);
     if (next === null) for (const { message } of omissions) printNote(self, message);
     cursor = next;
   }
-  if (!hasMatch) noteNoMatch(self, filters, `no job in ${finishedJobs} matches; leave out --state to look among the unfinished jobs`);
 }
 
 function checkFilters({ header = [], where = [], ...others }: GivenFilters): void {
@@ -101,9 +119,10 @@ function readFinishedJob(item: { readonly segment?: number }): FinishedJob {
   // The body and the result stay text, so that their numbers keep their digits.
   const members = membersOf(json);
   const { offset = 0, timestampMs = 0 } = parseRef(fields.ref) ?? {};
-  const idHeaders = fields.id === undefined ? [] : [textHeader(MESSAGE_HEADERS.messageId, fields.id)];
+  const isSqsId = fields.id === headerText({ key, headers, body }, SQS_ID_HEADER);
+  const idHeaders = fields.id === undefined || isSqsId ? [] : [textHeader(MESSAGE_HEADERS.messageId, fields.id)];
   const record = { offset, timestampMs, key, headers: [...headers, ...idHeaders], body: bodyOf(fields, members.get("body")) };
-  return { ...fields, record, resultJson: members.get("result") };
+  return { ...fields, record, resultJson: members.get("result"), isFromTopic: item.segment !== undefined };
 }
 
 function bodyOf({ bodyText, bodyBase64 }: FinishedFields, bodyJson: string | undefined): Uint8Array | null {

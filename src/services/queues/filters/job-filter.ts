@@ -42,7 +42,9 @@ export function compileJobFilter(terms: JobFilterTerms, decoder: RecordDecoder |
     if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
     const decoded = decodeForFilter(record, decoder, needsTypes);
     stepBytes += sizeOf(record) + decoded.decodedBytes + (error?.length ?? 0);
-    const result = yield* filter(terms.text === undefined ? decoded : { ...decoded, searchedHeaders: searchedHeadersOf(record, error) });
+    const result = yield* filter(
+      terms.text === undefined ? decoded : { ...decoded, searchedHeaders: searchedHeadersOf(record, error, terms.text) },
+    );
     if (result === "match") return result;
     return omissionOf({ ...decoded, isPayload: record.isReference === true }, result) ?? "mismatch";
   }

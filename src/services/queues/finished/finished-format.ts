@@ -7,7 +7,7 @@
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { DEPTH_MAX, depthOf, isPortableJson } from "../../../lib/encoding/json-text.ts";
-import { formatRef, type JobOrigin, PARENT_HEADER, refPrefixOf } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, PARENT_HEADER, refPrefixOf, SQS_ID_HEADER } from "../../../wire/jobs.ts";
 import { FINISHED_RECORD_BYTES_MAX } from "../../../wire/queue-settings.ts";
 import { firstOriginOf, headerText, sentIdOf, wantsOutput } from "../message-format.ts";
 import type { FinishedRow } from "../state/record.ts";
@@ -57,7 +57,7 @@ export class FinishedFormat {
 
   #membersOfHeaders(sent: StoredRecord): string {
     const firstOrigin = firstOriginOf(this.queue, sent);
-    const id = sentIdOf(sent);
+    const id = headerText(sent, SQS_ID_HEADER) ?? sentIdOf(sent);
     const parent = headerText(sent, PARENT_HEADER);
     let json = "";
     if (id) json += `,"id":${JSON.stringify(id)}`;

@@ -1,0 +1,52 @@
+/** Completes what a queue knows of a job that is done. A command does not fail for this, because its token may not read the stream. */
+import { isStreamError } from "../../../client/core/stream-error.ts";
+import type { JobStatus } from "../../../client/queue/job.ts";
+import { parseRef } from "../../../wire/jobs.ts";
+import { describeError } from "../../framework/format-error.ts";
+import { printNote } from "../../framework/print-note.ts";
+import type { ProgramProcess } from "../../framework/program-process.ts";
+import type { OpenQueue } from "../open-queue.ts";
+import { type FinishedJob, searchFinishedJobs } from "./finished-search.ts";
+
+/** The queue and its finished jobs may be on nodes whose clocks differ. */
+const CLOCK_SKEW_MS = 60_000;
+
+/** Returns null if the queue keeps no finished jobs, or cannot be described. */
+export async function finishedStreamOf({ queue }: OpenQueue): Promise<string | null> {
+  try {
+    return (await queue.describe()).finishedJobs ?? null;
+  } catch (error) {
+    if (isStreamError(error)) return null;
+    throw error;
+  }
+}
+
+/** Returns null if no record adds to the status. */
+export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, status: JobStatus): Promise<FinishedJob | null> {
+  if (status.state !== "done" || status.lost === true) return null;
+  const stream = await finishedStreamOf(open);
+  if (stream === null) return null;
+  try {
+    const latest = await findLatest(self, open, stream, status);
+    // The record of a dead letter that was discarded is that of its death.
+    if (latest !== null) return { ...latest, outcome: status.outcome ?? latest.outcome, endedAtMs: status.endedAtMs ?? latest.endedAtMs };
+    printNote(self, `${stream} has no record of the job, which may have ended just now, or before that stream's oldest record`);
+  } catch (error) {
+    if (!isStreamError(error)) throw error;
+    printNote(self, `cannot search ${stream} for the job's body and result: ${describeError(error)}`);
+  }
+  return null;
+}
+
+async function findLatest(self: ProgramProcess, { settings }: OpenQueue, stream: string, status: JobStatus): Promise<FinishedJob | null> {
+  const { ref, outcome, endedAtMs } = status;
+  const earliestMs = (outcome === "succeeded" ? endedAtMs : parseRef(ref)?.timestampMs) ?? 0;
+  const search = { stream, sinceMs: Math.max(0, earliestMs - CLOCK_SKEW_MS), where: [`.ref = ${JSON.stringify(ref)}`] };
+  let death: FinishedJob | null = null;
+  for await (const job of searchFinishedJobs(self, settings, search)) {
+    // Only a death can be followed by another ending.
+    if (job.outcome !== "dead") return job;
+    if (death === null || job.endedAtMs >= death.endedAtMs) death = job;
+  }
+  return outcome === "succeeded" ? null : death;
+}
