@@ -13,6 +13,8 @@ const { finishedFilterOf } = await load("search/query.js");
 const { isAccidentalMatch, toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
 const { openJobView } = await load("panel/job-view.js");
+const { describeSuccesses, selectForResend } = await load("panel/resend.js");
+const { describeFateOfDead } = await load("sending.js");
 
 afterEach(() => mock.restore());
 
@@ -120,4 +122,28 @@ test.each([
   await view.start();
   await eventually("the record is found", () => view.content().jobs[0].outcome === "succeeded");
   expect(hasReachedTail).toBe(reachesTail);
+});
+
+test("a resend says how many of its jobs had succeeded", () => {
+  const describe = (...outcomes: string[]) => describeSuccesses(outcomes.map((outcome) => ({ outcome })));
+  expect(describe("succeeded", "purged", "succeeded")).toStartWith("This includes 2 jobs that had succeeded");
+  expect(describe("purged", "cancelled")).toBeNull();
+});
+
+test("a resend takes one of the SQS messages that share a group and a deduplication id", () => {
+  const headers = [{ name: "sqs:deduplication-id", value: "order-7" }];
+  const jobs = ["anna", "anna", "ben"].map((key, at) => ({ state: "done", outcome: "purged", body: "", id: `id-${at}`, key, headers }));
+  expect(selectForResend(jobs)).toEqual([jobs[0], jobs[2]]);
+});
+
+test.each([
+  [{ state: "dead" }, "redrive that instead"],
+  [{ state: "delayed" }, "is now delayed"],
+  [{ state: "done", outcome: "succeeded" }, "has succeeded"],
+  [{ state: "done", movedTo: "q-0-1-1" }, "redriven as q-0-1-1"],
+  [{ state: "done" }, "may have succeeded"],
+  [null, "could not be looked up"],
+])("before a dead job is sent again, the dialog says what has become of it: %j", async (job, text) => {
+  spyOn(globalThis, "fetch").mockResolvedValue(Response.json(job ?? {}, { status: job === null ? 403 : 200 }));
+  expect(await describeFateOfDead("orders", "q-0-0-1")).toContain(text);
 });

@@ -1,8 +1,8 @@
 /** Sends a new job, or a finished one again. */
 import { openDialog, showToast } from "../dialogs.js";
-import { choiceRow, element, field, textInput } from "../dom.js";
+import { choiceRow, element, field, setText, textInput } from "../dom.js";
 import { queueHref } from "../routes.js";
-import { sendJob } from "./api.js";
+import { findJob, sendJob } from "./api.js";
 
 export const SEND_AGAIN_TEXT =
   "A new job gets the same body, key and headers, except pico-* headers such as a subject, schedule or file name. " +
@@ -31,10 +31,21 @@ export function sendAgain(name, { body, body_b64, key, key_b64, headers, hasOutp
   return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, ...(hasOutput && { output: true }) });
 }
 
+/** The record of a death stays after a redrive, so only the queue knows whether the job is still dead. */
+export async function describeFateOfDead(name, ref) {
+  const [{ value: job }] = await Promise.allSettled([findJob(name, ref)]);
+  if (job === undefined) return "The job could not be looked up. It may have been redriven since it died.";
+  if (job.state === "dead") return "Its dead letter is not affected. To go on from its last step, redrive that instead.";
+  if (job.state !== "done") return `The job was redriven, and is now ${job.state}. Its work would be done twice.`;
+  if (job.movedTo !== undefined) return `The job was redriven as ${job.movedTo}. Its work may be done twice.`;
+  if (job.outcome === "succeeded") return "The job was redriven, and has succeeded. Its work would be done twice.";
+  return "Its dead letter is gone. If it was redriven, the job may have succeeded since.";
+}
+
 export function openSendAgainDialog(name, job, onSent) {
   const id = newJobId();
-  const deadNote =
-    job.outcome === "dead" && element("p", {}, "Its dead letter is not affected. To go on from its last step, redrive that instead.");
+  const deadNote = job.outcome === "dead" && element("p", { class: "warning", role: "status" }, "Looking for its dead letter…");
+  if (deadNote) void describeFateOfDead(name, job.ref).then((text) => setText(deadNote, text));
   openDialog({
     title: "Send this job again",
     content: [element("p", {}, SEND_AGAIN_TEXT), deadNote],

@@ -7,7 +7,7 @@ import { errorMessage, waitingOutLimits } from "../../requests.js";
 import { changeJob, listAllJobs, purgeQueue, redriveQueue } from "../api.js";
 import { waitsForOthers } from "../row/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
-import { resend, selectForResend } from "./resend.js";
+import { describeSuccesses, resend, selectForResend } from "./resend.js";
 
 const changing = (change) => async (name, job) => (await changeJob(name, job, change)).changed;
 
@@ -51,6 +51,7 @@ const RESEND = {
   verb: "Resend",
   done: "Resent",
   text: SEND_AGAIN_TEXT,
+  warningFor: describeSuccesses,
   select: selectForResend,
   left: "(already resent, dead, with a repeated id or without a stored body)",
   apply: (name, job) => resend(name, job).then(() => true),
@@ -174,5 +175,7 @@ function confirmEach(request, candidates) {
   };
   const progress = element("p", { class: "list-status" }, "This goes job by job, and stops if you close the dialog.");
   const notes = leftCount === 0 ? [progress] : [element("p", {}, `This leaves ${left}.`), progress];
+  const warning = action.warningFor?.(jobs);
+  if (warning) notes.unshift(element("p", { class: "warning" }, warning));
   const dialog = confirm(request, `${action.verb} ${formatNumberOf(jobs.length, noun)}`, notes, submit);
 }

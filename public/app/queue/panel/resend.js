@@ -1,4 +1,5 @@
 /** Chooses the finished jobs that a bulk resend takes. What it remembers of a match outlasts the dialog, and ends with the search. */
+import { formatNumberOf } from "../../format.js";
 import { parseRef } from "../refs.js";
 import { canSendAgain, newJobId, sendAgain } from "../sending.js";
 
@@ -13,9 +14,24 @@ export function selectForResend(matches) {
   // A purge also takes the duplicates that the queue has not read yet. A cancel frees its id for the next job.
   const originals = new Map();
   for (const job of jobs) {
-    if (!originals.has(job.id) || originals.get(job.id).outcome === "cancelled") originals.set(job.id, job);
+    const id = deduplicationIdOf(job);
+    if (!originals.has(id) || originals.get(id).outcome === "cancelled") originals.set(id, job);
   }
-  return jobs.filter((job) => (job.id === undefined || originals.get(job.id) === job) && !resent.has(job));
+  return jobs.filter((job) => (job.id === undefined || originals.get(deduplicationIdOf(job)) === job) && !resent.has(job));
+}
+
+/** The id of a job from SQS is its `MessageId`, which its duplicates do not share. */
+function deduplicationIdOf({ id, key, headers }) {
+  const header = headers.find(({ name }) => name === "sqs:deduplication-id");
+  return header === undefined ? id : `${key} ${header.value}`;
+}
+
+/** A search for an error also finds the jobs that have recovered from it. Returns null if none has succeeded. */
+export function describeSuccesses(jobs) {
+  const { length } = jobs.filter(({ outcome }) => outcome === "succeeded");
+  if (length === 0) return null;
+  const fact = `This includes ${formatNumberOf(length, "job")} that had succeeded, whose work will be done a second time.`;
+  return `${fact} To repeat the jobs that failed, use Redrive in the Dead tab.`;
 }
 
 export async function resend(name, job) {
