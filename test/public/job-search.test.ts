@@ -147,3 +147,31 @@ test.each([
   spyOn(globalThis, "fetch").mockResolvedValue(Response.json(job ?? {}, { status: job === null ? 403 : 200 }));
   expect(await describeFateOfDead("orders", "q-0-0-1")).toContain(text);
 });
+
+test.each([
+  ["order 346 declined\n    at charge (pay.ts:7:1)", true],
+  ["declined:\norder 346", true],
+  ["declined\n    at run (node:async_hooks:346:14)", false],
+  ["declined\n  at charge (pay.py:346)", false],
+  ["declined\ncharge@https://example.com/pay.js:346:14", false],
+  ["the job abc-0-1-1798677346061 is dead", false],
+])("agrees with the server whether a text finds the error %j", (error, isFound) => {
+  const searched = searchedHeadersOf({ key: null, body: null, headers: [] }, error);
+  expect(searched.some(({ value }) => Buffer.from(value ?? []).includes("346"))).toBe(isFound);
+  expect(isAccidentalMatch({ body: JSON.stringify({ error }) }, "346")).toBe(!isFound);
+});
+
+test("the view of a dead job that a redrive has moved shows how its copy ended", async () => {
+  const [ref, copy] = [0, 1].map((offset) => `${refPrefixOf("orders")}-0-${offset}-${Date.UTC(2020, 0)}`);
+  const respond = (path: string): unknown => {
+    if (path === "/admin/identity") return { scope: {} };
+    if (path.endsWith(`/messages/${ref}`)) return { ref, state: "done" };
+    const ending = path.includes(".firstRef") ? { ref: copy, firstRef: ref, outcome: "succeeded" } : { ref, outcome: "dead" };
+    return { records: [{ seq: 0, timestamp: Date.UTC(2020, 0), body: JSON.stringify(ending) }], searched: 1, total: 1, next: null };
+  };
+  spyOn(globalThis, "fetch").mockImplementation((async (path) => Response.json(respond(String(path)))) as typeof fetch);
+  const view = openJobView({ name: "orders", ref, stream: "/ends", render: () => {}, signal: new AbortController().signal });
+  await view.start();
+  await eventually("the copy is found", () => view.content().jobs[0].ref === copy);
+  expect(view.content().jobs).toMatchObject([{ outcome: "succeeded" }]);
+});

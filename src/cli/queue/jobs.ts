@@ -142,13 +142,18 @@ function cancelJobs(call: CommandCall): Promise<number> {
   return withJob(call, async (job) => call.self.errors.write(`cancelled=${await job.cancel()}\n`));
 }
 
-async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
+async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue): Promise<void> {
   try {
     const json = await job.result<string>({ parse: compactJson, onProgress: (report) => self.errors.write(`${report}\n`) });
     await printLines(self, [json]);
   } catch (error) {
     if (!(error instanceof JobError)) throw error;
+    // The record of a finished job outlasts its output, and the queue's memory of its outcome.
+    const mayHaveRecord = error.reason === "removed" && (await finishedStreamOf(open)) !== null;
+    const finished = mayHaveRecord ? await lookUpFinishedJob(self, open, await job.describe()) : null;
+    if (finished?.resultJson !== undefined) return void (await printLines(self, [compactJson(finished.resultJson)]));
     if (error.outcome === "succeeded") return printNote(self, error.message);
+    if (finished?.outcome === "succeeded") return printNote(self, "the job succeeded, but its record has no result");
     throw new PicoError("gone", `the job is ${error.reason}: ${escapeField(error.message)}`);
   }
 }

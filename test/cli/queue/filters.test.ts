@@ -5,6 +5,7 @@ import { runProgram } from "../../../src/cli/program.ts";
 import { oldestFirst } from "../../../src/cli/queue/filters/finished-order.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
 import { MARKS_MAX } from "../../../src/services/queues/state/marks.ts";
+import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -307,4 +308,31 @@ test("matches that are too many to sort are all listed, with one note", async ()
   const self = new FakeProcess({});
   expect(await Array.fromAsync(oldestFirst(self, jobs()), ({ endedAtMs }) => endedAtMs)).toEqual(times);
   expect(self.errorText).toMatch(/^pico: .* too many to sort.*\n$/);
+});
+
+test("job shows how a moved job has ended, and result outlasts the job's output", async () => {
+  await create("failed");
+  const queue = await create("moved", {
+    finishedJobs: "/moved-ends",
+    deadLetters: "/failed",
+    labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" },
+  });
+  const ref = await queue.send({ shop: 7 }, { output: true });
+  await rejectAll(queue);
+  await untilEnds("/moved-ends", 1);
+  await queue.redrive();
+  await queue.work(() => "paid", { untilEmpty: true });
+  await untilEnds("/moved-ends", 2);
+  const { output, errors } = await pico(`job moved ${ref} --json`);
+  expect(JSON.parse(output)).toMatchObject({ ref, outcome: "succeeded", result: "paid" });
+  const copy = /redriven as ([\w-]+)/.exec(errors)?.[1];
+  for await (const { name } of client.list({ prefix: "/moved/output/" })) await client.stream(name).delete();
+  for (const each of [ref, copy]) expect(await pico(`result moved ${each}`)).toMatchObject({ exitCode: 0, output: '"paid"\n' });
+});
+
+test("a search of finished jobs says if the queue is stalled or has lost jobs", async () => {
+  const described = await (await create("late", { finishedJobs: "/late-ends" })).describe();
+  const answer = { kind: "answer", status: 200, body: JSON.stringify({ ...described, stalled: "/late-ends is closed", lost: 3 }) } as const;
+  const { errors } = await pico("jobs late --state done --id a", ({ target }) => (target.endsWith("/queues/late") ? answer : PASS));
+  expect(errors).toMatch(/stalled: \/late-ends is closed\n.*no job in .*\n.*lost 3 /);
 });

@@ -3,7 +3,7 @@ import { RequestError, UnreachableError } from "../../requests.js";
 import { findJob } from "../api.js";
 import { findQueueOf, parseRef } from "../refs.js";
 import { JobSearch } from "../search/job-search.js";
-import { RecordScan } from "../search/record-scan.js";
+import { RecordScan, scanCopies } from "../search/record-scan.js";
 
 /** The record follows a moment after the job's end. So for a recent end, this many polls look for it again. */
 const REPEATS_MAX = 2;
@@ -15,13 +15,23 @@ export function openJobView({ name, ref, stream, redirect, render, signal }) {
   let job = null;
   let error = null;
   let search = null;
+  /** The record of a death whose letter is gone. While this is set, `search` looks for the ending of a copy. */
+  let death;
   let isLoading = false;
   let repeats = 0;
 
-  const resume = () => void search.run({ matches: 1 });
+  const resume = async () => {
+    await search.run({ matches: 1 });
+    const mayHaveEndedElsewhere = search.jobs[0]?.outcome === "dead" && job.outcome === undefined && job.movedTo === undefined;
+    if (death !== undefined || !mayHaveEndedElsewhere || signal.aborted) return;
+    [death] = search.jobs;
+    search = new JobSearch(scanCopies(stream, name, death), render);
+    await resume();
+  };
   const findRecord = (sinceMs) => {
+    death = undefined;
     search = new JobSearch(new RecordScan({ stream, queue: name, ref, sinceMs, likelyEndMs: earliestEndMs() }), render);
-    resume();
+    void resume();
   };
   const load = async () => {
     isLoading = true;
@@ -55,10 +65,10 @@ export function openJobView({ name, ref, stream, redirect, render, signal }) {
   };
   let shown = { job: null, record: undefined, jobs: [] };
   const content = () => {
-    const record = search?.jobs[0];
+    const record = search?.jobs[0] ?? death;
     // A row reads its output whenever it gets a new object.
-    if (shown.job !== job || shown.record !== record) shown = { job, record, jobs: [{ ...record, ...job }] };
-    const isUnsure = search !== null && record === undefined && (!search.scan.isDone || search.scan.omissions.length > 0);
+    if (shown.job !== job || shown.record !== record) shown = { job, record, jobs: [{ ...record, ...job, ref: record?.ref ?? ref }] };
+    const isUnsure = search?.jobs.length === 0 && (!search.scan.isDone || search.scan.omissions.length > 0);
     return {
       jobs: shown.jobs,
       error: error ?? search?.error ?? null,

@@ -2,9 +2,10 @@
 import { memberTextsOf } from "../exact-json.js";
 
 /** The members in which a user expects a text to be found. */
-const SEARCHED_MEMBERS = ["outcome", "error", "failedStep", "body", "bodyText", "result"];
-/** What was generated of an id, as in `src/services/queues/filters/searched-headers.ts`. */
+const SEARCHED_MEMBERS = ["outcome", "failedStep", "body", "bodyText", "result"];
+/** What was generated of an id or an error, as in `src/services/queues/filters/searched-headers.ts`. */
 const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} )/;
+const GENERATED_IN_ERROR = /\n(?:[ \t]+at .*|[^@\s]*@.*:\d+$)|\b[0-9a-z]{1,7}-\d+-\d+-\d{13}\b/gm;
 
 const textOf = (value) => (typeof value === "string" ? value : undefined);
 const countOf = (value) => (Number.isSafeInteger(value) && value >= 0 && value < 1e15 ? value : undefined);
@@ -23,6 +24,7 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
     state: "done",
     outcome: ending.outcome,
     ref: textOf(ending.ref),
+    firstRef: textOf(ending.firstRef),
     id: textOf(ending.id),
     error: textOf(ending.error),
     failedStep: textOf(ending.failedStep),
@@ -52,7 +54,14 @@ export function isAccidentalMatch({ key, headers = [], body: json }, text) {
   if (!hasText(json)) return false;
   const texts = memberTextsOf(json);
   const id = textOf(parseOrNull(texts.get("id")))?.replace(GENERATED_START, "");
-  const parts = [id, key, ...headers.flatMap(({ name, value }) => [name, value]), ...SEARCHED_MEMBERS.map((name) => texts.get(name))];
+  const error = textOf(parseOrNull(texts.get("error")))?.replace(GENERATED_IN_ERROR, "");
+  const parts = [
+    id,
+    error,
+    key,
+    ...headers.flatMap(({ name, value }) => [name, value]),
+    ...SEARCHED_MEMBERS.map((name) => texts.get(name)),
+  ];
   return !parts.some(hasText);
 }
 

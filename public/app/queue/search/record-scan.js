@@ -40,3 +40,8 @@ export class RecordScan extends FinishedScan {
     }
   }
 }
+
+/** Returns a scan for the records of the copies that redrives have made of a dead job. Each has a reference of its own. */
+export function scanCopies(stream, queue, { ref, firstRef = ref, endedAt }) {
+  return new FinishedScan({ stream, queue, filter: { where: equals("firstRef", firstRef) }, sinceMs: endedAt - CLOCK_SKEW_MS });
+}

@@ -39,14 +39,27 @@ export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, s
 }
 
 async function findLatest(self: ProgramProcess, { settings }: OpenQueue, stream: string, status: JobStatus): Promise<FinishedJob | null> {
-  const { ref, outcome, endedAtMs } = status;
-  const earliestMs = (outcome === "succeeded" ? endedAtMs : parseRef(ref)?.timestampMs) ?? 0;
-  const search = { stream, sinceMs: Math.max(0, earliestMs - CLOCK_SKEW_MS), where: [`.ref = ${JSON.stringify(ref)}`] };
+  const { ref, outcome, endedAtMs, movedTo } = status;
+  const find = (field: string, value: string, earliestMs = 0): Promise<FinishedJob | null> => {
+    const where = [`.${field} = ${JSON.stringify(value)}`];
+    return latestOf(searchFinishedJobs(self, settings, { stream, where, sinceMs: Math.max(0, earliestMs - CLOCK_SKEW_MS) }));
+  };
+  const own = await find("ref", ref, outcome === "succeeded" ? endedAtMs : parseRef(ref)?.timestampMs);
+  if (own?.outcome !== "dead") return own;
+  if (outcome !== undefined) return outcome === "succeeded" ? null : own;
+  // A redrive may have moved the job, whose copy has a reference of its own.
+  const copy = movedTo === undefined ? await find("firstRef", own.firstRef ?? ref, own.endedAtMs) : null;
+  const lastRef = movedTo ?? copy?.ref ?? ref;
+  if (lastRef !== ref) printNote(self, `the job was redriven as ${lastRef}`);
+  return { ...(copy ?? own), ref };
+}
+
+async function latestOf(endings: AsyncIterable<FinishedJob>): Promise<FinishedJob | null> {
   let death: FinishedJob | null = null;
-  for await (const job of searchFinishedJobs(self, settings, search)) {
+  for await (const ending of endings) {
     // Only a death can be followed by another ending.
-    if (job.outcome !== "dead") return job;
-    if (death === null || job.endedAtMs >= death.endedAtMs) death = job;
+    if (ending.outcome !== "dead") return ending;
+    if (death === null || ending.endedAtMs >= death.endedAtMs) death = ending;
   }
-  return outcome === "succeeded" ? null : death;
+  return death;
 }

@@ -26,6 +26,7 @@ import { type GivenFilters, noteNoMatch } from "./filter-flags.ts";
 
 interface FinishedFields {
   readonly ref: string;
+  readonly firstRef?: string;
   readonly id?: string;
   readonly outcome: string;
   readonly attempts: number;
@@ -60,12 +61,13 @@ export async function* findFinishedJobs(
   sinceMs: number | undefined,
 ): AsyncGenerator<FinishedJob> {
   checkFilters(filters);
-  const { finishedJobs, source, refPrefix = refPrefixOf(queue.name) } = await queue.describe();
+  const { finishedJobs, source, stalled, lost, refPrefix = refPrefixOf(queue.name) } = await queue.describe();
   if (!finishedJobs) {
     const command = `pico queue set ${shellQuote(queue.name)} --finished-jobs ${shellQuote(`${source}/finished`)}`;
     const problem = `queue ${JSON.stringify(queue.name)} does not keep its finished jobs, so they cannot be filtered`;
     throw new PicoError("not_found", `${problem}; to keep them from now on, run ${command}`);
   }
+  if (stalled) printNote(self, `the latest jobs may be missing, because the queue is stalled: ${stalled}`);
   const { id, where = [], ...others } = filters;
   const { text } = filters;
   // The field `queue` has the stored name, which a token with an automatic prefix does not know.
@@ -81,7 +83,9 @@ export async function* findFinishedJobs(
     hasMatch = true;
     yield job;
   }
-  if (!hasMatch) noteNoMatch(self, filters, `no job in ${finishedJobs} matches; leave out --state to look among the unfinished jobs`);
+  if (hasMatch) return;
+  noteNoMatch(self, filters, `no job in ${finishedJobs} matches; leave out --state to look among the unfinished jobs`);
+  if (lost > 0) printNote(self, `the queue has lost ${lost} of its jobs to retention, a trim or a delete, and no filter can find those`);
 }
 
 export async function* searchFinishedJobs(

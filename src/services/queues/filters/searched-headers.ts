@@ -14,6 +14,8 @@ const NAME_HEADERS: ReadonlySet<string> = new Set([
 ]);
 /** What was generated of the id of a moved job, a schedule's job or a child. */
 const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} )/;
+/** The frames of a stack, with their line numbers, and the references of jobs. */
+const GENERATED_IN_ERROR = /\n(?:[ \t]+at .*|[^@\s]*@.*:\d+$)|\b[0-9a-z]{1,7}-\d+-\d+-\d{13}\b/gm;
 
 /** The job's last error is searched like a header without a name. An SQS `MessageId` is random, so only a `text` that is all of it finds it. */
 export function searchedHeadersOf({ headers }: NewRecord, error: string | null = null, text = ""): RecordHeader[] {
@@ -25,5 +27,5 @@ export function searchedHeadersOf({ headers }: NewRecord, error: string | null =
     const [generated = ""] = GENERATED_START.exec(Buffer.from(value).toString()) ?? [];
     return [{ name: "", value: value.subarray(generated.length) }];
   });
-  return error === null ? chosen : [...chosen, { name: "", value: Buffer.from(error) }];
+  return error === null ? chosen : [...chosen, { name: "", value: Buffer.from(error.replace(GENERATED_IN_ERROR, "")) }];
 }
