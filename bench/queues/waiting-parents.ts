@@ -70,7 +70,8 @@ async function measure(name: string, count: number, directory: string): Promise<
   const cpuSeconds = startCpuMeter(second.server.pid);
   const killedAtMs = performance.now();
   await first.server.kill();
-  await eventually(async () => (await fetch(`${second.pico}/_sys/queues/jobs`)).ok, WAIT_MS_MAX, RETRY_POLL_MS);
+  // This request needs the coordinator too, but unlike a description it does not count the jobs.
+  await eventually(async () => (await fetch(`${second.pico}/_sys/queues/jobs/schedules`)).ok, WAIT_MS_MAX, RETRY_POLL_MS);
   await runPlainJob(client);
   const firstJobTime = secondsSince(killedAtMs);
   const timesMs: number[] = [];
