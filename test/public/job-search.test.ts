@@ -9,7 +9,7 @@ import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue", path));
 const refs = await load("refs.js");
-const { finishedFilterOf } = await load("search/query.js");
+const { finishedFilterOf, hintFor } = await load("search/query.js");
 const { isAccidentalMatch, toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
 const { openJobView } = await load("panel/job-view.js");
@@ -174,4 +174,25 @@ test("the view of a dead job that a redrive has moved shows how its copy ended",
   await view.start();
   await eventually("the copy is found", () => view.content().jobs[0].ref === copy);
   expect(view.content().jobs).toMatchObject([{ outcome: "succeeded" }]);
+});
+
+test("an outcome selects finished jobs, alone or before another search", () => {
+  const outcome = '.outcome = "cancelled"';
+  expect(finishedFilterOf("outcome:cancelled")).toMatchObject({ where: [outcome] });
+  expect(finishedFilterOf("outcome:Cancelled key:anna")).toEqual({ key: "anna", where: [outcome] });
+  expect(finishedFilterOf("outcome: cancelled .shop = 7")).toEqual({ where: [outcome, ".body.shop = 7"] });
+});
+
+test.each([
+  ["cancelled", /use outcome:cancelled/],
+  [".outcome = dead", /use outcome:dead/],
+  ["outcome:dead", /Finished tab/],
+  ["outcome:failed", /succeeded, dead/],
+  ["key:c3 .i = 3", /cannot be combined/],
+  ["outcome:dead id:a key:b", /cannot be combined/],
+  ["refund outcome:dead", /cannot be combined/],
+  ["key:Anna Smith", /^$/],
+  ['.shop = 7 and .note = "a key:b"', /^$/],
+])("the hint for the search %j matches %p", (query, hint) => {
+  expect(hintFor(query)).toMatch(hint);
 });

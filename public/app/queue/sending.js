@@ -6,7 +6,7 @@ import { findJob, sendJob } from "./api.js";
 
 export const SEND_AGAIN_TEXT =
   "A new job gets the same body, key and headers, except pico-* headers such as a subject, schedule or file name. " +
-  "It runs from the start, here and in any other queue of this source.";
+  "It runs from the start and without its old delay, here and in any other queue of this source.";
 export const GENERATED_ID_PREFIX = "dashboard-";
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";

@@ -87,6 +87,12 @@ describeInBrowser("finding jobs", () => {
       await createQueue("long");
       const page = await dashboard.open("#/queues/long");
       await page.locator(".tile", { hasText: "A worker last askednone seen" }).waitFor();
+      await page.setViewportSize({ width: 375, height: 740 });
+      const cutPixels = await page.locator(".tile-value", { hasText: "none seen" }).evaluate((value) => {
+        value.textContent = "59 min 59 s ago";
+        return value.scrollWidth - value.clientWidth;
+      });
+      expect(cutPixels).toBe(0);
       await button(page, "Send job").click();
       await page.getByLabel("Body").fill("{id: 7}");
       await button(page, "Send").click();
@@ -156,6 +162,7 @@ describeInBrowser("finding jobs", () => {
       await page.getByText("The job is sent").waitFor();
       await page.goBack();
       await button(page, "Resend 1 matching").click();
+      await page.getByText("This includes 1 job that had succeeded").waitFor();
       await button(page, "Resend").click();
       await page.getByText("Resent 1 finished job.").waitFor();
       const copy = () => ({ ...content, headers: expect.arrayContaining(content.headers) });
@@ -188,6 +195,10 @@ describeInBrowser("finding jobs", () => {
       }
       expect(sent.map(({ body, output }) => [body, output])).toEqual(["0", "1", "2", "4", "5"].map((body) => [body, true]));
       expect(await queue.describe()).toMatchObject({ ready: 5 });
+
+      await search(page, "outcome:purged id:c");
+      await button(page, "Resend 1 matching").waitFor();
+      await page.getByText("only in the Finished tab").waitFor();
 
       await search(page, "order = 4711");
       await page.getByText("start with a dot: .order = 4711").waitFor();

@@ -31,7 +31,7 @@ export function describeSuccesses(jobs) {
   const { length } = jobs.filter(({ outcome }) => outcome === "succeeded");
   if (length === 0) return null;
   const fact = `This includes ${formatNumberOf(length, "job")} that had succeeded, whose work will be done a second time.`;
-  return `${fact} To repeat the jobs that failed, use Redrive in the Dead tab.`;
+  return `${fact} To repeat only failed jobs, use Redrive in the Dead tab. To undo a cancel, begin the search with outcome:cancelled.`;
 }
 
 export async function resend(name, job) {

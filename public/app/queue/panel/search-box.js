@@ -1,7 +1,8 @@
 /** The one box that finds jobs. Typing starts no search, because a search may read a whole backlog. */
-import { element } from "../../dom.js";
+import { element, setText } from "../../dom.js";
 import { makeConditionHint } from "../../search/filter.js";
 import { parseRef } from "../refs.js";
+import { hintFor } from "../search/query.js";
 
 /** `onSearch` gets the text. Returns `{ node, show(text) }`. */
 export function makeSearchBox(onSearch) {
@@ -26,6 +27,7 @@ export function makeSearchBox(onSearch) {
   });
   const [id, key, condition] = ["id:order-7", "key:alice", ".shop = 7"].map((example) => element("code", {}, example));
   const hint = element("p", { id: "search-hint", class: "hint" }, "Or try ", id, ", ", key, " or ", condition);
+  const advice = element("p", { class: "hint", role: "status", hidden: true });
   const conditionHint = makeConditionHint();
   const node = element(
     "form",
@@ -33,11 +35,14 @@ export function makeSearchBox(onSearch) {
     input,
     element("button", { type: "submit" }, "Search"),
     hint,
+    advice,
     conditionHint.node,
   );
   const show = (text) => {
     input.value = text;
-    conditionHint.show(text);
+    setText(advice, hintFor(text));
+    advice.hidden = advice.textContent === "";
+    conditionHint.show(advice.hidden ? text : "");
   };
   return { node, show };
 }

@@ -62,7 +62,7 @@ export class FinishedScan {
   async #conditions(signal) {
     const { queue, filter } = this.#options;
     const storedNameOf = await loadNameResolver(signal);
-    return [equals("queue", storedNameOf(queue)), filter.where];
+    return [equals("queue", storedNameOf(queue)), filter.where].flat();
   }
 
   async #countSince(sinceMs, signal) {
