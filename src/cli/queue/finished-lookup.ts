@@ -1,12 +1,12 @@
 /** Completes what a queue knows of a job that is done. A command does not fail for this, because its token may not read the stream. */
-import { isStreamError } from "../../../client/core/stream-error.ts";
-import type { JobStatus } from "../../../client/queue/job.ts";
-import { parseRef } from "../../../wire/jobs.ts";
-import { describeError } from "../../framework/format-error.ts";
-import { printNote } from "../../framework/print-note.ts";
-import type { ProgramProcess } from "../../framework/program-process.ts";
-import type { OpenQueue } from "../open-queue.ts";
-import { type FinishedJob, searchFinishedJobs } from "./finished-search.ts";
+import { isStreamError } from "../../client/core/stream-error.ts";
+import type { JobStatus } from "../../client/queue/job.ts";
+import { parseRef } from "../../wire/jobs.ts";
+import { describeError } from "../framework/format-error.ts";
+import { printNote } from "../framework/print-note.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+import { type FinishedJob, searchFinishedJobs } from "./filters/finished-search.ts";
+import type { OpenQueue } from "./open-queue.ts";
 
 /** The queue and its finished jobs may be on nodes whose clocks differ. */
 const CLOCK_SKEW_MS = 60_000;
