@@ -135,7 +135,7 @@ function checkRecord(ending, record, fields) {
   check("headers", record.headers, Object.fromEntries(Object.entries(source.headers).filter(([name]) => !name.startsWith("pico-"))));
   // A letter, and a copy that a redrive has moved, have headers of their own.
   if ("pico-dead-queue" in job.origin.headers || "pico-first-ref" in job.origin.headers) return;
-  check("id", fields.id ?? null, job.id);
+  check("id", fields.id ?? null, job.origin.headers["sqs:id"] ?? job.id);
   check("parent", fields.parent, job.origin.headers["pico-parent"]);
 }
 
