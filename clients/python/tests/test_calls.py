@@ -353,3 +353,72 @@ def test_a_mistake_makes_a_dead_letter_and_sends_no_child(node, queue, parent, c
         assert problem in parent.describe().error
         parent.retry()
     assert children.describe().ready == 0
+
+
+def replay(queue, parent, children, sent, later):
+    """Returns the errors and warnings of the later delivery."""
+    errors = []
+    deliver(queue, lambda job: job.call_each("each", children, list(sent)))
+    run_children(parent, children)
+    deliver(queue, lambda job: job.call_each("each", children, list(later)), on_error=lambda error, _: errors.append(str(error)))
+    return errors
+
+
+def test_a_changed_list_gets_its_results_in_its_new_order(queue, parent, children):
+    assert replay(queue, parent, children, "abac", "caab") == []
+    assert parent.result(0) == list("caab")
+
+
+def test_a_changed_list_is_refused_if_it_has_shifted(queue, parent, children):
+    [error] = replay(queue, parent, children, "ab", "bc")
+    assert "compute the list in a step" in error
+    assert parent.describe().state == "dead"
+
+
+def test_a_changed_list_is_matched_by_position_if_no_value_has_moved(queue, parent, children):
+    [warning] = replay(queue, parent, children, ["a?at=1", "b"], ["a?at=2", "b"])
+    assert "by position" in warning
+    assert parent.result(0) == ["a?at=1", "b"]
+
+
+@pytest.mark.parametrize("failing_send", [1, 2], ids=["no record", "a partial record"])
+def test_a_changed_list_completes_interrupted_sends(queue, parent, children, intercept_sends, failing_send):
+    responses = []
+
+    def lose_one_response(_, send):
+        responses.append(send())
+        return fail(None) if len(responses) == failing_send else responses[-1]
+
+    intercept_sends(lose_one_response)
+    deliver(queue, lambda job: job.call_each("each", children, LARGE_VALUES))
+    deliver(queue, lambda job: job.call_each("each", children, [*LARGE_VALUES[1:], LARGE_VALUES[0]]))
+    ran = []
+    run_children(parent, children, lambda job: ran.append(job.json()[0]) or job.json()[0])
+    deliver(queue, lambda job: job.call_each("each", children, LARGE_VALUES[::-1]))
+    assert (parent.result(0), sorted(ran)) == (list("cba"), list("abc"))
+
+
+def test_an_error_names_its_child_in_the_letter_and_in_the_result_of_the_parent(queue, parent, children):
+    deliver(queue, lambda job: job.call("bill", children, 7))
+    [child] = children.jobs()
+    run_children(parent, children, fail)
+    queue.work(lambda job: job.call("bill", children, 7), until_empty=True)
+    assert parent.describe().error.startswith(f"JobError: child {child.ref} in queue {children.name}: ValueError: declined")
+    parent.retry()
+    deliver(queue, lambda job: job.call_each("bill", children, [7]))
+    message = children.job(child.ref).describe().error
+    assert parent.result(0) == [
+        {"name": "JobError", "message": message, "reason": "dead", "child": {"queue": children.name, "ref": child.ref}}
+    ]
+
+
+def test_a_generator_may_reuse_its_objects(queue, parent, children):
+    def sizes():
+        size = {}
+        for height in ("480", "720"):
+            size["height"] = height
+            yield NewJob(size, headers=size)
+
+    deliver(queue, lambda job: job.call_each("each", children, sizes()))
+    sent = [(child.message.json()["height"], child.message.headers["height"]) for child in children.jobs()]
+    assert sent == [("480", "480"), ("720", "720")]

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { toChildRecords } from "../../../src/client/queue/children/child-records.ts";
+import { encodeChildren, toChildRecords } from "../../../src/client/queue/children/child-records.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene, jobsOf, refusal } from "./call-scene.ts";
 import { DAY_MS, fail } from "./step-scene.ts";
@@ -82,7 +82,7 @@ describe("children that no record lists", () => {
     const link = scene.children.linkForChildren();
     const [crashed] = await scene.queue.receive({ waitMs: 30_000 });
     const caller = { name: "each", parent: crashed, parentQueue: "jobs", nowMs: Date.now() };
-    for (const record of toChildRecords(caller, link, jobs)) await link.send(record);
+    for (const record of toChildRecords(caller, link, encodeChildren("each", jobs))) await link.send(record);
     await scene.queue.settle({ release: [crashed.receipt] });
 
     await scene.job.signal("limit");

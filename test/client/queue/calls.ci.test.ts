@@ -25,7 +25,7 @@ describe("results", () => {
     expect(status).toMatchObject({ call: "resize", children: { succeeded: 0, dead: 0, removed: 0, open: 3 } });
     const children = await scene.waitingChildren();
     expect(children.map(({ parent }) => parent)).toEqual([status.ref, status.ref, status.ref]);
-    expect(headersOf(children[1].message)["pico-message-id"]).toBe(`${status.ref} resize 1`);
+    expect(headersOf(children[1].message)["pico-message-id"]).toBe(`${status.ref} b0f2136c6ccc resize 0`);
 
     await scene.children.job(children[2].ref).cancel();
     await scene.runChildren((child) => (child.json() === "bad" ? fail() : "small"));
@@ -50,7 +50,7 @@ describe("results", () => {
       await scene.runChildren(fail);
       await scene.deliver(handler);
       expect(await scene.deliver(handler)).toBe("dead");
-      expect(await scene.job.describe()).toMatchObject({ failedStep: name, error: expect.stringContaining("JobError: no luck") });
+      expect(await scene.job.describe()).toMatchObject({ failedStep: name, error: expect.stringMatching(/^JobError: child .*: no luck/) });
       await scene.children.job((await Array.fromAsync(scene.children.deadLetters()))[0].ref).retry();
       await scene.job.retry();
       expect(await scene.deliver(handler)).toBe("delayed");

@@ -8,10 +8,10 @@ const refused = (error: string): Scenario["expected"] => ({ job: "dead", deliver
 
 export const CALL_SCENARIOS: readonly Scenario[] = [
   {
-    name: "call: the default ids have the parent's reference, the name and the index",
+    name: "call: the default ids have the parent's reference, the digest, the name and the number among equal children",
     options: { concurrency: 1 },
     handler: [{ do: "call each", name: "größe", handler: [{ do: "note the id" }], counts: [2] }],
-    expected: { job: "succeeded", notes: "PARENT größe 0, PARENT größe 1, [done done]", reported: "" },
+    expected: { job: "succeeded", notes: "PARENT acf8bed02f71 größe 0, PARENT acf8bed02f71 größe 1, [done done]", reported: "" },
   },
   {
     name: "call: a handler goes on after it has caught its child's death",

@@ -54,7 +54,7 @@ test("text finds the id and the unique name that a sender chose, but nothing tha
   const parent = "abc-0-4711-1798677346061";
   await queue.sendAll([
     { body: "due", headers: headersOf({ "pico-deliver-at": "4711" }) },
-    { body: "child", headers: headersOf({ "pico-parent": parent, "pico-message-id": `${parent} resize 0` }) },
+    { body: "child", headers: headersOf({ "pico-parent": parent, "pico-message-id": `${parent} 0a4711b4711c resize 0` }) },
   ]);
   await queue.post({ body: "named", id: "order-4711" });
   await queue.post({ body: "single", unique: "order-4711" });

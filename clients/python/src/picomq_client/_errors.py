@@ -57,12 +57,18 @@ class JobError(Exception):
         reason: `dead` for a dead letter, whose last error is the message. `removed` for a job that is no longer in its queue.
         outcome: How a removed job ended, if the queue knows: `succeeded`, `cancelled`, `purged` or `duplicate`. After `succeeded` its
             work is done, so do not send it again.
+        child: The `queue` and the `ref` of the job, if the error comes from `call` or `call_each`.
     """
 
-    def __init__(self, message: str, *, reason: str = "removed", outcome: str | None = None) -> None:
+    child: Mapping[str, str] | None = None
+
+    def __init__(
+        self, message: str, *, reason: str = "removed", outcome: str | None = None, child: Mapping[str, str] | None = None
+    ) -> None:
         super().__init__(message)
         self.reason = reason
         self.outcome = outcome
+        self.child = child
 
 
 class JobWarning(Exception):

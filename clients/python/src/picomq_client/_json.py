@@ -13,6 +13,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from ._errors import JobError
 from ._model_losses import MASK, first_loss, is_secret, with_nulls
 from ._value_paths import Path, describe, find
 
@@ -22,13 +23,15 @@ Document = dict[str, Any]
 ARRAY_PACKAGES = ("numpy", "torch")
 
 
-def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None) -> bytes:
+def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None, takes_job_errors: bool = False) -> bytes:
     """Returns the value as JSON in UTF-8. Raises `TypeError` or `ValueError` if JSON cannot represent it.
 
     A Pydantic model that would lose a secret, NaN or an infinity is rejected too. That would come too late for a value whose effect has
     happened. With `on_loss`, such a model is encoded, any secret is masked, and the function gets a description of the first loss.
+
+    With `takes_job_errors`, a `JobError` becomes an object. A step must not do that, because its handler would take that for a result.
     """
-    converter = _Converter(value, masks_secrets=on_loss is not None)
+    converter = _Converter(value, masks_secrets=on_loss is not None, takes_job_errors=takes_job_errors)
     try:
         text = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=converter.convert).encode(value)
     except RecursionError:
@@ -57,13 +60,14 @@ def json_object(members: Mapping[str, bytes]) -> bytes:
 class _Converter:
     """Converts the parts of one value."""
 
-    def __init__(self, root: object, *, masks_secrets: bool) -> None:
+    def __init__(self, root: object, *, masks_secrets: bool, takes_job_errors: bool) -> None:
         #: Describes the first field that was lost.
         self.loss: str | None = None
         #: After an error, this is the part that has caused it, or None if the `json` module has raised it.
         self.converting: object = None
         self._root = root
         self._masks_secrets = masks_secrets
+        self._takes_job_errors = takes_job_errors
 
     def place_of(self, is_invalid: Callable[[object], bool]) -> str:
         """Names the part whose conversion has failed, or else the first invalid one."""
@@ -96,6 +100,9 @@ class _Converter:
             return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
         if _is_model(value):
             return self._dump_model(value)
+        if isinstance(value, JobError) and self._takes_job_errors:
+            members = {"name": "JobError", "message": str(value), "reason": value.reason, "outcome": value.outcome, "child": value.child}
+            return {name: member for name, member in members.items() if member is not None}
         if is_secret(value):
             return self._mask(value)
         if type(value).__module__.partition(".")[0] in ARRAY_PACKAGES and hasattr(value, "tolist"):

@@ -24,8 +24,12 @@ export function parseSuffix(recordName: string): { readonly name: string; readon
   return name === undefined ? null : { name, suffix: suffix as CallSuffix };
 }
 
-export function defaultChildId(parentRef: string, name: string, index: number): string {
-  return `${parentRef} ${name} ${index}`;
+/**
+ * `rank` counts the earlier children with this digest. With the child's index instead, a list that has changed since a crash would have its
+ * new children dropped as duplicates of others. An only child has no digest.
+ */
+export function defaultChildId(parentRef: string, digest: string | undefined, name: string, rank: number): string {
+  return digest === undefined ? `${parentRef} ${name} ${rank}` : `${parentRef} ${digest} ${name} ${rank}`;
 }
 
 export function checkCallName(name: string): void {

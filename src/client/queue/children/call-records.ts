@@ -14,12 +14,13 @@ interface Round {
 export class CallRecords {
   readonly #rounds = new Map<string, Round>();
   readonly #sentRefs = new Map<string, Map<number, string>>();
+  readonly #digests = new Map<string, readonly string[] | undefined>();
   readonly #resultsByRef = new Map<string, JobEnd>();
 
   /** `place` is the record's index among all of the job's. */
   add(record: JobCallStep, place: number): void {
     const round = this.#rounds.get(record.name);
-    if (record.type === "call" && round === undefined) this.#addRound(record.name, record.value.refs, record.value.indexes);
+    if (record.type === "call" && round === undefined) this.#addRound(record.name, record.value);
     if (record.type !== "ended" || round === undefined) return;
     const { index, end } = record.value;
     const ref = round.refs[index];
@@ -30,10 +31,15 @@ export class CallRecords {
     if (round.endsByIndex.size === round.refs.length) round.place = place;
   }
 
-  #addRound(recordName: string, refs: readonly string[], indexes: readonly number[] = []): void {
+  #addRound(recordName: string, { refs, indexes = [], digests }: Extract<JobCallStep, { type: "call" }>["value"]): void {
     this.#rounds.set(recordName, { refs, endsByIndex: new Map(), place: null });
     const parsed = parseSuffix(recordName);
+    if (parsed === null) this.#digests.set(recordName, digests);
     if (parsed?.suffix !== "partial") return;
+    if (!this.#digests.has(parsed.name)) this.#digests.set(parsed.name, digests);
+    // A delivery that had lost its lease may have numbered the children of another list.
+    const known = this.#digests.get(parsed.name);
+    if (known !== undefined && known.join() !== digests?.join()) return;
     const sent = this.#sentRefs.get(parsed.name) ?? new Map<number, string>();
     for (const [position, ref] of refs.entries()) sent.set(indexes[position] ?? position, ref);
     this.#sentRefs.set(parsed.name, sent);
@@ -42,6 +48,11 @@ export class CallRecords {
   /** Returns the references of all children, or undefined if the call is not stored. */
   refsOf(name: string): readonly string[] | undefined {
     return this.#rounds.get(name)?.refs;
+  }
+
+  /** Returns the digests of all children, from the call's record or else its first partial one, if that has them. */
+  digestsOf(name: string): readonly string[] | undefined {
+    return this.#digests.get(name);
   }
 
   /** Returns the references in the call's partial records, by the indexes of their children. */

@@ -3,7 +3,8 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { CALL_CHILDREN_MAX, PARENT_HEADER } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
-import { describeValue, invalidInput } from "../../core/input.ts";
+import { binaryOf, describeValue, invalidInput } from "../../core/input.ts";
+import { encodeJson } from "../../core/json-input.ts";
 import { checkOptionNames } from "../../core/option-names.ts";
 import { isStreamError } from "../../core/stream-error.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
@@ -11,7 +12,17 @@ import type { QueueMessage } from "../core/message.ts";
 import { hasHeader } from "../core/parent-jobs.ts";
 import { JOB_OPTION_NAMES, toMessageRecord } from "../sending/send-options.ts";
 import { defaultChildId, mistakeInCall } from "./call-names.ts";
+import { digestOf } from "./child-digests.ts";
 import type { ChildLink } from "./child-link.ts";
+
+const OPTION_NAMES = ["value", ...JOB_OPTION_NAMES.filter((option) => option !== "output")];
+
+export interface EncodedChildren {
+  /** Their values are bytes. */
+  readonly jobs: readonly ChildJob[];
+  /** Undefined for an only child, which cannot be taken for another. */
+  readonly digests: readonly string[] | undefined;
+}
 
 export interface Caller {
   readonly name: string;
@@ -27,19 +38,42 @@ export function checkChildList(name: string, jobs: unknown): void {
   }
 }
 
-/** Throws a `PermanentError` if any child is invalid, so that none is sent. */
-export function toChildRecords({ name, parent, parentQueue, nowMs }: Caller, link: ChildLink, jobs: readonly ChildJob[]): NewRecord[] {
+/** Does the part of the work that a replay needs too. */
+export function encodeChildren(name: string, given: readonly ChildJob[]): EncodedChildren {
+  const jobs = mapChildren(name, given, (job) => {
+    if (typeof job !== "object" || job === null || !("value" in job)) throw invalidInput("it has no value; pass each child as { value }");
+    checkOptionNames("a child", job, OPTION_NAMES);
+    return { ...job, value: binaryOf(job.value, "the message") ?? encodeJson(job.value) };
+  });
+  if (jobs.length === 1) return { jobs, digests: undefined };
+  const bytesOf = (option: unknown): Uint8Array => binaryOf(option, "an option") ?? utf8Encoder.encode(String(option ?? ""));
+  return { jobs, digests: mapChildren(name, jobs, ({ key, id, unique, value }) => digestOf([key, id, unique].map(bytesOf), value)) };
+}
+
+export function toChildRecords(
+  { name, parent, parentQueue, nowMs }: Caller,
+  link: ChildLink,
+  { jobs, digests }: EncodedChildren,
+): NewRecord[] {
   const { firstRef } = parent;
   const parentHeader = { name: PARENT_HEADER, value: utf8Encoder.encode(firstRef) };
-  const optionNames = ["value", ...JOB_OPTION_NAMES.filter((option) => option !== "output")];
+  const countsByDigest = new Map<string | undefined, number>();
+  return mapChildren(name, jobs, (job, index) => {
+    const digest = digests?.[index];
+    const rank = countsByDigest.get(digest) ?? 0;
+    countsByDigest.set(digest, rank + 1);
+    const { value, id = defaultChildId(firstRef, digest, name, rank), ...options } = job;
+    const record = toMessageRecord(value, { ...options, id, output: true }, nowMs, link.tracing);
+    if (link.routes.queue === parentQueue) checkIndependent(record, id, parent);
+    return { ...record, headers: [...record.headers, parentHeader] };
+  });
+}
+
+/** Throws a `PermanentError` if any child is invalid, so that none is sent. */
+function mapChildren<Job, Result>(name: string, jobs: readonly Job[], convert: (job: Job, index: number) => Result): Result[] {
   return Array.from(jobs, (job, index) => {
     try {
-      if (typeof job !== "object" || job === null || !("value" in job)) throw invalidInput("it has no value; pass each child as { value }");
-      checkOptionNames("a child", job, optionNames);
-      const { value, id = defaultChildId(firstRef, name, index), ...options } = job;
-      const record = toMessageRecord(value, { ...options, id, output: true }, nowMs, link.tracing);
-      if (link.routes.queue === parentQueue) checkIndependent(record, id, parent);
-      return { ...record, headers: [...record.headers, parentHeader] };
+      return convert(job, index);
     } catch (error) {
       throw isStreamError(error) ? mistakeInCall(name, `cannot send its child ${index}: ${error.message}`) : error;
     }

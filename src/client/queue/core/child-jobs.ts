@@ -6,7 +6,7 @@ import type { JobOptions } from "./job-options.ts";
 export interface ChildOptions extends JobOptions {
   /**
    * The child is dropped if a job with this id was sent within the queue's `deduplicationMs`, and shares that job's end. The default is
-   * made from the parent's `firstRef`, the call's name and the child's index, so that a repeated send is dropped.
+   * made from the parent's `firstRef`, the call's name and, among several children, a digest of this one. So a repeat is dropped.
    */
   readonly id?: string;
 }
@@ -34,7 +34,12 @@ export type JobCallStep = {
 } & (
   | {
       readonly type: "call";
-      readonly value: { readonly queue: string; readonly refs: readonly string[]; readonly indexes?: readonly number[] };
+      readonly value: {
+        readonly queue: string;
+        readonly refs: readonly string[];
+        readonly indexes?: readonly number[];
+        readonly digests?: readonly string[];
+      };
     }
   | { readonly type: "ended"; readonly value: { readonly index: number; readonly end: JobEnd } }
 );

@@ -12,11 +12,17 @@ export class JobError extends Error {
   readonly reason: "dead" | "removed";
   /** How a `removed` job ended, if the queue knows. After `succeeded`, its work is done, so do not send it again. */
   readonly outcome: JobOutcome | undefined;
+  /** The job that has ended, if the error comes from `call` or `callEach`. */
+  declare readonly child?: { readonly queue: string; readonly ref: string };
 
   /** @internal */
-  constructor({ type, error, outcome }: Exclude<JobEnd, { type: "result" }>) {
+  constructor({ type, error, outcome }: Exclude<JobEnd, { type: "result" }>, child?: JobError["child"]) {
     super(error);
     this.reason = type;
     this.outcome = outcome;
+    if (child === undefined) return;
+    this.child = child;
+    // A parent may return the ends of its children, and their JSON would otherwise lack the messages.
+    Object.defineProperty(this, "message", { enumerable: true });
   }
 }

@@ -13,8 +13,9 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
 import { checkCallName, mistakeInCall, withSuffix } from "../children/call-names.ts";
+import { pairChildren } from "../children/child-digests.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";
-import { checkChildList, toChildRecords } from "../children/child-records.ts";
+import { checkChildList, encodeChildren, toChildRecords } from "../children/child-records.ts";
 import { findRedriven, sendChildren } from "../children/child-requests.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
@@ -28,10 +29,20 @@ import { noRoomFor, permanentIfRefused } from "./step-checks.ts";
 import type { NewStep, StepLog, StepLogDeps } from "./step-log.ts";
 import { type KnownStep, resultOf, type StepRecords, type StepResult } from "./step-records.ts";
 import { lackOfCalls } from "./step-requests.ts";
+import { changedChildrenWarning } from "./step-warnings.ts";
 
 /** While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time. */
 const UPGRADE_SNOOZE_MS = 5000;
 const CHECKED_QUEUES_MAX = 1000;
+const CHANGED_CALLS_MAX = 1000;
+
+/** The children of a call, in the order of this delivery's list. */
+interface NewChildren {
+  readonly count: number;
+  readonly digests: readonly string[] | undefined;
+  /** Empty if the call is stored already. */
+  readonly records: readonly NewRecord[];
+}
 
 export interface ChildCallsDeps extends StepLogDeps {
   /** The URL of the worker's client. */
@@ -39,6 +50,8 @@ export interface ChildCallsDeps extends StepLogDeps {
   readonly routes: QueueRoutes;
   /** What the server has last said about calls to each queue. The worker's deliveries share it. */
   readonly checkedQueues: Map<string, "accepted" | "unavailable">;
+  /** The names of the calls whose changed children the worker has warned of. */
+  readonly changedCalls: Set<string>;
 }
 
 /** What a call shares with the steps and waits of its delivery. `JobSteps` explains the methods. */
@@ -74,9 +87,10 @@ export class ChildCalls {
       checkChildList(name, jobs);
       const link = linkOf(name, queue, url);
       const caller = { name, parent: this.host.delivery.message, parentQueue: routes.queue, nowMs: clock.nowMs() };
-      const children = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, jobs) : [];
-      const count = jobs.length;
-      return (call) => (count === 0 ? this.#runEmpty(call) : this.#run(call, link, children, count));
+      const encoded = encodeChildren(name, jobs);
+      const records = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, encoded) : [];
+      const children = { count: jobs.length, digests: encoded.digests, records };
+      return (call) => (children.count === 0 ? this.#runEmpty(call) : this.#run(call, link, children));
     } catch (error) {
       return () => Promise.reject(error);
     }
@@ -96,21 +110,38 @@ export class ChildCalls {
     return { ...resultOf(await host.store(call, { type: "step", name, value: "[]" })), value: [] };
   }
 
-  async #run(call: StepCall, link: ChildLink, children: readonly NewRecord[], count: number): Promise<StepResult> {
+  async #run(call: StepCall, link: ChildLink, children: NewChildren): Promise<StepResult> {
     const { records } = this.host;
     const { name } = call;
-    this.#requireSameCount(name, count);
+    // A list that cannot be paired is refused before the job sleeps again.
+    this.#storedIndexesOf(name, children);
     if (records.find("call", name) === undefined) await this.#start(call, link, children);
     else await this.#addRoundIfRedriven(call, link);
     for (;;) {
       const start = records.find("call", name);
       const place = records.children.placeOf(name);
       if (start !== undefined && place !== null && records.children.hasEnded(name)) {
-        return { start, place, value: records.children.endsOf(name).map(({ end }) => toSettled(end)) };
+        const ends = records.children.endsOf(name).map(({ ref, end }) => toSettled(end, { queue: link.routes.queue, ref }));
+        return { start, place, value: this.#storedIndexesOf(name, children).map((index) => ends[index]) };
       }
       // If the sends were cut short, the call is not stored, and this throws the reason.
       await this.host.park(call);
     }
+  }
+
+  /** Returns the index that each child has in the call's records. Throws if those are of another list. */
+  #storedIndexesOf(name: string, { count, digests }: NewChildren): readonly number[] {
+    const { changedCalls } = this.deps;
+    this.#requireSameCount(name, count);
+    const stored = this.host.records.children.digestsOf(name);
+    if (stored === undefined || digests === undefined) return Array.from({ length: count }, (_, index) => index);
+    const { indexes, isAssumed } = pairChildren(name, stored, digests);
+    if (isAssumed && !changedCalls.has(name)) {
+      if (changedCalls.size >= CHANGED_CALLS_MAX) changedCalls.clear();
+      changedCalls.add(name);
+      this.host.delivery.warn(changedChildrenWarning(name));
+    }
+    return indexes;
   }
 
   /** The handler matches results to its list by index, so with another list it would take one child's result for another's. */
@@ -119,12 +150,13 @@ export class ChildCalls {
     const value = records.find("value", name)?.value;
     const wasEmpty = Array.isArray(value) && value.length === 0;
     const sentCount = Math.max(-1, ...records.children.sentRefsOf(name).keys()) + 1;
-    const earlierCount = records.children.refsOf(name)?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
+    const listed = records.children.refsOf(name) ?? records.children.digestsOf(name);
+    const earlierCount = listed?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
     if (earlierCount === count) return;
     throw mistakeInCall(name, `has ${count} children, but an earlier delivery has sent ${earlierCount}; compute the list in a step`);
   }
 
-  async #start(call: StepCall, link: ChildLink, children: readonly NewRecord[]): Promise<void> {
+  async #start(call: StepCall, link: ChildLink, children: NewChildren): Promise<void> {
     const { host } = this;
     const { name } = call;
     if (this.deps.checkedQueues.get(link.routes.queue) !== "accepted") await permanentIfRefused(name, this.#check(name, link));
@@ -182,7 +214,7 @@ export class ChildCalls {
     checkedQueues.set(queue, outcome);
   }
 
-  async #sendAndStore(call: StepCall, link: ChildLink, children: readonly NewRecord[]): Promise<void> {
+  async #sendAndStore(call: StepCall, link: ChildLink, children: NewChildren): Promise<void> {
     const { delivery, log, records } = this.host;
     const { name } = call;
     const isWanted = (): boolean => {
@@ -190,16 +222,22 @@ export class ChildCalls {
       const isAwaited = !delivery.hasReached("draining") || call.ancestors.length > 0;
       return delivery.abortReason === null && (this.#mustCompleteSends || (isAwaited && delivery.halt === null));
     };
-    const { refs, indexes, failure } = await sendChildren(link, children, records.children.sentRefsOf(name), isWanted);
+    // After a partial record, the call keeps that record's order.
+    const digests = records.children.digestsOf(name) ?? children.digests;
+    const storedIndexes = this.#storedIndexesOf(name, children);
+    const ordered = [...children.records];
+    for (const [position, record] of children.records.entries()) ordered[storedIndexes[position] ?? position] = record;
+    const { refs, indexes, failure } = await sendChildren(link, ordered, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));
-    if (refs.length === children.length && (await store(this.#recordOf(name, link, refs))) === null) {
+    if (refs.length === children.count && (await store(this.#recordOf(name, link, refs, digests))) === null) {
       // The job has ended, so the server has cancelled the children instead.
       throw delivery.abortReason ?? errorWithoutStack("the lease was lost");
     }
 
     // Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
     const listed = new Set(records.children.refsOf(name));
-    if (refs.some((ref) => !listed.has(ref))) await store(this.#recordOf(withSuffix(name, "partial", refs.length), link, refs, indexes));
+    if (refs.some((ref) => !listed.has(ref)))
+      await store(this.#recordOf(withSuffix(name, "partial", refs.length), link, refs, digests, indexes));
     if (failure !== null) throw failure.reason;
   }
 
@@ -217,15 +255,21 @@ export class ChildCalls {
   }
 
   /** If the job has ended, the server needs `parent` to cancel the children, because it no longer knows a moved job's first reference. */
-  #recordOf(name: string, { routes }: ChildLink, refs: readonly string[], indexes?: readonly number[]): NewStep {
-    const value = { queue: routes.queue, parent: this.host.delivery.message.firstRef, refs, indexes };
+  #recordOf(
+    name: string,
+    { routes }: ChildLink,
+    refs: readonly string[],
+    digests?: readonly string[],
+    indexes?: readonly number[],
+  ): NewStep {
+    const value = { queue: routes.queue, parent: this.host.delivery.message.firstRef, refs, digests, indexes };
     return { type: "call", name, value: JSON.stringify(value) };
   }
 }
 
-function toSettled(end: JobEnd): PromiseSettledResult<unknown> {
+function toSettled(end: JobEnd, child: JobError["child"]): PromiseSettledResult<unknown> {
   if (end.type === "result") return { status: "fulfilled", value: end.value ?? null };
-  const reason = new JobError(end);
+  const reason = new JobError(end, child);
   // The call may be in a function that the handler awaits only later, perhaps in another delivery.
   excuseRejectionsWith(reason);
   return { status: "rejected", reason };

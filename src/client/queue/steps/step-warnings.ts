@@ -48,3 +48,8 @@ function listOf(names: readonly string[]): string {
   const otherCount = names.length - shown.length;
   return otherCount > 0 ? `${shown.join(", ")} and ${otherCount} more` : shown.join(", ");
 }
+
+export function changedChildrenWarning(name: string): string {
+  const problem = `the call ${JSON.stringify(name)} has children that differ from those that were sent, so it matches their results by position`;
+  return `${problem}; that is right only if they stand for the same work in the same order, so compute the list in a step`;
+}

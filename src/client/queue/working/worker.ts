@@ -308,6 +308,7 @@ export class QueueWorker implements WorkerLoop {
       stepValues: new StepValues(),
       url: this.#transport.base,
       checkedQueues: new Map(),
+      changedCalls: new Set(),
     };
     this.#attemptDepsByQueue.set(routes, deps);
     return deps;

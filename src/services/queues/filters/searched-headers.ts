@@ -13,7 +13,7 @@ const NAME_HEADERS: ReadonlySet<string> = new Set([
   FIRST_UNIQUE_HEADER,
 ]);
 /** What was generated of the id of a moved job, a schedule's job or a child. */
-const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} )/;
+const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} (?:[0-9a-f]{12} )?)/;
 /** The frames of a stack, with their line numbers, and the references of jobs. */
 const GENERATED_IN_ERROR = /\n(?:[ \t]+at .*|[^@\s]*@.*:\d+$)|\b[0-9a-z]{1,7}-\d+-\d+-\d{13}\b/gm;
 

@@ -7,19 +7,19 @@ import { sourceOfQueue } from "../directory.ts";
 import { outputName, outputPrefix } from "../output-streams.ts";
 import type { QueueAccess, QueueAction } from "../queue-access.ts";
 import type { NewStep } from "../queue-service.ts";
-import type { StoredCall } from "../steps/call-format.ts";
+import { callOfPartial, type StoredCall } from "../steps/call-format.ts";
 
 /** Looks a queue up, and checks the token. Without a name, it is the queue of the request. */
 export type FindQueue = (action: QueueAction, queue?: string) => Promise<StreamEntry>;
 
-type RequestedCall = Pick<StoredCall, "queue" | "refs" | "indexes"> & { readonly parent?: string };
+type RequestedCall = Pick<StoredCall, "queue" | "refs" | "indexes" | "digests"> & { readonly parent?: string };
 
 /**
  * A call copies results to where its worker can read them, so it needs the rights of a sender that waits for results. Those must cover all
  * outputs of the queue, because any job may turn out to be the original of a duplicate.
  */
 export async function checkCall(access: QueueAccess, findQueue: FindQueue, jobRef: string, step: NewStep): Promise<StoredCall> {
-  const { queue, refs, indexes, parent = jobRef }: RequestedCall = JSON.parse(step.value ?? "");
+  const { queue, refs, indexes, digests, parent = jobRef }: RequestedCall = JSON.parse(step.value ?? "");
   const invalid = (problem: string): PicoError =>
     new PicoError("bad_request", `the call ${quoteInput(step.name)} cannot be made: ${problem}`, { what: "step" });
   if (parseRef(parent)?.prefix !== parseRef(jobRef)?.prefix) {
@@ -27,6 +27,9 @@ export async function checkCall(access: QueueAccess, findQueue: FindQueue, jobRe
   }
   if (indexes !== undefined && indexes.length !== refs.length) {
     throw invalid(`it has ${indexes.length} indexes for ${refs.length} references; pass one for each`);
+  }
+  if (digests !== undefined && callOfPartial(step.name) === null && digests.length !== refs.length) {
+    throw invalid(`it has ${digests.length} digests for ${refs.length} references; pass one for each`);
   }
   access.checkName(queue, "view");
   const entry = await findQueue("send", queue).catch((error: unknown) => {
@@ -46,5 +49,5 @@ export async function checkCall(access: QueueAccess, findQueue: FindQueue, jobRe
     }
     access.require("view", outputName(source, entry.streamId, origin));
   }
-  return { queue, queueId: entry.streamId, parent, refs, indexes };
+  return { queue, queueId: entry.streamId, parent, refs, indexes, digests };
 }

@@ -22,10 +22,12 @@ export interface StoredCall extends CalledQueue {
   readonly refs: readonly string[];
   /** In a partial call, the position of each child in the whole call. Only workers read it. */
   readonly indexes?: readonly number[] | undefined;
+  /** Identifies each child of the whole call, even in a partial one. Only workers read it. */
+  readonly digests?: readonly string[] | undefined;
 }
 
-export function formatCall({ queue, queueId, parent, refs, indexes }: StoredCall): string {
-  return JSON.stringify({ queue, queueId, parent, refs, indexes });
+export function formatCall({ queue, queueId, parent, refs, indexes, digests }: StoredCall): string {
+  return JSON.stringify({ queue, queueId, parent, refs, indexes, digests });
 }
 
 export function parseCall({ value }: NewStep): StoredCall {

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Literal
 
 from .._durations import to_milliseconds
-from .._errors import PermanentError, RetryLater
+from .._errors import JobError, PermanentError, RetryLater
 from .._json import Document
 from .leases import Lease
 
@@ -78,6 +78,8 @@ def summarize(error: BaseException) -> str:
         message = str(error)
     except Exception:
         message = "its message cannot be read"
+    if isinstance(error, JobError) and error.child is not None:
+        message = f"child {error.child['ref']} in queue {error.child['queue']}: {message}"
     # These only choose an outcome, so their names explain nothing.
     if message and type(error) in (PermanentError, RetryLater):
         return message

@@ -100,7 +100,7 @@ class Output:
     def _encode(self, value: object, subject: str) -> bytes | None:
         """Returns None, after a warning, if the value cannot be stored."""
         try:
-            encoded = encode_json(value, on_loss=lambda loss: self._warn_of_loss(subject, loss))
+            encoded = encode_json(value, on_loss=lambda loss: self._warn_of_loss(subject, loss), takes_job_errors=True)
         except Exception as error:
             self._warn(subject, str(error))
             return None

@@ -22,6 +22,7 @@ class CallRecords:
     def __init__(self) -> None:
         self._rounds: dict[str, _Round] = {}
         self._sent_refs: dict[str, dict[int, str]] = {}
+        self._digests: dict[str, list[str]] = {}
         self._results_by_ref: dict[str, Document] = {}
 
     def add_call(self, record_name: str, value: Document) -> None:
@@ -29,7 +30,14 @@ class CallRecords:
         refs = value["refs"]
         self._rounds[record_name] = _Round(refs)
         parts = WITH_SUFFIX.fullmatch(record_name)
-        if parts is not None and parts["suffix"] == "partial":
+        digests = value.get("digests", [])
+        if parts is None:
+            self._digests[record_name] = digests
+        elif parts["suffix"] == "partial":
+            known = self._digests.setdefault(parts["name"], digests)
+            # A delivery that had lost its lease may have numbered the children of another list.
+            if known and known != digests:
+                return
             indexes = value.get("indexes", range(len(refs)))
             self._sent_refs.setdefault(parts["name"], {}).update(zip(indexes, refs, strict=True))
 
@@ -51,6 +59,10 @@ class CallRecords:
     def refs_of(self, name: str) -> list[str]:
         """Returns the references of all children, or none if the call is not stored."""
         return self._rounds[name].refs if name in self._rounds else []
+
+    def digests_of(self, name: str) -> list[str]:
+        """Returns the digests of all children, from the call's record or else its first partial one, if that has them."""
+        return self._digests.get(name, [])
 
     def sent_refs_of(self, name: str) -> dict[int, str]:
         """Returns the references in the call's partial records, by the indexes of their children."""

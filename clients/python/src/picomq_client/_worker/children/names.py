@@ -21,8 +21,12 @@ def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -
     return f"{name} ({suffix} {count})"
 
 
-def default_child_id(parent_ref: str, name: str, index: int) -> str:
-    return f"{parent_ref} {name} {index}"
+def default_child_id(parent_ref: str, digest: str | None, name: str, rank: int) -> str:
+    """`rank` counts the earlier children with this digest. An only child has no digest.
+
+    With the child's index instead, a list that has changed since a crash would have its new children dropped as duplicates of others.
+    """
+    return f"{parent_ref} {name} {rank}" if digest is None else f"{parent_ref} {digest} {name} {rank}"
 
 
 def check_call_name(name: str) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import itertools
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from ..._new_jobs import NewJob, job_body, job_headers, with_options
-from ..._new_records import checked_items, encode_record
+from ..._new_records import checked_items, encode_record, header_list
 from ..._queue.base import QueueBase
+from .digests import digest_of
 from .names import check_call_name, default_child_id, mistake_in_call
 
 CHILDREN_MAX = 10_000
@@ -31,6 +33,8 @@ class NewChildren:
     #: Empty if the call is stored already.
     records: list[bytes]
     parent_ref: str
+    #: Empty for an only child, which cannot be taken for another.
+    digests: list[str]
 
 
 def encode_children(parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_stored: bool) -> NewChildren:
@@ -43,32 +47,48 @@ def encode_children(parent: Parent, name: str, queue: object, values: Iterable[o
         problem = f"has a queue at {queue._transport.url}, but its job is at {parent.url}"
         remedy = "get both queues from one client, even if both URLs lead to the same server or cluster, and then redrive the job"
         raise mistake_in_call(name, f"{problem}; {remedy}")
-    listed = _checked_list(name, values)
-    if is_stored:
-        return NewChildren(queue, len(listed), [], parent.first_ref)
+    listed = _checked_list(name, values, options)
     records = []
-    for index, value in enumerate(listed):
+    digests = []
+    counts_by_digest: Counter[str | None] = Counter()
+    for index, (job, body) in enumerate(listed):
         try:
-            records.append(_encode_child(parent, queue, with_options(value, options), default_child_id(parent.first_ref, name, index)))
+            digest = None
+            if len(listed) > 1:
+                digest = digest_of([job.key, job.id, job.unique], body)
+                digests.append(digest)
+            if not is_stored:
+                default_id = default_child_id(parent.first_ref, digest, name, counts_by_digest[digest])
+                counts_by_digest[digest] += 1
+                records.append(_encode_child(parent, queue, job, body, default_id))
         except (TypeError, ValueError) as error:
             raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
-    return NewChildren(queue, len(listed), records, parent.first_ref)
+    return NewChildren(queue, len(listed), records, parent.first_ref, digests)
 
 
-def _checked_list(name: str, values: Iterable[object]) -> list[object]:
+def _checked_list(name: str, values: Iterable[object], options: NewJob) -> list[tuple[NewJob, bytes]]:
+    """Returns each child with its body. A generator may reuse its objects, so each is read before the next is made."""
     if isinstance(values, set | frozenset):
         raise mistake_in_call(name, "has its children in a set, whose order differs between processes; pass sorted(values)")
     try:
         items = iter(checked_items("call_each", values))
     except TypeError as error:
         raise mistake_in_call(name, f"cannot start: {error}") from None
-    listed = list(itertools.islice(items, CHILDREN_MAX + 1))
+    listed = []
+    for index, value in enumerate(itertools.islice(items, CHILDREN_MAX + 1)):
+        try:
+            job = with_options(value, options)
+            if job.headers is not None:
+                job = replace(job, headers=dict(header_list(job.headers)))
+            listed.append((job, job_body(job)))
+        except (TypeError, ValueError) as error:
+            raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
     if len(listed) > CHILDREN_MAX:
         raise mistake_in_call(name, f"has too many children, and the limit is {CHILDREN_MAX}; split them among several calls")
     return listed
 
 
-def _encode_child(parent: Parent, queue: QueueBase, job: NewJob, default_id: str) -> bytes:
+def _encode_child(parent: Parent, queue: QueueBase, job: NewJob, body: bytes, default_id: str) -> bytes:
     if job.output is False:
         raise ValueError("a child always has output; leave that option out")
     job = replace(job, id=default_id if job.id is None else job.id, output=True)
@@ -77,7 +97,7 @@ def _encode_child(parent: Parent, queue: QueueBase, job: NewJob, default_id: str
             raise ValueError("it has its parent's key in an ordered queue, so each would wait for the other; use another key or queue")
         if job.id == parent.id:
             raise ValueError("it has its parent's id, so the parent would wait for itself; use another id, or leave it out")
-    return encode_record(job_body(job), job.key, [*job_headers(job, queue._inject), ("pico-parent", parent.first_ref)])
+    return encode_record(body, job.key, [*job_headers(job, queue._inject), ("pico-parent", parent.first_ref)])
 
 
 def _bytes_of(key: str | bytes | None) -> bytes | None:

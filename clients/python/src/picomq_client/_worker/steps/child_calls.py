@@ -15,22 +15,25 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Literal
 
 from ..._concurrency.threads import start_in_thread
-from ..._errors import JobError, PicoError, Snooze
+from ..._errors import JobError, PermanentError, PicoError, Snooze
 from ..._json import Document, encode_json
+from ..children.digests import pair_children
 from ..children.names import mistake_in_call, with_suffix
 from ..children.requests import find_redriven, send_children
 from ..leases import Lease
 from ..routes import Routes
-from . import checks
+from . import checks, warnings
 from .calls import ChildCall
 from .log import StepLog
 
 #: While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time.
 UPGRADE_SNOOZE_SECONDS = 5
 CHECKED_QUEUES_MAX = 1000
+CHANGED_CALLS_MAX = 1000
 
 
 class ChildCalls:
@@ -48,6 +51,7 @@ class ChildCalls:
         #: The names of the calls that have a thread. Each may add a record.
         self.busy_names: set[str] = set()
         self._checked_queues = routes.checked_queues
+        self._changed_calls = routes.changed_calls
         self._errors_by_name: dict[str, list[JobError]] = {}
         self._lease = lease
         self._log = log
@@ -56,21 +60,44 @@ class ChildCalls:
         self._is_wanted = is_wanted
         self._on_end = on_end
 
-    def mistake_in_count(self, call: ChildCall) -> Exception | None:
+    def mistake_in_list(self, call: ChildCall) -> Exception | None:
+        try:
+            self._stored_indexes_of(call)
+        except PermanentError as mistake:
+            return mistake
+        return None
+
+    def _stored_indexes_of(self, call: ChildCall) -> Sequence[int]:
+        """Returns the index that each child has in the call's records. Raises if those are of another list."""
+        self._require_same_count(call)
+        stored = self._records.children.digests_of(call.name)
+        if not stored or not call.children.digests or stored == call.children.digests:
+            return range(call.children.count)
+        pairing = pair_children(call.name, stored, call.children.digests)
+        if pairing.is_assumed and call.name not in self._changed_calls:
+            if len(self._changed_calls) >= CHANGED_CALLS_MAX:
+                self._changed_calls.clear()
+            self._changed_calls.add(call.name)
+            self._lease.warn(warnings.changed_children(self._lease.ref, call.name))
+        return pairing.indexes
+
+    def _require_same_count(self, call: ChildCall) -> None:
         """The handler matches results to its list by index, so with another list it would take one child's result for another's."""
         count = call.children.count
         step = self._records.find("value", call.name)
-        if refs := self._records.children.refs_of(call.name):
-            earlier_count = len(refs)
+        if listed := self._records.children.refs_of(call.name) or self._records.children.digests_of(call.name):
+            earlier_count = len(listed)
         elif step is not None and step.get("value") == []:
             earlier_count = 0
         else:
             earlier_count = max(count, max(self._records.children.sent_refs_of(call.name), default=-1) + 1)
-        problem = f"has {count} children, but an earlier delivery has sent {earlier_count}"
-        return None if earlier_count == count else mistake_in_call(call.name, f"{problem}; compute the list in a step")
+        if earlier_count != count:
+            problem = f"has {count} children, but an earlier delivery has sent {earlier_count}"
+            raise mistake_in_call(call.name, f"{problem}; compute the list in a step")
 
     def results_of(self, call: ChildCall) -> list[object]:
-        results = [_result_of(end) for _, end in self._records.children.ends_of(call.name)]
+        ends = self._records.children.ends_of(call.name)
+        results = [_result_of(call.children.queue.name, *ends[index]) for index in self._stored_indexes_of(call)]
         self._errors_by_name[call.name] = [result for result in results if isinstance(result, JobError)]
         return results
 
@@ -122,16 +149,21 @@ class ChildCalls:
                 self._check(call.name, queue)
             except PicoError as error:
                 raise checks.permanent_if_rejected(call.name, error) from None
-        sent = send_children(call.children, self._records.children.sent_refs_of(call.name), lambda: self._is_still_wanted(call))
+        with self._lock:
+            # After a partial record, the call keeps that record's order.
+            digests = self._records.children.digests_of(call.name) or call.children.digests
+            ordered = [record for _, record in sorted(zip(self._stored_indexes_of(call), call.children.records, strict=True))]
+            earlier_refs = dict(self._records.children.sent_refs_of(call.name))
+        sent = send_children(replace(call.children, records=ordered), earlier_refs, lambda: self._is_still_wanted(call))
         indexes = sorted(sent.refs_by_index)
         refs = [sent.refs_by_index[index] for index in indexes]
         with self._lock:
             # If the job has ended, the server stores nothing, and cancels the children.
-            if len(refs) == call.children.count and not self._store(call, call.name, refs):
+            if len(refs) == call.children.count and not self._store(call, call.name, refs, digests):
                 return
             # Even a complete list may be left over, if a delivery that had lost its lease has stored its own first.
             if not set(refs).issubset(self._records.children.refs_of(call.name)):
-                self._store(call, with_suffix(call.name, "partial", len(refs)), refs, indexes)
+                self._store(call, with_suffix(call.name, "partial", len(refs)), refs, digests, indexes)
         if sent.failure is not None:
             # The queue may have been deleted, or the token may have lost a right.
             self._checked_queues.pop(queue, None)
@@ -164,11 +196,15 @@ class ChildCalls:
             self._checked_queues.clear()
         self._checked_queues[queue] = outcome
 
-    def _store(self, call: ChildCall, record_name: str, refs: Sequence[str], indexes: Sequence[int] | None = None) -> bool:
+    def _store(
+        self, call: ChildCall, record_name: str, refs: Sequence[str], digests: Sequence[str] = (), indexes: Sequence[int] | None = None
+    ) -> bool:
         """Returns whether the job has a record of this name afterwards. If not, the log has told the delivery why."""
         if self._records.find("call", record_name) is None:
             # If the job has ended, the server needs `parent` to cancel the children of a job that a redrive had moved.
             value: dict[str, object] = {"queue": call.children.queue.name, "parent": call.children.parent_ref, "refs": refs}
+            if digests:
+                value["digests"] = digests
             if indexes is not None:
                 value["indexes"] = indexes
             self._log.store_call(call, record_name, encode_json(value))
@@ -179,5 +215,7 @@ class ChildCalls:
         return is_stored
 
 
-def _result_of(end: Document) -> object:
-    return end.get("value") if end["type"] == "result" else JobError(end["error"], reason=end["type"], outcome=end.get("outcome"))
+def _result_of(queue: str, ref: str, end: Document) -> object:
+    if end["type"] == "result":
+        return end.get("value")
+    return JobError(end["error"], reason=end["type"], outcome=end.get("outcome"), child={"queue": queue, "ref": ref})

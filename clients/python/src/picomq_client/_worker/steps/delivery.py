@@ -461,7 +461,7 @@ class Delivery:
             self._calls.move(call, "calling")
         elif responded_at is None or call.name in self._log.writes:
             self._read_for(call)
-        elif (mistake := self._children.mistake_in_count(call)) is not None:
+        elif (mistake := self._children.mistake_in_list(call)) is not None:
             self._refuse(call, mistake)
         elif start is not None and place is not None and (is_empty or self._has_end(call)):
             self._hold_unless_redriven(call, start, place)
@@ -493,7 +493,7 @@ class Delivery:
         if call.phase not in ("reading", "ready") or self._log.responded_at is None or self.has_stored_call(call.name):
             return
         may_start = self.halt is None and not self._failures and self._has_room() and call.name not in self._children.busy_names
-        if may_start and call.children.count > 0 and self._children.mistake_in_count(call) is None:
+        if may_start and call.children.count > 0 and self._children.mistake_in_list(call) is None:
             self._children.start_sending(call)
 
     def _hold_unless_redriven(self, call: ChildCall, start: Document, place: int) -> None:

@@ -114,3 +114,8 @@ class Warnings:
 def _list_of(names: list[str]) -> str:
     shown = ", ".join(map(repr, names[:NAMES_SHOWN_MAX]))
     return f"{shown} and {len(names) - NAMES_SHOWN_MAX} more" if len(names) > NAMES_SHOWN_MAX else shown
+
+
+def changed_children(ref: str, name: str) -> str:
+    problem = f"job {ref} has changed children of its call {name!r} since they were sent, so it matches their results by position"
+    return f"{problem}; that is right only if they stand for the same work in the same order, so compute the list in a step"

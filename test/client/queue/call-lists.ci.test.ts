@@ -1,0 +1,79 @@
+import { describe, expect, test } from "bun:test";
+import { CallScene, jobsOf, refusal } from "./call-scene.ts";
+import { fail } from "./step-scene.ts";
+
+const calling = (scene, jobs) => (message) => message.callEach("each", scene.children, jobs);
+const resultsOf = async (scene) => (await scene.job.result()).map(({ value }) => value);
+
+describe("a list that has changed since the children were sent", () => {
+  async function replay(scene, sent, later, childHandler?) {
+    await scene.deliver(calling(scene, sent));
+    await scene.runChildren(childHandler);
+    return scene.deliver(calling(scene, later));
+  }
+
+  test("gets its results in its new order", async () => {
+    await using scene = await CallScene.withParent();
+    await replay(scene, jobsOf(..."abac"), jobsOf(..."caab"));
+    expect(await resultsOf(scene)).toEqual([..."caab"]);
+    expect(scene.errors).toEqual([]);
+  });
+
+  test("is matched by the keys if the values are equal", async () => {
+    await using scene = await CallScene.withParent();
+    const jobs = ["a", "b"].map((key) => ({ key, value: null }));
+    await replay(scene, jobs, jobs.toReversed(), ({ key }) => Buffer.from(key).toString());
+    expect(await resultsOf(scene)).toEqual(["b", "a"]);
+  });
+
+  test("is refused if it has shifted", async () => {
+    await using scene = await CallScene.withParent();
+    expect(await replay(scene, jobsOf(..."ab"), jobsOf(..."bc"))).toBe("dead");
+    expect((await scene.job.describe()).error).toContain("compute the list in a step");
+  });
+
+  test("is matched by position, with a warning, if values have changed in place", async () => {
+    await using scene = await CallScene.withParent();
+    await replay(scene, jobsOf("a?at=1", "b", "c?at=1"), jobsOf("a?at=2", "b", "c?at=2"));
+    expect(await resultsOf(scene)).toEqual(["a?at=1", "b", "c?at=1"]);
+    expect(scene.errors).toEqual([expect.stringContaining("by position")]);
+  });
+
+  test("sends the missing child after a send has failed", async () => {
+    await using scene = await CallScene.withParent({}, {}, { deduplicationMs: 0 });
+    scene.interceptSends((body, send) => (body.includes('"bad"') ? refusal(400, "schema_violation") : send()));
+    await scene.deliver(calling(scene, jobsOf("first", "bad", "last")));
+    scene.interceptSends((_, send) => send());
+    await replay(scene, jobsOf("bad", "last", "first"), jobsOf("last", "first", "bad"));
+    expect(await resultsOf(scene)).toEqual(["last", "first", "bad"]);
+  });
+
+  test("runs each child once if no record lists the first ones", async () => {
+    await using scene = await CallScene.withParent();
+    scene.intercept = (_url, body, send) => (body.includes('"refs":["') ? refusal(400, "bad_request") : send());
+    await scene.deliver(calling(scene, jobsOf(..."ab")));
+    scene.intercept = (_url, _body, send) => send();
+    await scene.job.retry();
+    const ran: string[] = [];
+    await replay(scene, jobsOf(..."bcd"), jobsOf(..."bcd"), (child) => {
+      ran.push(child.json());
+      return child.json();
+    });
+    expect(await resultsOf(scene)).toEqual([..."bcd"]);
+    expect(ran.sort()).toEqual([..."abcd"]);
+  });
+});
+
+test("a child's error names the child in its parent's letter, and is whole in its parent's result", async () => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const handler = (message) => message.call("each", scene.children, 7);
+  await scene.deliver(handler);
+  const [{ ref }] = await scene.waitingChildren();
+  await scene.runChildren(fail);
+  await scene.deliver(handler);
+  expect((await scene.job.describe()).error).toStartWith(`JobError: child ${ref} in queue children: `);
+  await scene.job.retry();
+  await scene.deliver(calling(scene, jobsOf(7)));
+  const { error: message } = await scene.children.job(ref).describe();
+  expect(await scene.job.result()).toMatchObject([{ reason: { reason: "dead", message, child: { queue: "children", ref } } }]);
+});
