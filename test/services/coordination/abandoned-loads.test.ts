@@ -1,4 +1,4 @@
-/** Requests for groups and subscriptions whose clients leave during the load. `abandoned-requests.test.ts` has those for queues. */
+/** Requests for groups and subscriptions whose clients leave during the load. `abandoned-requests.ci.test.ts` has those for queues. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { createDurableStreamsListener } from "../../../src/api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../../../src/api/http/pico/listener.ts";
