@@ -80,16 +80,23 @@ export class FamilyChecker {
     }
   }
 
-  /** Call it once all parents have ended. */
-  findChildProblems(finished: readonly FinishedJob[]): string[] {
+  /**
+   * Call it once all parents have ended. A child with a stored result has succeeded, but if its acknowledgement was lost, its ending is
+   * recorded only at its next delivery or at a purge.
+   */
+  findChildProblems(finished: readonly FinishedJob[], isPurged: boolean): string[] {
     const byRef = Map.groupBy(finished, ({ ref }) => ref);
-    const endingsOf = (ref = ""): FinishedJob[] => byRef.get(byRef.get(ref)?.[0]?.duplicateOf ?? ref) ?? [];
+    const originalOf = (ref: string): string => byRef.get(ref)?.[0]?.duplicateOf ?? ref;
+    const endingsOf = (ref = ""): FinishedJob[] => byRef.get(originalOf(ref)) ?? [];
     const problems: string[] = [];
     for (const { label, called, records } of this.parents.values()) {
-      for (const ref of called) if (endingsOf(ref).length === 0) problems.push(`child ${ref} has outlived ${label}`);
+      const withResult = refsIn(records).filter((_, index) => endsIn(records).get(index)?.type === "result");
+      const unacknowledged = isPurged ? [] : withResult.filter((ref) => endingsOf(ref).every(({ outcome }) => outcome === "dead"));
+      const isExcused = (ref = ""): boolean => unacknowledged.some((other) => originalOf(other) === originalOf(ref));
+      for (const ref of called) if (endingsOf(ref).length === 0 && !isExcused(ref)) problems.push(`child ${ref} has outlived ${label}`);
       for (const [index, end] of endsIn(records)) {
         const endings = endingsOf(refsIn(records)[index]);
-        if (endings.some((ending) => explains(ending, end))) continue;
+        if (isExcused(refsIn(records)[index]) || endings.some((ending) => explains(ending, end))) continue;
         problems.push(`${label} got ${JSON.stringify(end)} from child ${index}, whose endings are ${JSON.stringify(endings)}`);
       }
     }

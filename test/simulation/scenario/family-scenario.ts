@@ -32,12 +32,15 @@ export class FamilyScenario {
     const { shared } = this;
     if (!shared.isCreated) return;
     await this.#until("no parent waits for a child that has ended", () => this.#runParents());
-    await this.#until("the children have ended as their parents saw it", async () => {
-      // A queue that has ended a parent just before a crash must cancel the children without being used.
-      const finished = await shared.readFinished();
-      return finished === null ? FAILED : shared.checker.findChildProblems(finished);
-    });
+    // A queue that has ended a parent just before a crash must cancel the children without being used.
+    await this.#until("the children have ended as their parents saw it", () => this.#checkChildren(false));
     for (const queue of FAMILY_QUEUES) await this.#until(`each ending of the ${queue} has one record`, () => this.#checkEndings(queue));
+    await this.#until("each child with a result is recorded as a success", () => this.#checkChildren(true));
+  }
+
+  async #checkChildren(isPurged: boolean): Promise<string[]> {
+    const finished = await this.shared.readFinished();
+    return finished === null ? FAILED : this.shared.checker.findChildProblems(finished, isPurged);
   }
 
   /** Only a parent with a child that never ends is cancelled. Any other sleeps for a day unless its children's ends wake it. */
