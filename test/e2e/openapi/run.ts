@@ -81,7 +81,9 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
   const outputPath = "/pico/_sys/queues/{queue}/messages/{ref}/output";
   // The fuzzer would invent webhook URLs, which the server would resolve and call.
   const subscriptions = Object.keys(document.paths).filter((path) => path.startsWith("/__ds/") || path.includes("/_sys/subscriptions"));
-  const excluded = [...durableStreams, joinPath, receivePath, outputPath, ...subscriptions];
+  // Schemathesis never tests the URL from which it has loaded the document.
+  const documentPath = "/openapi.json";
+  const excluded = [...durableStreams, joinPath, receivePath, outputPath, documentPath, ...subscriptions];
   return [
     {
       name: "admin listener",
