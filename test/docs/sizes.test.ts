@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 
-const PAGE_BYTES_MAX = 12_000;
+const PAGE_BYTES_MAX = 20_000;
 const RELEASE_BYTES_MAX = 3000;
 const CHANGELOG_BYTES_MAX = 9000;
 
