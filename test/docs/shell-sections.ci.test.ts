@@ -35,7 +35,7 @@ testOnNode("a duplicate job shows its original", async (machine) => {
 
 testOnNode("a queue's limits are set with flags", async (machine) => {
   await clientOf(machine).queue("calls").create();
-  await expectAsShown(machine, "guides/concurrency.md", "Concurrency and rate limits");
+  await expectAsShown(machine, "guides/workers.md", "Concurrency and rate limits");
 });
 
 testOnNode("only the selected dead letters are redriven", async (machine) => {

@@ -1,5 +1,5 @@
 /**
- * The records of a stream of finished jobs, which `docs/reference/finished-jobs.md` describes. Pure.
+ * The records of a stream of finished jobs, which `docs/reference/job-endings.md` describes. Pure.
  *
  * The JSON is put together as text, because parsing and printing a body or a result would round its numbers. White space stays too,
  * so that a job can be sent again with the same bytes.
