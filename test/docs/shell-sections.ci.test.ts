@@ -77,7 +77,7 @@ testOnNode("a group shows its lag, and is reset", async (machine) => {
     seq 5 | pico append /clicks --partition 0
     seq 3 | pico append /clicks --partition 1
     pico group reset billing /clicks --to start`);
-  await expectAsShown(machine, "guides/kafka-groups.md", "Lag and resetting");
+  await expectAsShown(machine, "guides/groups.md", "Lag and resetting");
 });
 
 testOnNode(

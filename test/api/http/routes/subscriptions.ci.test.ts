@@ -14,7 +14,7 @@ const PULL_WAKE = { type: "pull-wake", pattern: "events/**", wake_stream: "wake"
 
 /** The function that the docs give to receivers. */
 function documentedCheck() {
-  const page = readFileSync(join(import.meta.dir, "../../../../docs/guides/webhooks.md"), "utf8");
+  const page = readFileSync(join(import.meta.dir, "../../../../docs/guides/subscriptions.md"), "utf8");
   const [source] = /^function isAuthentic[\s\S]*?^}$/m.exec(page) ?? [];
   return new Function("createPublicKey", "verify", `return ${source}`)(createPublicKey, verify);
 }

@@ -18,7 +18,7 @@ const RECORDS = [utf8Encoder.encode(JSON.stringify({ customer: CUSTOMER })), Uin
   headers: [],
   body,
 }));
-const page = readFileSync(join(import.meta.dir, "../../../../docs/guides/querying-files.md"), "utf8");
+const page = readFileSync(join(import.meta.dir, "../../../../docs/guides/files.md"), "utf8");
 
 describe.each(["parquet", "jsonl"])("%s files of both versions and both types", (format) => {
   const directory = `mixed-${format}`;

@@ -18,7 +18,6 @@ import { installPyIceberg, installReader, READERS, readTable } from "./readers.t
 import { ADDED_COLUMNS, bodyOf, COLUMNS, expectationsOf } from "./rows.ts";
 
 const GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/tables.md")).text();
-const CATALOG_GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/table-catalog.md")).text();
 const JOBS_GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/finished-jobs.md")).text();
 const BATCH_RECORDS = 100;
 const START_MS_MAX = 120_000;
@@ -58,9 +57,7 @@ test("the guide leads from kcat to PyIceberg", async () => {
   const shown = linesOf(commands).flatMap((line) => (line.startsWith("#> ") ? [line.slice("#> ".length)] : []));
   expect(shown).toHaveLength(2);
   expect(linesOf(output.replaceAll(folder.path, "/srv/pico"))).toEqual(expect.arrayContaining(shown));
-  expect(await run([await installPyIceberg(), "-c", blockOf(CATALOG_GUIDE, "python")])).toContain(
-    'value: [["{"page":"/pricing","user":{"id":7}',
-  );
+  expect(await run([await installPyIceberg(), "-c", blockOf(GUIDE, "python")])).toContain('value: [["{"page":"/pricing","user":{"id":7}');
 });
 
 test("the guide to finished jobs leads from the setting to DuckDB", async () => {
