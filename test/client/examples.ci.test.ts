@@ -22,9 +22,9 @@ interface Example {
 const files = readdirSync(sources, { recursive: true, encoding: "utf8" })
   .filter((file) => file.endsWith(".ts"))
   .sort();
-/** Their examples need Postgres and its drivers, so `test/e2e/interop/outbox` runs them. */
-const OUTBOX_GUIDES = ["docs/guides/outbox.md", "docs/guides/outbox-drivers.md"];
-const guides = [...new Bun.Glob("docs/guides/*.md").scanSync(root)].filter((guide) => !OUTBOX_GUIDES.includes(guide)).sort();
+/** Its examples need Postgres and its drivers, so `test/e2e/interop/outbox` runs them. */
+const OUTBOX_GUIDE = "docs/guides/outbox.md";
+const guides = [...new Bun.Glob("docs/guides/*.md").scanSync(root)].filter((guide) => guide !== OUTBOX_GUIDE).sort();
 const pages = [...guides, "docs/reference/relay.md"];
 const examples = [
   ...files.flatMap((file) => label(file, examplesOf(file))),

@@ -1,5 +1,5 @@
 /**
- * Runs the chat of `docs/guides/ai-sdk.md`, which saves its whole list of messages, with the SDK's own class `Chat`.
+ * Runs the chat of `docs/start/ai-responses.md`, which saves its whole list of messages, with the SDK's own class `Chat`.
  * `PICO_TEST_AI_VERSIONS` names other versions, separated by commas.
  */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";

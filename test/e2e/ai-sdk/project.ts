@@ -1,9 +1,9 @@
-/** Makes a project of the code in `docs/guides/ai-sdk.md`, with one version of the SDK. Its packages are installed under `.cache/` on first use. */
+/** Makes a project of the code in `docs/start/ai-responses.md`, with one version of the SDK. Its packages are installed under `.cache/` on first use. */
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { installOnce, runTool } from "../interop/clients/install.ts";
 
-const GUIDE = join(import.meta.dir, "../../../docs/guides/ai-sdk.md");
+const GUIDE = join(import.meta.dir, "../../../docs/start/ai-responses.md");
 /** The package with the class `Chat`, for each major version of `ai`. */
 const REACT_PACKAGE_VERSIONS = { 5: "2.0.280", 6: "3.0.349", 7: "4.0.192" };
 /** Each test replaces these exports. */

@@ -1,4 +1,4 @@
-/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/start/event-source.md. */
+/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/start/ai-responses.md. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,8 @@ import { freePorts, NodeProcess } from "../cluster/node-process.ts";
 import { program } from "../cluster/test-node.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/event-source.md"), "utf8");
+const TUTORIAL = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
+const DOCUMENT = TUTORIAL.slice(TUTORIAL.indexOf("## Without packages"));
 
 function example(language: string, at = 0) {
   return DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";

@@ -1,4 +1,4 @@
-/** The example with tokens in docs/start/event-source.md, in a real browser. */
+/** The example with tokens in docs/start/ai-responses.md, in a real browser. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,8 @@ import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/event-source.md"), "utf8");
+const TUTORIAL = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
+const DOCUMENT = TUTORIAL.slice(TUTORIAL.indexOf("## Without packages"));
 
 const example = (language: string, at: number) => DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
 

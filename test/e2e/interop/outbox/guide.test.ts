@@ -22,7 +22,7 @@ const PICO_FUNCTION = `pico() {
   if [ "$1" = serve ]; then printf '%s\\n' "\${@:2}" > serve-flags; else ${CURRENT_PROGRAM_IN_SHELL} "$@"; fi
 }`;
 
-const PAGES = ["docs/guides/outbox.md", "docs/guides/outbox-drivers.md", "docs/operate/outbox.md"];
+const PAGES = ["docs/guides/outbox.md", "docs/operate/outbox.md"];
 const pages = PAGES.map((path) => readFileSync(join(ROOT, path), "utf8")).join("\n");
 const blocks = [...pages.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)].map(([, language, code = ""]) => ({ language, code }));
 const unused = new Set(blocks.filter(({ language }) => language !== "mermaid"));
@@ -137,7 +137,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
   });
 
   check("Drizzle sends a batch", async () => {
-    await runProgram(process.execPath, "with-drizzle.mts", takeExample("ts", "drizzle-orm"));
+    await runProgram(process.execPath, "with-drizzle.mts", takeExample("ts", "drizzle-orm/node-postgres"));
     expect((await workOff()).map(({ to }) => to)).toEqual(["alan@example.com", "edsger@example.com"]);
   });
 
