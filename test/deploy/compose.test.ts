@@ -21,7 +21,7 @@ function servicesOf(path: string): Services {
 test("compose.yaml builds the version of MinIO that the tests and the docs use, unless a variable names an image", () => {
   const { image, build } = servicesOf("compose.yaml").minio;
   expect(image).toMatch(/^\$\{MINIO_IMAGE:-\}$/);
-  for (const path of [`${build}/Dockerfile`, "docs/operate/minio.md"]) {
+  for (const path of [`${build}/Dockerfile`, "docs/operate/object-storage.md"]) {
     expect([...(readShipped(path).match(/github\.com\/minio\/minio@\S+/g) ?? [])]).toEqual([MINIO_MODULE]);
   }
 });

@@ -1,4 +1,4 @@
-/** Runs the walkthrough of the page on MinIO verbatim, on free ports. */
+/** Runs the walkthrough with MinIO verbatim, on free ports. */
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -9,7 +9,7 @@ import { CURRENT_PROGRAM_IN_SHELL } from "../support/pico-program.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/operate/minio.md"), "utf8");
+const page = readFileSync(join(root, "docs/operate/object-storage.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
 if (!isMinioThere() && process.env.CI === undefined) console.log(`skipped: ${MINIO_MISSING}`);

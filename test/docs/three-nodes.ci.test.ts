@@ -9,7 +9,7 @@ import { describeOnPostgres } from "../support/postgres.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/operate/three-nodes.md"), "utf8");
+const page = readFileSync(join(root, "docs/operate/cluster.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
 describeOnPostgres("the three-node walkthrough", (server) => {

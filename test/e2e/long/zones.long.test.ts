@@ -75,7 +75,7 @@ describeOnPostgres("three zones", (server) => {
     async () => {
       await using folder = await makeTemporaryFolder();
       const port = await freePort();
-      const documented = readShipped("docs/operate/balancing.md").match(/(?<=^pico serve --node-id \d )--zone .*/gm) ?? [];
+      const documented = readShipped("docs/operate/cluster.md").match(/(?<=^pico serve --node-id \d )--zone .*/gm) ?? [];
       await using cluster = await start(folder.path, port, (nodeId) => documented[nodeId - 1]?.split(" ") ?? []);
       await reach(port, 12, 0, 0);
       await cluster.node(1).process.kill();

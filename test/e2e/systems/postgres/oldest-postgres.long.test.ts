@@ -17,7 +17,6 @@ import type { Shell } from "../shell.ts";
 setDefaultTimeout(SYSTEM_TEST_MS_MAX);
 
 const PAGE = "docs/operate/postgres.md";
-const WAL_PAGE = "docs/operate/postgres-wal.md";
 const STANDBY_PAGE = "docs/operate/postgres-failover.md";
 const VERSION = Number(/Use Postgres (\d+) or later/.exec(readShipped(PAGE))?.[1]);
 const HOSTS = "127.0.0.1 localhost db.example.com db-1\n127.0.0.2 db-2\n";
@@ -65,7 +64,7 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
     await killed.stop("KILL");
     const restarted = await sandbox.start("pico", serve, trusting);
     await shell.waitUntilNodeIsReady();
-    await postgres.shell.waitUntil(`psql --set ON_ERROR_STOP=1 picomq <<'SQL'\n${documentedBlock(WAL_PAGE, "Long transactions")}\nSQL`);
+    await postgres.shell.waitUntil(`psql --set ON_ERROR_STOP=1 picomq <<'SQL'\n${documentedBlock(PAGE, "Long transactions")}\nSQL`);
     await stream.append(shell);
     await stream.expectComplete(shell);
 
@@ -103,7 +102,7 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
   });
 
   test("the three-node walkthrough prints what the page shows", async () => {
-    const blocks = [0, 1].map((position) => documentedBlock("docs/operate/three-nodes.md", "Three nodes on one machine", position));
+    const blocks = [0, 1].map((position) => documentedBlock("docs/operate/cluster.md", "Three nodes on one machine", position));
     await followWalkthrough(sandbox.shell, blocks.join("\n"));
   });
 });

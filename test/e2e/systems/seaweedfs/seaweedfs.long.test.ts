@@ -13,7 +13,7 @@ import type { Shell } from "../shell.ts";
 
 setDefaultTimeout(SYSTEM_TEST_MS_MAX);
 
-const PAGE = "docs/operate/supported-stores.md";
+const PAGE = "docs/operate/object-storage.md";
 const MIRROR_PAGE = "docs/operate/mirror.md";
 const VERSION = /^\| SeaweedFS ([\d.]+) \|/m.exec(readShipped(PAGE))?.[1];
 const ENDPOINT = "http://127.0.0.1:8333";
