@@ -7,7 +7,7 @@ import { version } from "../../../package.json";
 import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
 import { WAIT_MS_MAX } from "../compatibility/checkout.ts";
-import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
+import { CHECKOUT, createMachine, DEPENDENCY_AGE_SECONDS_MIN, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
 
 setDefaultTimeout(600_000);
 
@@ -42,7 +42,8 @@ beforeAll(async () => {
 async function installExample(): Promise<void> {
   const withNpm = ["npm", "install", "--no-audit", "--no-fund", "--prefer-offline"];
   // A new cache cannot have an earlier tarball of the same name.
-  const withBun = [process.execPath, "install", "--linker=hoisted", `--cache-dir=${join(scratch, "cache")}`];
+  const bunFlags = [`--cache-dir=${join(scratch, "cache")}`, `--minimum-release-age=${DEPENDENCY_AGE_SECONDS_MIN}`];
+  const withBun = [process.execPath, "install", "--linker=hoisted", ...bunFlags];
   await machine.mustRun([...(IS_LONG_RUN ? withNpm : withBun), "--ignore-scripts"], project);
 }
 

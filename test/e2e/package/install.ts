@@ -11,6 +11,12 @@ export const CHECKOUT = join(import.meta.dir, "../../..");
 /** Checking TypeScript's own declarations would take longer than checking the package's. */
 export const TSC = ["node", join(CHECKOUT, "node_modules/typescript/bin/tsc"), "--skipDefaultLibCheck"];
 
+/**
+ * An installed package has no lockfile, so its dependencies resolve to their newest versions. A registry's mirror can have a new version
+ * before the others that it needs, which would fail these tests at random. So they take no version that is younger than this.
+ */
+export const DEPENDENCY_AGE_SECONDS_MIN = 7 * 24 * 3600;
+
 export interface CommandResult {
   readonly exitCode: number;
   /** Stdout followed by stderr. */
@@ -41,6 +47,7 @@ export function createMachine(scratch: string): Machine {
     ...NO_CONFIG,
     PATH: tools,
     SCARF_ANALYTICS: "false",
+    npm_config_before: new Date(Date.now() - 1000 * DEPENDENCY_AGE_SECONDS_MIN).toISOString(),
     npm_config_update_notifier: "false",
   };
 
