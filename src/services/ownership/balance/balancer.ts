@@ -25,12 +25,13 @@ import type { OwnerLiveness } from "../owner-liveness.ts";
 import { LISTENER_KINDS } from "../router.ts";
 import { type BalanceNode, effectiveSlots } from "./balance-node.ts";
 import { type ClusterTraffic, combineReports, type TrafficSample } from "./cluster-traffic.ts";
-import { type BalanceBounds, type CountLimits, type Move, planCountMoves } from "./count-plan.ts";
+import { type BalanceBounds, type CountLimits, planCountMoves } from "./count-plan.ts";
 import { creditSuccessors, reshapingSegments } from "./segment-traffic.ts";
 import { planSpreadMoves, type SpreadMove } from "./spread-plan.ts";
+import { StreamPicker } from "./stream-picker.ts";
 import { TopicSpread } from "./topic-spread.ts";
 import { TrafficHistory } from "./traffic-history.ts";
-import { countLimitsOf, planTrafficMoves, type SpreadLookup, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
+import { countLimitsOf, planTrafficMoves, type SpreadLookup, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
 
 /** Maximum number of concurrent transfers off draining nodes. */
 export const DRAIN_MOVES_MAX = 2048;
@@ -47,8 +48,6 @@ const BALANCE_BACKOFF_MS_MAX = 10 * 60_000;
 const TRAFFIC_COOLDOWN_MS = 5 * 60_000;
 /** The same after any other transfer of a busy stream, so that an operator's move is not undone at once. A topic's spread waits as long. */
 const TRANSFER_COOLDOWN_MS = 30_000;
-/** Streams scanned per turn of the event loop when searching for streams to move. */
-const BALANCE_STREAMS_PER_TURN = 4096;
 
 export interface BalancerOptions {
   readonly clock: Clock;
@@ -92,8 +91,7 @@ export class Balancer {
   #isSpreadDue = false;
   /** Whether the nodes or their slots have changed since all topics were last spread. */
   #hasNewNodes = false;
-  /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
-  #scan: Iterator<StreamEntry> | null = null;
+  readonly #picker: StreamPicker;
   /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
   #members = "";
   #membersSinceMs = 0;
@@ -102,7 +100,8 @@ export class Balancer {
 
   constructor(options: BalancerOptions) {
     this.#options = options;
-    const { clock, log: logger, metadata, onFatal } = options;
+    const { clock, log: logger, metadata, isAllowed, onFatal } = options;
+    this.#picker = new StreamPicker({ clock, metadata, isAllowed, ownerIdOf: (streamId) => this.#ownerIdOf(streamId) });
     this.loop = new BackgroundLoop({
       name: "balance",
       task: "balancing streams",
@@ -139,6 +138,7 @@ export class Balancer {
   #noteNewNodes(): void {
     this.#history.endCooldowns();
     this.#topicCooldowns.clear();
+    this.#picker.forgetPicks();
     this.#hasNewNodes = true;
   }
 
@@ -152,7 +152,7 @@ export class Balancer {
   }
 
   async #round(): Promise<void> {
-    if (!(await this.#move())) this.#scan = null;
+    if (!(await this.#move())) this.#picker.endScan();
   }
 
   /** Returns whether more streams may need to move. */
@@ -255,7 +255,7 @@ export class Balancer {
     const moves = planCountMoves(nodes, bounds, this.#countLimits(situation, isPinned));
     if (moves.length === 0) return false;
     const draining = new Set(nodes.filter(({ slots }) => slots === 0).map(({ nodeId }) => nodeId));
-    const found = await this.#findStreams(moves, ({ streamId, fromNodeId, toNodeId }) => {
+    const found = await this.#picker.pick(moves, ({ streamId, fromNodeId, toNodeId }) => {
       if (draining.has(fromNodeId)) return true;
       if (isPinned(streamId) || spreadOf(streamId)?.allows(fromNodeId, toNodeId) === false) return false;
       spreadOf(streamId)?.move(streamId, fromNodeId, toNodeId);
@@ -339,56 +339,6 @@ export class Balancer {
       nodes.push({ nodeId, slots: slotsOf(nodeId), zone, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
     }
     return nodes;
-  }
-
-  /**
-   * Picks streams for the moves, resuming the previous scan and making at most one full pass. A cluster may have a million
-   * streams, only a few of which are on a draining node. A move is made if `accept` returns true for it.
-   */
-  async #findStreams(moves: readonly Move[], accept: (move: StreamMove) => boolean): Promise<StreamMove[]> {
-    const { metadata, clock, isAllowed } = this.#options;
-    const { view } = metadata;
-    const targets = new Map<number, { toNodeId: number; left: number }[]>();
-    let wanted = 0;
-    for (const { fromNodeId, toNodeId, count } of moves) {
-      const list = targets.get(fromNodeId) ?? [];
-      list.push({ toNodeId, left: count });
-      targets.set(fromNodeId, list);
-      wanted += count;
-    }
-    const found: StreamMove[] = [];
-    const steps = view.streamCount;
-    for (let step = 1; step <= steps && found.length < wanted; step++) {
-      if (step % BALANCE_STREAMS_PER_TURN === 0) {
-        await new Promise<void>((resolve) => clock.soon(resolve));
-        if (!isAllowed()) return [];
-      }
-      const entry = this.#nextStream();
-      const fromNodeId = entry === null ? null : this.#movableFrom(entry);
-      if (entry === null || fromNodeId === null) continue;
-      const target = targets
-        .get(fromNodeId)
-        ?.find(({ left, toNodeId }) => left > 0 && accept({ streamId: entry.streamId, fromNodeId, toNodeId }));
-      if (target === undefined) continue;
-      target.left -= 1;
-      found.push({ streamId: entry.streamId, fromNodeId, toNodeId: target.toNodeId });
-    }
-    return found;
-  }
-
-  /** Returns null at the end of a scan. The iterator stays valid across state changes. */
-  #nextStream(): StreamEntry | null {
-    this.#scan ??= this.#options.metadata.view.streams()[Symbol.iterator]();
-    const step = this.#scan.next();
-    if (step.done !== true) return step.value;
-    this.#scan = null;
-    return null;
-  }
-
-  /** Returns the owner's node id, or null if the stream is deleted or already being transferred. */
-  #movableFrom(entry: StreamEntry): number | null {
-    if (entry.isDeleted || entry.transfer !== null) return null;
-    return this.#ownerIdOf(entry.streamId);
   }
 
   /** Returns the id of the node that has the stream, or will have it after a pending transfer. */
