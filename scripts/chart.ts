@@ -14,6 +14,16 @@ export function heading(x: number, y: number, content: string): string {
   return `<text x="${x}" y="${y}" fill="${INK}" font-weight="bold">${content}</text>`;
 }
 
+/** A round step that gives at most five intervals. */
+export function tickStep(highest: number): number {
+  const unit = 10 ** Math.max(0, Math.floor(Math.log10(highest / 5)));
+  return unit * ([1, 2, 5].find((factor) => highest <= 5 * factor * unit) ?? 10);
+}
+
+export function ticks(step: number, end: number): number[] {
+  return Array.from({ length: Math.floor(end / step) + 1 }, (_, at) => at * step);
+}
+
 /** Writes docs/images/NAME.svg and prints its path. */
 export async function writeChart(name: string, title: string, height: number, elements: readonly string[]): Promise<void> {
   const file = join(import.meta.dir, `../docs/images/${name}.svg`);

@@ -4,7 +4,7 @@
  *   bun bench/topics/flood.ts && bun scripts/flood-chart.ts
  */
 import { FLOOD_RUN_FILE, type FloodRun, type FloodSample } from "../bench/topics/flood-run.ts";
-import { BLUE, GREEN, GRID, heading, INK, MUTED, ORANGE, text, writeChart } from "./chart.ts";
+import { BLUE, GREEN, GRID, heading, INK, MUTED, ORANGE, text, tickStep, ticks, writeChart } from "./chart.ts";
 
 const [HEIGHT, LEFT, RIGHT] = [450, 56, 780];
 const NODE_COLOURS = [BLUE, ORANGE, GREEN];
@@ -68,16 +68,6 @@ function drawLegend(series: readonly Series[], y: number): string[] {
     const x = RIGHT - (series.length - at) * LEGEND_ENTRY_WIDTH;
     return [line(`M${x} ${y - 4}h18`, each), text(x + 24, y, each.label, "start")];
   });
-}
-
-/** A round step that gives at most five intervals. */
-function tickStep(highest: number): number {
-  const unit = 10 ** Math.max(0, Math.floor(Math.log10(highest / 5)));
-  return unit * ([1, 2, 5].find((factor) => highest <= 5 * factor * unit) ?? 10);
-}
-
-function ticks(step: number, end: number): number[] {
-  return Array.from({ length: Math.floor(end / step) + 1 }, (_, at) => at * step);
 }
 
 function xOf(seconds: number): number {

@@ -2,7 +2,7 @@
  * Whether the table of a WAL in Postgres stays bounded, with Postgres's default autovacuum. Three nodes take a steady mix of small
  * appends, which stay in their rows, and large ones, which go to the TOAST table. Prints the table's size every minute.
  *
- *   bun bench/cluster/soak.ts [--minutes 30] [--appends-per-sec 45] [--from-source]
+ *   bun bench/cluster/wal-table.ts [--minutes 30] [--appends-per-sec 45] [--from-source]
  */
 import { randomBytes } from "node:crypto";
 import { parseArgs } from "node:util";

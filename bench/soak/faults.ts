@@ -1,0 +1,29 @@
+/** Stops or kills one node after another, except the steady one, and starts it again. */
+import { type LoadContext, pause } from "./load.ts";
+
+const NODE_IDS = [1, 2] as const;
+const START_MS_MAX = 120_000;
+/** An odd number of faults, so that each node meets all of them. The long absence outlasts the failover's timeout. */
+const FAULTS = [
+  { name: "kill with a failover", signal: "SIGKILL", downMs: 15_000 },
+  { name: "graceful stop", signal: "SIGTERM", downMs: 5000 },
+  { name: "kill with an immediate restart", signal: "SIGKILL", downMs: 0 },
+] as const;
+
+export async function injectFaults({ site: { cluster }, ending, reportProblem }: LoadContext, intervalMs: number): Promise<string> {
+  let faultCount = 0;
+  while (await pause(intervalMs, ending)) {
+    const nodeId = NODE_IDS[faultCount % NODE_IDS.length] ?? NODE_IDS[0];
+    const { name, signal, downMs } = FAULTS[faultCount % FAULTS.length] ?? FAULTS[0];
+    const { process: server } = cluster.node(nodeId);
+    if (server.hasExited) reportProblem(`node ${nodeId} has exited by itself: ${JSON.stringify(await server.exited)}`);
+    console.log(`node ${nodeId}: ${name}`);
+    const status = await server.stop(signal);
+    if (signal === "SIGTERM" && status !== 0) reportProblem(`node ${nodeId} exited with ${status} from a graceful stop`);
+    await Bun.sleep(downMs);
+    await cluster.spawn(nodeId).ready(START_MS_MAX);
+    faultCount += 1;
+  }
+  if (cluster.nodes.some((node) => node.process.hasExited)) reportProblem("a node has exited by itself");
+  return `${faultCount} stops and kills`;
+}

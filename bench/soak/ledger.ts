@@ -1,0 +1,55 @@
+/** Compares what the cluster has acknowledged with what a reader has seen. Readers follow during the run, before retention acts. */
+import { eventually } from "../../test/support/eventually.ts";
+
+const CATCH_UP_MS_MAX = 300_000;
+const POLL_MS = 500;
+const EXAMPLES_MAX = 10;
+
+export class Ledger {
+  readonly #unseen = new Set<number>();
+  readonly #places = new Map<number, string>();
+  readonly #lastNumbers = new Map<string, number>();
+  #acknowledgedCount = 0;
+
+  /** `subject` is a plural, such as "jobs". Each of them has a number of its own. */
+  constructor(
+    private readonly subject: string,
+    private readonly reportProblem: (problem: string) => void,
+  ) {}
+
+  get seenNumbers(): readonly number[] {
+    return [...this.#places.keys()];
+  }
+
+  acknowledge(number: number): void {
+    this.#acknowledgedCount += 1;
+    if (!this.#places.has(number)) this.#unseen.add(number);
+  }
+
+  /**
+   * `place` is where the record is stored. A group may deliver one place twice, but no number may be in two places.
+   * The numbers of one `key` must rise.
+   */
+  see(number: number, place: string, key?: string): void {
+    const earlierPlace = this.#places.get(number);
+    if (earlierPlace !== undefined) {
+      if (earlierPlace !== place) this.reportProblem(`${this.subject}: number ${number} is both at ${earlierPlace} and at ${place}`);
+      return;
+    }
+    this.#places.set(number, place);
+    this.#unseen.delete(number);
+    if (key === undefined) return;
+    const last = this.#lastNumbers.get(key) ?? -1;
+    if (number < last) this.reportProblem(`${this.subject}: number ${number} follows number ${last} of the key ${key}`);
+    this.#lastNumbers.set(key, number);
+  }
+
+  /** Waits until everything acknowledged has been seen, and returns a summary. Rejects if something stays missing. */
+  async settle(limitMs = CATCH_UP_MS_MAX): Promise<string> {
+    if (this.#acknowledgedCount === 0) throw new Error(`no ${this.subject} were acknowledged`);
+    const describe = (): string =>
+      `${this.#unseen.size} more ${this.subject} are seen, such as ${[...this.#unseen].slice(0, EXAMPLES_MAX)}`;
+    await eventually(describe, () => this.#unseen.size === 0, limitMs, POLL_MS);
+    return `${this.#acknowledgedCount} ${this.subject}`;
+  }
+}

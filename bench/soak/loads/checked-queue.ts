@@ -1,0 +1,67 @@
+/** A queue with a worker. Its stream of finished jobs shows whether each acknowledged job has ended once, and as it should. */
+import type { PicoQueue, QueueMessage } from "../../../src/client/index.ts";
+import { Ledger } from "../ledger.ts";
+import { inBackground, type LoadContext, type Numbered, numberOf, RETENTION_MS } from "../load.ts";
+
+const CONCURRENCY = 50;
+
+export interface QueuePlan {
+  /** A plural, which also stands in the summary. */
+  readonly name: string;
+  handle(message: QueueMessage<Numbered>, number: number): Promise<unknown>;
+  /** The default is "succeeded". */
+  outcomeOf?(number: number): string;
+}
+
+export interface CheckedQueue extends AsyncDisposable {
+  readonly queue: PicoQueue<Numbered>;
+  readonly ledger: Ledger;
+}
+
+interface FinishedJob {
+  readonly outcome: string;
+  readonly body?: Numbered;
+  readonly error?: string;
+}
+
+export async function startCheckedQueue(context: LoadContext, plan: QueuePlan): Promise<CheckedQueue> {
+  const { name, handle, outcomeOf = () => "succeeded" } = plan;
+  const { client } = context.site;
+  const finishedJobs = `/${name}/finished`;
+  const deadLetters = `/${name}/dead`;
+  for (const stream of [finishedJobs, deadLetters]) await client.stream(stream).create({ retentionMs: RETENTION_MS });
+  const queue = client.queue<Numbered>(name);
+  await queue.create({ finishedJobs, deadLetters, outputTtlMs: RETENTION_MS });
+  const ledger = new Ledger(name, context.reportProblem);
+  const handled = new Set<number>();
+
+  async function runJob(message: QueueMessage<Numbered>): Promise<unknown> {
+    const number = numberOf(message.json());
+    const result = await handle(message, number);
+    handled.add(number);
+    return result;
+  }
+
+  async function checkEndings(signal: AbortSignal): Promise<void> {
+    for await (const record of client.stream(finishedJobs).records({ signal })) {
+      const { outcome, body, error } = record.json() as FinishedJob;
+      // A parent that runs again after a crash sends its children again, and the queue drops those.
+      if (outcome === "duplicate") continue;
+      if (body === undefined) {
+        context.reportProblem(`${name}: an ending has no body: ${record.text()}`);
+        continue;
+      }
+      const number = numberOf(body);
+      if (outcome !== outcomeOf(number)) context.reportProblem(`${name}: number ${number} ended as ${outcome}: ${error}`);
+      if (outcome === "succeeded" && !handled.has(number)) context.reportProblem(`${name}: number ${number} succeeded without running`);
+      ledger.see(number, String(record.seq));
+    }
+  }
+
+  // Some jobs fail on purpose. Any other failure that matters shows in a job's ending.
+  const onError = (): void => {};
+  const running = inBackground(context, (signal) =>
+    Promise.all([queue.work(runJob, { concurrency: CONCURRENCY, signal, onError }), checkEndings(signal)]),
+  );
+  return { queue, ledger, ...running };
+}

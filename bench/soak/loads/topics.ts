@@ -1,0 +1,65 @@
+/** Records over HTTP: an elastic topic that a group of two reads, and a compacted stream. */
+import { Ledger } from "../ledger.ts";
+import { atRate, inBackground, type LoadContext, makeNumbered, numberOf, RETENTION_MS } from "../load.ts";
+
+const BATCHES_PER_SECOND = 2;
+const BATCH_RECORDS = 50;
+const RECORD_BYTES = 1000;
+const KEY_COUNT = 500;
+
+function numbersOfBatch(batch: number): number[] {
+  return Array.from({ length: BATCH_RECORDS }, (_, at) => batch * BATCH_RECORDS + at);
+}
+
+function keyOf(number: number): string {
+  return `key ${number % KEY_COUNT}`;
+}
+
+function recordOf(number: number): { readonly key: string; readonly body: string } {
+  return { key: keyOf(number), body: JSON.stringify(makeNumbered(number, RECORD_BYTES)) };
+}
+
+export async function elasticTopic(context: LoadContext): Promise<string> {
+  const { client } = context.site;
+  const ledger = new Ledger("records of an elastic topic", context.reportProblem);
+  const topic = client.topic("/events");
+  await topic.create({ segments: { min: 3, max: 8 }, retentionMs: RETENTION_MS });
+
+  async function consume(signal: AbortSignal): Promise<void> {
+    for await (const batch of client.group("event-readers").consume(["/events"], { signal })) {
+      for await (const record of batch) {
+        const number = numberOf(record.json());
+        ledger.see(number, `${batch.unit} ${record.seq}`, keyOf(number));
+      }
+    }
+  }
+
+  await using _members = inBackground(context, (signal) => Promise.all([consume(signal), consume(signal)]));
+  const producer = topic.producer({ id: "soak" });
+  await atRate(BATCHES_PER_SECOND, context, async (batch) => {
+    await Promise.all(numbersOfBatch(batch).map((number) => producer.append(recordOf(number)).then(() => ledger.acknowledge(number))));
+  });
+  await producer.close();
+  return await ledger.settle();
+}
+
+export async function compactedStream(context: LoadContext): Promise<string> {
+  const stream = context.site.client.stream("/profiles");
+  await stream.create({ compact: true });
+  const producer = stream.producer({ id: "soak" });
+  const written = new Map<string, number>();
+  await atRate(BATCHES_PER_SECOND / 4, context, async (batch) => {
+    const numbers = numbersOfBatch(batch);
+    for (const number of numbers) written.set(keyOf(number), number);
+    await Promise.all(numbers.map((number) => producer.append(recordOf(number))));
+  });
+  await producer.close();
+
+  const read = new Map<string, number>();
+  for await (const record of stream.records({ live: "off" })) {
+    const number = numberOf(record.json());
+    read.set(keyOf(number), number);
+  }
+  if (!Bun.deepEquals(read, written)) throw new Error("the compacted stream does not have the last value of each key");
+  return `the last values of ${written.size} compacted keys`;
+}

@@ -1,0 +1,40 @@
+/**
+ * Draws the last run of the soak into docs/images/soak.svg, with one panel for each measure.
+ *
+ *   bun bench/soak/run.ts && bun scripts/soak-chart.ts
+ */
+import { MEASURES, type Measure, SAMPLES_FILE, type Sample } from "../bench/soak/measures.ts";
+import { BLUE, GRID, heading, text, tickStep, ticks, WIDTH, writeChart } from "./chart.ts";
+
+const COLUMN_COUNT = 2;
+const PANEL = { width: WIDTH / COLUMN_COUNT, height: 140 };
+const MARGIN = { left: 56, right: 20, top: 36, bottom: 24 };
+const TIME_STEP_MINUTES = 20;
+
+const samples = (await Bun.file(SAMPLES_FILE).json()) as readonly Sample[];
+const endMinute = Math.ceil(samples.at(-1)?.minute ?? 1);
+const measures = Object.keys(MEASURES) as Measure[];
+const panelsHeight = Math.ceil(measures.length / COLUMN_COUNT) * PANEL.height;
+const elements = [...measures.flatMap(drawPanel), text(WIDTH / 2, panelsHeight + 14, "Minutes since the start", "middle")];
+await writeChart("soak", "What three nodes use and store under a steady mix of all features", panelsHeight + 26, elements);
+
+function drawPanel(measure: Measure, index: number): string[] {
+  const left = (index % COLUMN_COUNT) * PANEL.width + MARGIN.left;
+  const top = Math.floor(index / COLUMN_COUNT) * PANEL.height + MARGIN.top;
+  const width = PANEL.width - MARGIN.left - MARGIN.right;
+  const height = PANEL.height - MARGIN.top - MARGIN.bottom;
+  const highest = Math.max(1, ...samples.map(({ values }) => values[measure]));
+  const step = tickStep(highest);
+  const ceiling = Math.ceil(highest / step) * step;
+  const xOf = (minute: number): number => Math.round(10 * (left + (width * minute) / endMinute)) / 10;
+  const yOf = (value: number): number => Math.round(10 * (top + height - (height * value) / ceiling)) / 10;
+
+  const grid = ticks(step, ceiling).flatMap((value) => [
+    `<path d="M${left} ${yOf(value)}h${width}" stroke="${GRID}"/>`,
+    text(left - 8, yOf(value) + 4, value.toLocaleString("en-US"), "end"),
+  ]);
+  const times = ticks(TIME_STEP_MINUTES, endMinute).map((minute) => text(xOf(minute), top + height + 16, String(minute), "middle"));
+  const points = samples.map(({ minute, values }) => `${xOf(minute)},${yOf(values[measure])}`);
+  const line = `<polyline points="${points.join(" ")}" fill="none" stroke="${BLUE}" stroke-width="1.5"/>`;
+  return [heading(left, top - 12, MEASURES[measure]), ...grid, ...times, line];
+}
