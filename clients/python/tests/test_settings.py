@@ -45,6 +45,7 @@ def test_describe_returns_the_settings_that_were_given(pico, name, method):
         rate_max=100,
         rate_period=60,
         history_max=0,
+        output_ttl=600,
         source=f"/{name}-source",
         start="now",
         trim=False,

@@ -5,10 +5,8 @@ import { elementsOf, membersOf, toJsonLine } from "../../lib/encoding/json-text.
 import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome, parseRef } from "../../wire/jobs.ts";
+import { OUTPUT_TTL_MS_DEFAULT, type QueueSettings } from "../../wire/queue-settings.ts";
 import type { OutputPage, Report } from "./queue-service.ts";
-
-/** An output expires after this long without use, but not before its job has ended (`service/output-expiry.ts`). */
-export const OUTPUT_TTL_SECONDS = 86_400n;
 
 /** Why a job has left its queue without a result. */
 export type Removal = JobOutcome | "lost" | "moved" | "withdrawn" | "deleted" | "unlocated" | "unknown";
@@ -41,6 +39,14 @@ export interface EventText {
 export interface OutputStream {
   readonly name: string;
   readonly origin: JobOrigin;
+}
+
+/**
+ * An output expires after this long without use, but not before its job has ended (`service/output-expiry.ts`). It lasts for as long as
+ * its job's id is remembered, because a duplicate gets the result of its original.
+ */
+export function outputTtlSecondsOf({ outputTtlMs = OUTPUT_TTL_MS_DEFAULT, deduplicationMs }: QueueSettings): number {
+  return Math.ceil(Math.max(outputTtlMs, deduplicationMs) / 1000);
 }
 
 export function outputName(source: string, queueId: number, origin: JobOrigin): string {

@@ -48,6 +48,7 @@ describe("a queue", () => {
     { setting: "trim", from: false, to: true, also: ["trim"] },
     { setting: "trim", to: false },
     { setting: "historyMax", to: 5 },
+    { setting: "outputTtlMs", to: 600_000 },
     { setting: "finishedJobs", to: "/finished", also: ["append"] },
     { setting: "concurrencyMax", to: 5 },
     { setting: "keyConcurrencyMax", to: 5 },

@@ -71,7 +71,7 @@ export class Parents implements CallKeeper {
     context.runMark.addReason(() => this.isBusy);
   }
 
-  /** Whether the queue must run even without workers. A child's output expires a day after its end, so its result cannot wait for one. */
+  /** Whether the queue must run even without workers. A child's output expires after its end, so its result cannot wait for one. */
   get isBusy(): boolean {
     const hasWork = !this.#followed.isEmpty || this.#scan.isPending || this.#cancelling.size > 0;
     return hasWork || this.context.clock.monotonicMs() < this.#busyUntilMs;

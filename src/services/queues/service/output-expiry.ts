@@ -3,7 +3,7 @@
  *
  * An output is a stream with a TTL. When that runs out, the stream's owner asks the queue, and deletes the stream only if the job has ended.
  * Otherwise the TTL starts again. Nothing is stored for this, so no crash, restore or delete of the queue can leave an output that never
- * expires, and a job costs nothing until its output is a day old.
+ * expires, and a job costs nothing until its output's TTL runs out.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
@@ -11,11 +11,12 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
+import { OUTPUT_TTL_MS_MIN } from "../../../wire/queue-settings.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { ExpiryConsent } from "../../streams/service/deadlines.ts";
 import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { sourceOfQueue } from "../directory.ts";
-import { OUTPUT_TTL_SECONDS, outputName, parseOutputName } from "../output-streams.ts";
+import { outputName, parseOutputName } from "../output-streams.ts";
 import { queueStreamName } from "../queue-service.ts";
 
 type ExpiryDeps = Pick<CoordinatorDeps, "log" | "onFatal">;
@@ -29,7 +30,7 @@ interface Output {
 
 /** Whether the stream is a job's output whose queue must be asked before it expires. False while any node is too old to know that call. */
 export function isOutputOfQueue(view: View, { name, settings }: StreamEntry): boolean {
-  const output = settings.ttlSeconds === OUTPUT_TTL_SECONDS ? parseOutputName(name) : null;
+  const output = (settings.ttlSeconds ?? 0) >= OUTPUT_TTL_MS_MIN / 1000 ? parseOutputName(name) : null;
   const queue = output === null ? null : liveEntry(view, output.queueId);
   if (output === null || queue === null || !queue.name.startsWith(queueStreamName(""))) return false;
   return name === outputName(sourceOfQueue(queue), output.queueId, output.origin) && hasFeature(view, "outputExpiry");

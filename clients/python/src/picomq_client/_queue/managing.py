@@ -40,6 +40,7 @@ class ManagingMethods(QueueBase):
             rate_max: The most deliveries in any `rate_period`.
             rate_period: 1 s by default.
             history_max: For how many jobs of each outcome the queue remembers how they ended, 1,000 by default.
+            output_ttl: The progress and result of a job that has ended expire after this long without use, a day by default.
             source: The stream or topic that holds the jobs, `/{name}` by default.
             start: With `now`, the records that the source already has are skipped.
             trim: Removes finished jobs from the source. It is the default if the queue creates its source.

@@ -37,6 +37,7 @@ class QueueSettings:
     rate_max: int | None = field(default=None, metadata=LIMIT)
     rate_period: float = field(default=1, metadata=DURATION)
     history_max: int = 1000
+    output_ttl: float = field(default=86_400, metadata=DURATION)
     source: str = field(default="", metadata=STREAM)
     start: Literal["oldest", "now"] = "oldest"
     trim: bool = True
@@ -62,6 +63,7 @@ class QueueSettingsInput(TypedDict, total=False):
     rate_max: int | float | None
     rate_period: Seconds | None
     history_max: int | None
+    output_ttl: Seconds | None
     source: str | None
     start: Literal["oldest", "now"] | None
     trim: bool | None
