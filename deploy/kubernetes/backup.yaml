@@ -1,4 +1,4 @@
-# Backs up the cluster of pico.yaml every night. Create the ConfigMap `pico-backup` first (docs/operate/nightly-backups.md).
+# Backs up the cluster of pico.yaml every night. Create the ConfigMap `pico-backup` first (docs/operate/backup.md).
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -5,7 +5,7 @@ import { regionOf, StoreLink } from "../../e2e/cluster/store-link.ts";
 import { eventually } from "../../support/eventually.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { DATA_DIRECTORY } from "./support/machine.ts";
-import { RUNBOOK_MS_MAX, rehearse } from "./support/runbook.ts";
+import { RUNBOOK_MS_MAX, rehearse, rehearseSections } from "./support/runbook.ts";
 
 function bucketOf({ endpoint }: MinioServer, bucket: string): Bun.S3Client {
   return new Bun.S3Client({ ...MINIO_CREDENTIALS, endpoint, bucket, region: "us-east-1" });
@@ -20,7 +20,7 @@ describeOnMinio("on a bucket", (minio) => {
   test(
     "a new machine rebuilds the database from the mirror, and has every record",
     () =>
-      rehearse("lost-database.md", async (runbook, machine) => {
+      rehearseSections("lost-database.md", ["If the SQLite file is lost", "Rebuild the database"], async (runbook, machine) => {
         await machine.useBucket(minio(), "lost-database");
         await machine.startNode("--storage s3://picomq");
         await machine.append("/orders", "order 0", "order 1");
@@ -33,9 +33,9 @@ describeOnMinio("on a bucket", (minio) => {
         await machine.node.stop("SIGKILL");
         await machine.succeed(`rm -r ${DATA_DIRECTORY}`);
 
-        await runbook.follow("Symptom");
+        await runbook.follow("If the SQLite file is lost");
         expect(machine.node.exitCode).toBe(1);
-        await runbook.follow("Rebuild the database", "Start the node", "Check the result");
+        await runbook.follow("Rebuild the database");
       }),
     RUNBOOK_MS_MAX,
   );
@@ -83,7 +83,7 @@ describeOnMinio("on a bucket", (minio) => {
         runbook.expectInLog("Symptom", waiting.output);
         expect(await machine.run("curl -s http://127.0.0.1:9090/ready")).toContain('"ready":false');
 
-        // This is what the page does with aws s3 cp.
+        // This is what the runbooks do with aws s3 cp.
         for (const key of lostKeys) await bucket.write(key, Bun.file(machine.real(`/mnt/backup/pico/picomq.backup/objects/${key}`)));
         await waiting.whenPrinted("node ready");
         expect(await machine.succeed("pico read /invoices")).toBe("0\tinvoice 0\n");

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { needsTest, parseBlocks, RUNBOOKS, readBlocks } from "./support/blocks.ts";
+import { needsTest, parseBlocks, RUNBOOKS, readBlocks, readPage } from "./support/blocks.ts";
 import { findMissingInLog, isWholeOutput } from "./support/output.ts";
 
 const ROOT = join(import.meta.dir, "../../..");
@@ -15,16 +15,30 @@ interface Rule {
 }
 
 const pages = readdirSync(RUNBOOKS).filter((name) => name.endsWith(".md"));
-const readPage = (page: string): string => readFileSync(join(RUNBOOKS, page), "utf8");
+
+/** Returns the page's sections that have commands or an excerpt of a log, each as `page: heading`. */
+function sectionsToTest(page: string): string[] {
+  const blocks = readBlocks(page).filter(needsTest);
+  return [...new Set(blocks.map(({ heading }) => `${page}: ${heading}`))];
+}
+
+/** Returns the sections that the calls of `rehearse` and `rehearseSections` in the source cover. */
+function findRehearsedSections(source: string): string[] {
+  const ofWholePages = [...source.matchAll(/\brehearse\("([^"]+)"/g)].flatMap(([, page = ""]) => sectionsToTest(page));
+  const named = [...source.matchAll(/\brehearseSections\(\s*"([^"]+)",\s*\[([^\]]+)\]/g)].flatMap(([, page, headings = ""]) =>
+    [...headings.matchAll(/"([^"]+)"/g)].map(([, heading]) => `${page}: ${heading}`),
+  );
+  return [...ofWholePages, ...named];
+}
 
 describe("the runbooks", () => {
-  // A rehearsal fails unless it checks every block of its page.
+  // A rehearsal fails unless it checks every block of its sections.
   test("are all rehearsed by a test, if they have commands or an excerpt of a log", () => {
     const tests = readdirSync(import.meta.dir).filter((name) => name.endsWith(".ci.test.ts"));
     const sources = tests.map((name) => readFileSync(join(import.meta.dir, name), "utf8")).join("");
-    const rehearsed = [...sources.matchAll(/\brehearse\("([^"]+)"/g)].map(([, page = ""]) => page);
-    expect(rehearsed.length).toBeGreaterThan(10);
-    expect(rehearsed.sort()).toEqual(pages.filter((page) => readBlocks(page).some(needsTest)).sort());
+    const rehearsed = findRehearsedSections(sources);
+    expect(rehearsed.length).toBeGreaterThan(50);
+    expect(rehearsed.sort()).toEqual(pages.flatMap(sectionsToTest).sort());
   });
 
   test("have no other blocks than diagrams, and commands that cannot run in a test", () => {

@@ -1,14 +1,13 @@
 /** Follows the runbooks for nodes whose metadata and WAL are in Postgres. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { eventually } from "../../support/eventually.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
-import { RUNBOOKS } from "./support/blocks.ts";
+import { readPage } from "./support/blocks.ts";
 import { DATA_DIRECTORY, Machine } from "./support/machine.ts";
-import { RUNBOOK_MS_MAX, rehearse } from "./support/runbook.ts";
+import { RUNBOOK_MS_MAX, rehearse, rehearseSections } from "./support/runbook.ts";
 
 /** Stops the server while the script copies or replaces its files. */
 async function whileHalted(server: PostgresServer, machine: Machine, script: string): Promise<void> {
@@ -37,7 +36,7 @@ describeOnPostgres("on Postgres", (postgres) => {
         await second.whenPrinted("recovered a fenced node");
 
         runbook.expectInLog("Symptom", second.output);
-        await runbook.follow("Confirm the takeover", "Start it again", "Check the result");
+        await runbook.follow("Confirm the takeover", "Start it again");
 
         for (const port of [4437, 9090]) machine.alias(`10.0.0.4:${port}`, `127.0.0.1:${await freePort()}`);
         for (const heading of ["With the same id", "With a new id"]) {
@@ -131,7 +130,7 @@ describeOnPostgres("on Postgres", (postgres) => {
       for (const [symptom, output] of Object.entries(refusals)) {
         expect(output).toContain(symptom);
         for (const page of ["README.md", "node-does-not-start.md", "total-loss.md"]) {
-          expect(readFileSync(join(RUNBOOKS, page), "utf8")).toContain(`\`${symptom}\``);
+          expect(readPage(page)).toContain(`\`${symptom}\``);
         }
       }
     },
@@ -141,7 +140,7 @@ describeOnPostgres("on Postgres", (postgres) => {
   test(
     "the mirror has the stream that a rolled-back database lacks",
     () =>
-      rehearse("postgres-mirror.md", async (runbook, machine) => {
+      rehearseSections("lost-database.md", ["If Postgres is lost"], async (runbook, machine) => {
         const server = postgres();
         await machine.usePostgres(server);
         machine.environment.PICO_MIRROR = "on";
@@ -155,7 +154,7 @@ describeOnPostgres("on Postgres", (postgres) => {
         await whileHalted(server, machine, replaceData(server, "/mnt/older"));
         expect(await node.exited).toBe(1);
 
-        await runbook.follow("Rebuild the database", "Start the node", "Check the result");
+        await runbook.follow("If Postgres is lost");
       }),
     RUNBOOK_MS_MAX,
   );

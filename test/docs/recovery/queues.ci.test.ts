@@ -1,15 +1,15 @@
-/** Follows the runbooks for the jobs of a queue that was purged or deleted. */
+/** Follows the runbook for the jobs of a queue that was purged or deleted. */
 import { expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import type { Machine } from "./support/machine.ts";
-import { RUNBOOK_MS_MAX, type Runbook, rehearse } from "./support/runbook.ts";
+import { RUNBOOK_MS_MAX, type Runbook, rehearseSections } from "./support/runbook.ts";
 import { startWorkflow, workUntilAsleep } from "./support/workflow.ts";
 
 const REUSED_ID = { "pico-message-id": "digest" };
 const WINDOW_MS = 1000;
 
-/** Makes the generation that the pages pass to `--at`. */
+/** Makes the generation that the page passes to `--at`. */
 async function backUpBeforeAccident(machine: Machine): Promise<void> {
   const output = await machine.succeed("pico backup --to /mnt/backup/pico --keep 7");
   machine.alias("2030-01-31T03:00:00.412Z", /as of (\S+)/.exec(output)?.[1] ?? "");
@@ -27,14 +27,19 @@ function whenTrimmed(machine: Machine, stream: string, start: number): Promise<v
   return eventually(`${stream} is trimmed`, isTrimmed, RUNBOOK_MS_MAX);
 }
 
-/** Runs the next block, which is `pico open`, and then the one after it in a shell that has the printed `export` line. */
-async function followOnOpenedBackup(runbook: Runbook, machine: Machine, heading: string): Promise<void> {
-  await runbook.followNext(heading);
+/** Returns the state and the body of each job. */
+function listJobs(machine: Machine, queue: string): Promise<string> {
+  return machine.succeed(`set -o pipefail; pico queue jobs ${queue} | cut -f 2,6`);
+}
+
+/** Runs the page's `pico open`, and then `inspect` in a shell that has the printed `export` line. */
+async function withOpenedBackup(runbook: Runbook, machine: Machine, inspect: () => Promise<void>): Promise<void> {
+  await runbook.followNext("4. After a delete, create the queue again");
   const original = { ...machine.environment };
   for (const [, name = "", value] of machine.node.output.matchAll(/\b(PICO_ENDPOINT|PICO_TOKEN)=(\S+)/g)) {
     Object.assign(machine.environment, { [name]: value });
   }
-  await runbook.followNext(heading);
+  await inspect();
   delete machine.environment.PICO_TOKEN;
   Object.assign(machine.environment, original);
   await machine.node.stop();
@@ -43,46 +48,53 @@ async function followOnOpenedBackup(runbook: Runbook, machine: Machine, heading:
 test(
   "purged jobs come back from a backup or from the source, even if they share an id, and later jobs stay",
   () =>
-    rehearse("purged-queue.md", async (runbook, machine) => {
-      await machine.startNode();
-      await machine.succeed(`pico queue create emails --deduplication ${WINDOW_MS}ms`);
-      await sendWithReusedId(machine, "/emails", "email 0", "email 1");
-      await backUpBeforeAccident(machine);
-      await machine.request("POST", "/emails", "an email that is in no backup");
-      await machine.request("POST", "/_sys/queues/emails/purge");
-      await machine.request("POST", "/emails", "sent since the purge");
-      await whenTrimmed(machine, "/emails", 3);
-      await machine.backUp();
+    rehearseSections(
+      "lost-jobs.md",
+      ["2. Find out what happened, and when", "3. Choose a backup", "5. Bring the jobs back", "From the backup", "From the source"],
+      async (runbook, machine) => {
+        await machine.startNode();
+        await machine.succeed(`pico queue create emails --deduplication ${WINDOW_MS}ms`);
+        await sendWithReusedId(machine, "/emails", "email 0", "email 1");
+        await backUpBeforeAccident(machine);
+        await machine.request("POST", "/emails", "an email that is in no backup");
+        await machine.request("POST", "/_sys/queues/emails/purge");
+        await machine.request("POST", "/emails", "sent since the purge");
+        await whenTrimmed(machine, "/emails", 3);
+        await machine.backUp();
 
-      await runbook.follow("Find out where the jobs are");
-      runbook.expectInLog("Symptom", machine.node.output);
-      await runbook.follow("Append the jobs from a backup", "Check the result");
+        runbook.expectInLog("2. Find out what happened, and when", machine.node.output);
+        await runbook.follow("3. Choose a backup", "5. Bring the jobs back", "From the backup");
+        expect(await listJobs(machine, "emails")).toBe("ready\tsent since the purge\nready\temail 0\nready\temail 1\n");
 
-      await machine.append("/invoices", "finished long ago");
-      await machine.succeed(`pico queue create invoices --trim off --deduplication ${WINDOW_MS}ms`);
-      await sendWithReusedId(machine, "/invoices", "invoice 1", "invoice 2");
-      await machine.request("POST", "/_sys/queues/invoices/purge");
-      await machine.append("/invoices", "sent since the purge");
-      await runbook.follow("If the source still has the jobs");
-      // The source's other readers get no record twice.
-      expect(await machine.succeed("pico head /invoices")).toStartWith("start=0 next=4 ");
-    }),
+        await machine.append("/invoices", "finished long ago");
+        await machine.succeed(`pico queue create invoices --trim off --deduplication ${WINDOW_MS}ms`);
+        await sendWithReusedId(machine, "/invoices", "invoice 1", "invoice 2");
+        await machine.request("POST", "/_sys/queues/invoices/purge");
+        await machine.append("/invoices", "sent since the purge");
+        await runbook.follow("From the source");
+        expect(await listJobs(machine, "invoices-again")).toBe("ready\tinvoice 1\nready\tinvoice 2\n");
+        expect(await machine.succeed("pico queue delete invoices-again")).toBe("deleted=true\n");
+        // The source's other readers get no record twice.
+        expect(await machine.succeed("pico head /invoices")).toStartWith("start=0 next=4 ");
+      },
+    ),
   RUNBOOK_MS_MAX,
 );
 
 test(
   "a purged workflow goes on in a restored copy, with its reference and without a second charge",
   () =>
-    rehearse("restored-jobs.md", async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["On a restored copy"], async (runbook, machine) => {
       const copyUrl = "http://127.0.0.1:4447";
       await machine.startNode();
       const firstRef = await startWorkflow(machine);
       await backUpBeforeAccident(machine);
       await machine.request("POST", "/_sys/queues/trials/purge");
 
-      await runbook.follow("Restore the copy", "Run the jobs");
+      await runbook.follow("On a restored copy");
       expect(await workUntilAsleep(machine, copyUrl)).toEqual([]);
-      await runbook.follow("Check the result");
+      const jobs = await machine.succeed(`pico queue jobs trials --endpoint ${copyUrl} | cut -f 2,6,10,11`);
+      expect(jobs).toBe("delayed\tcustomer 7\tsleep\ttrial\n");
 
       const job = new PicoClient({ url: machine.real(copyUrl) }).queue("trials").job(firstRef);
       expect(await job.signal("approval", true)).toBe(true);
@@ -93,7 +105,7 @@ test(
 test(
   "a purged dead letter runs again",
   () =>
-    rehearse("purged-dead-letters.md", async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["From the backup's dead letters"], async (runbook, machine) => {
       await machine.startNode();
       await machine.succeed("pico queue create emails --attempts-max 1");
       await machine.request("POST", "/emails", "bounce", REUSED_ID);
@@ -101,8 +113,9 @@ test(
       await backUpBeforeAccident(machine);
       await machine.succeed("pico queue purge emails --dead");
 
-      await runbook.follow("Append the letters as jobs", "Check the result");
-      runbook.expectInLog("Symptom", machine.node.output);
+      await runbook.follow("5. Bring the jobs back", "From the backup's dead letters");
+      runbook.expectQuoted("act=purge_dead_letters", machine.node.output);
+      expect(await listJobs(machine, "emails")).toBe("ready\tbounce\n");
     }),
   RUNBOOK_MS_MAX,
 );
@@ -110,7 +123,7 @@ test(
 test(
   "a deleted queue comes back with its settings and its jobs, and trims its source",
   () =>
-    rehearse("deleted-queue.md", async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["4. After a delete, create the queue again", "Create the queue"], async (runbook, machine) => {
       const node = await machine.startNode();
       await machine.succeed("pico queue create emails --ordered --attempts-max 9");
       await machine.request("POST", "/emails", "email 0");
@@ -118,11 +131,11 @@ test(
       await backUpBeforeAccident(machine);
       await machine.request("DELETE", "/_sys/queues/emails");
 
-      await runbook.follow("Symptom");
-      runbook.expectInLog("Symptom", node.output);
-      await runbook.followNext("Read the settings from the backup");
-      await followOnOpenedBackup(runbook, machine, "Read the settings from the backup");
-      await runbook.follow("Create the queue", "Bring the jobs back", "Check the result");
+      expect(await machine.run("pico queue describe emails")).toContain("there is no queue");
+      runbook.expectQuoted("act=delete_queue", node.output);
+      await withOpenedBackup(runbook, machine, () => runbook.follow("4. After a delete, create the queue again"));
+      await runbook.follow("Create the queue", "5. Bring the jobs back", "From the backup");
+      expect(await listJobs(machine, "emails")).toBe("ready\temail 0\nready\temail 1\n");
     }),
   RUNBOOK_MS_MAX,
 );
@@ -130,19 +143,26 @@ test(
 test(
   "a deleted source comes back with its group's position, and no finished job runs again",
   () =>
-    rehearse("deleted-source.md", async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["Copy the source back"], async (runbook, machine) => {
       await machine.startNode();
       await machine.succeed("pico create /payments --partitions 2 --content-type text/plain; pico queue create billing --source /payments");
       await machine.request("POST", "/payments?partition=0", "payment 0");
       await machine.request("POST", "/payments?partition=0", "payment 1");
       await machine.succeed("pico queue work billing --until-empty -- true; pico group reset audit /payments --to end");
       await machine.request("POST", "/payments?partition=0", "payment 2");
-      await machine.backUp();
+      await backUpBeforeAccident(machine);
       await machine.request("DELETE", "/payments");
 
-      await runbook.follow("Symptom");
-      await followOnOpenedBackup(runbook, machine, "Note the settings and the unfinished jobs");
-      await runbook.follow("Copy the topic back", "Check the result");
+      const refusal = await machine.run("pico copy /payments --from /mnt/backup/pico");
+      expect(refusal).toContain("/payments holds the jobs of queue billing");
+      expect(refusal).toContain("pico queue delete billing --keep-source &&\n  pico copy /payments --from /mnt/backup/pico\n");
+      runbook.expectQuoted("act=delete", machine.node.output);
+      await withOpenedBackup(runbook, machine, async () => {
+        expect(await listJobs(machine, "billing")).toBe("ready\tpayment 2\n");
+      });
+      await runbook.follow("Copy the source back");
+      expect(await machine.succeed("pico group describe audit")).toContain("name=audit state=Empty members=0 lag=1\n");
+      expect(await listJobs(machine, "billing")).toBe("");
     }),
   RUNBOOK_MS_MAX,
 );

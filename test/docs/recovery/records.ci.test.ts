@@ -1,8 +1,9 @@
 /** Follows the runbooks for records and objects that are lost from a running node on files. */
 import { expect, test } from "bun:test";
 import { relative } from "node:path";
+import { readBlocks } from "./support/blocks.ts";
 import { DATA_DIRECTORY } from "./support/machine.ts";
-import { RUNBOOK_MS_MAX, rehearse } from "./support/runbook.ts";
+import { RUNBOOK_MS_MAX, rehearse, rehearseSections } from "./support/runbook.ts";
 
 test(
   "a deleted topic and a trimmed stream come back from a backup",
@@ -26,7 +27,11 @@ test(
 
       await machine.request("DELETE", "/orders");
       await machine.append("/orders", "a new order");
-      await runbook.follow("If a producer has created the topic again", "Put the backup before the new records");
+      const refusal = await machine.run("pico copy /orders --from /mnt/backup/pico");
+      const shown = readBlocks("deleted-topic.md").find(({ heading }) => heading === "Put the backup before the new records");
+      expect(refusal).toContain("/orders has 1 partition, and the original has 2");
+      expect(refusal.replaceAll(/^ +/gm, "")).toEndWith(`${shown?.text}\n`);
+      await runbook.follow("Put the backup before the new records");
 
       await machine.request("POST", "/invoices", undefined, { "pico-trim-seq": "2" });
       await runbook.follow("If a stream was trimmed too far");
@@ -37,34 +42,38 @@ test(
 test(
   "a corrupt data object is restored from the archive, or its stream is copied back",
   () =>
-    rehearse("corrupt-object.md", async (runbook, machine) => {
-      const objects = `${DATA_DIRECTORY}/objects`;
-      await machine.startNode();
-      await machine.append("/orders", "order 0", "order 1");
-      await machine.restartNode();
-      await machine.append("/invoices", "invoice 0");
-      await machine.node.stop();
-      await machine.backUp();
-      const key = relative(machine.real(objects), machine.corrupt(objects, "order 1"));
-      machine.alias("picomq/data/9addacf25890fb89/1", key);
-      await machine.startNode();
+    rehearseSections(
+      "corrupt-object.md",
+      ["Symptom", "Run a scrub", "Restore each object", "Check the result", "If no copy of the object exists"],
+      async (runbook, machine) => {
+        const objects = `${DATA_DIRECTORY}/objects`;
+        await machine.startNode();
+        await machine.append("/orders", "order 0", "order 1");
+        await machine.restartNode();
+        await machine.append("/invoices", "invoice 0");
+        await machine.node.stop();
+        await machine.backUp();
+        const key = relative(machine.real(objects), machine.corrupt(objects, "order 1"));
+        machine.alias("picomq/data/9addacf25890fb89/1", key);
+        await machine.startNode();
 
-      await runbook.follow("Symptom", "List the damaged objects", "Restore each object", "Check the result");
+        await runbook.follow("Symptom", "Run a scrub", "Restore each object", "Check the result");
 
-      await machine.node.stop();
-      machine.corrupt(objects, "order 1");
-      await machine.startNode();
-      expect(await machine.run("pico read /orders")).toContain("the checksum does not match");
-      await runbook.follow("If no copy of the object exists");
-      expect(await machine.succeed("pico read /orders")).toBe("0\torder 0\n1\torder 1\n");
-    }),
+        await machine.node.stop();
+        machine.corrupt(objects, "order 1");
+        await machine.startNode();
+        expect(await machine.run("pico read /orders")).toContain("the checksum does not match");
+        await runbook.follow("If no copy of the object exists");
+        expect(await machine.succeed("pico read /orders")).toBe("0\torder 0\n1\torder 1\n");
+      },
+    ),
   RUNBOOK_MS_MAX,
 );
 
 test(
   "a scrub finds an old orphan, and deletes it when asked to",
   () =>
-    rehearse("scrub.md", async (runbook, machine) => {
+    rehearseSections("corrupt-object.md", ["Deleting orphans"], async (runbook, machine) => {
       await machine.startNode();
       await machine.append("/orders", "order 0");
       await machine.restartNode();
@@ -75,7 +84,9 @@ test(
         echo 'a late write' > 5f0c2a9e41d7b368/0
         touch -t 202001010000 5f0c2a9e41d7b368/0`);
 
-      await runbook.follow("Run a scrub", "Deleting orphans", "Check the result");
+      expect(await machine.succeed("pico admin scrub")).toContain("orphans=1 orphanBytes=13");
+      await runbook.follow("Deleting orphans");
+      expect(await machine.succeed("pico admin scrub")).toContain("orphans=0 orphanBytes=0");
     }),
   RUNBOOK_MS_MAX,
 );
@@ -83,11 +94,12 @@ test(
 test(
   "a forgotten GC hold is found and released",
   () =>
-    rehearse("space.md", async (runbook, machine) => {
+    rehearseSections("full-disk.md", ["When space comes back"], async (runbook, machine) => {
       await machine.startNode();
       await machine.succeed("pico admin gc hold --for 6h");
 
-      await runbook.follow("Look for a GC hold", "Check the result");
+      await runbook.follow("When space comes back");
+      expect(await machine.succeed("pico admin gc status")).toContain("held=false");
     }),
   RUNBOOK_MS_MAX,
 );

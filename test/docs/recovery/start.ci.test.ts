@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { eventually } from "../../support/eventually.ts";
 import { DATA_DIRECTORY } from "./support/machine.ts";
-import { RUNBOOK_MS_MAX, rehearse } from "./support/runbook.ts";
+import { RUNBOOK_MS_MAX, rehearse, rehearseSections } from "./support/runbook.ts";
 import { startWorkflow, workUntilAsleep } from "./support/workflow.ts";
 
 const UPLOAD_THRESHOLD_BYTES = 65_536;
@@ -25,16 +25,16 @@ test(
 test(
   "a hole in the WAL costs only its own record, and a torn tail needs no flag",
   () =>
-    rehearse("corrupt-wal.md", async (runbook, machine) => {
+    rehearseSections("lost-wal.md", ["The WAL has a hole", "Start without the segment", "A torn WAL tail"], async (runbook, machine) => {
       const wal = `${DATA_DIRECTORY}/wal`;
       await machine.startNode();
       await machine.append("/orders", "order 0", "order 1", "order 2", "order 3", "order 4");
       await machine.node.stop("SIGKILL");
       machine.corrupt(wal, "order 2");
 
-      await runbook.follow("Symptom");
+      await runbook.follow("The WAL has a hole");
       expect(machine.node.exitCode).toBe(1);
-      await runbook.follow("Accept the loss", "Check the result");
+      await runbook.follow("Start without the segment");
 
       await machine.append("/orders", "order 5");
       await machine.node.stop("SIGKILL");
@@ -48,7 +48,7 @@ test(
 test(
   "a node starts without the disk of its WAL, and has the records that it had uploaded",
   () =>
-    rehearse("lost-wal.md", async (runbook, machine) => {
+    rehearseSections("lost-wal.md", ["The whole WAL is missing", "Start without the WAL"], async (runbook, machine) => {
       machine.environment.PICO_WAL = "-3@file:///mnt/fast/wal";
       await machine.startNode(`--wal-upload-threshold ${UPLOAD_THRESHOLD_BYTES}`);
       await machine.append("/orders", "order 0", "a large order".repeat(UPLOAD_THRESHOLD_BYTES));
@@ -58,9 +58,9 @@ test(
       await machine.node.stop("SIGKILL");
       await machine.succeed("rm -r /mnt/fast");
 
-      await runbook.follow("Symptom");
+      await runbook.follow("The whole WAL is missing");
       expect(machine.node.exitCode).toBe(1);
-      await runbook.follow("Accept the loss", "Check the result");
+      await runbook.follow("Start without the WAL");
     }),
   RUNBOOK_MS_MAX,
 );

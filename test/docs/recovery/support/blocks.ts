@@ -40,8 +40,12 @@ export function parseBlocks(markdown: string): Block[] {
   return blocks;
 }
 
+export function readPage(page: string): string {
+  return readFileSync(join(RUNBOOKS, page), "utf8");
+}
+
 export function readBlocks(page: string): Block[] {
-  return parseBlocks(readFileSync(join(RUNBOOKS, page), "utf8"));
+  return parseBlocks(readPage(page));
 }
 
 export function needsTest({ language }: Block): boolean {

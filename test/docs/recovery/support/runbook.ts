@@ -1,6 +1,6 @@
 /** Follows a page of docs/operate/recovery as an operator would, and compares what happens with what the page shows. */
 import { expect } from "bun:test";
-import { type Block, needsTest, readBlocks } from "./blocks.ts";
+import { type Block, needsTest, readBlocks, readPage } from "./blocks.ts";
 import { Machine } from "./machine.ts";
 import { findMissingInLog, isWholeOutput } from "./output.ts";
 
@@ -44,12 +44,18 @@ export class Runbook {
     this.#compareWithLog(block, block.text.split("\n"), log);
   }
 
+  /** Checks that the page quotes the text in a sentence or a table, and that the output has it. */
+  expectQuoted(text: string, output: string): void {
+    expect(readPage(this.page)).toContain(`\`${text}\``);
+    expect(output).toContain(text);
+  }
+
   get differences(): readonly string[] {
     return this.#differences;
   }
 
-  get uncheckedBlocks(): string[] {
-    return [...this.#unchecked].map(({ heading, text }) => `${heading}: ${text}`);
+  get uncheckedBlocks(): Block[] {
+    return [...this.#unchecked];
   }
 
   #find(heading: string, language: string): Block | undefined {
@@ -74,8 +80,16 @@ export class Runbook {
   }
 }
 
+type Scenario = (runbook: Runbook, machine: Machine) => Promise<void>;
+
 /** Runs a scenario on a new machine. Fails if the page shows other output, or has a block that the scenario did not check. */
-export async function rehearse(page: string, scenario: (runbook: Runbook, machine: Machine) => Promise<void>): Promise<void> {
+export function rehearse(page: string, scenario: Scenario): Promise<void> {
+  const headings = readBlocks(page).map(({ heading }) => heading);
+  return rehearseSections(page, headings, scenario);
+}
+
+/** For a page with several scenarios. This one must check every block under the headings, and may also follow other sections. */
+export async function rehearseSections(page: string, headings: readonly string[], scenario: Scenario): Promise<void> {
   await using machine = await Machine.create();
   const runbook = new Runbook(page, machine);
   try {
@@ -85,5 +99,5 @@ export async function rehearse(page: string, scenario: (runbook: Runbook, machin
     throw runbook.differences.length === 0 ? cause : new Error(runbook.differences.join("\n"), { cause });
   }
   if (runbook.differences.length > 0) throw new Error(runbook.differences.join("\n"));
-  expect(runbook.uncheckedBlocks).toEqual([]);
+  expect(runbook.uncheckedBlocks.filter(({ heading }) => headings.includes(heading))).toEqual([]);
 }

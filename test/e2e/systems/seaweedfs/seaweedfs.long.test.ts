@@ -14,7 +14,7 @@ import type { Shell } from "../shell.ts";
 setDefaultTimeout(SYSTEM_TEST_MS_MAX);
 
 const PAGE = "docs/operate/object-storage.md";
-const MIRROR_PAGE = "docs/operate/mirror.md";
+const MIRROR_PAGE = "docs/operate/recovery/lost-database.md";
 const VERSION = /^\| SeaweedFS ([\d.]+) \|/m.exec(readShipped(PAGE))?.[1];
 const ENDPOINT = "http://127.0.0.1:8333";
 const { AWS_ACCESS_KEY_ID: accessKey, AWS_SECRET_ACCESS_KEY: secretKey } = STORE_CREDENTIALS;
@@ -72,9 +72,8 @@ describeAsRoot(`SeaweedFS ${VERSION}`, ["ip", "curl", "micromamba"], () => {
     expect(await restarted.stop("TERM")).toBe(0);
 
     await shell.run("rm --recursive data");
-    const fromMirror = fillIn(documentedBlock(MIRROR_PAGE, "Restoring from the mirror"), {
-      "s3://bucket": `s3://records?endpoint=${ENDPOINT}`,
-    });
+    const blocks = [0, 1].map((position) => documentedBlock(MIRROR_PAGE, "Rebuild the database", position));
+    const fromMirror = fillIn(blocks.join("\n"), { "s3://picomq": `'s3://records?endpoint=${ENDPOINT}'` });
     const [restore = "", serveRestored = ""] = commandsOf(fromMirror);
     await shell.run(restore);
     const restored = await startNode(shell, serveRestored);

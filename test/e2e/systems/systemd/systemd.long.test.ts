@@ -67,7 +67,7 @@ describeAsRoot("systemd", ["ip", "curl", "pgrep", "apt-get", "micromamba"], () =
   });
 
   test("the backup service makes the first backup of the running node", async () => {
-    await followBlock(guest.shell, documentedBlock("docs/operate/nightly-backups.md", "With systemd"));
+    await followBlock(guest.shell, documentedBlock("docs/operate/backup.md", "With systemd"));
     expect(await countBackups()).toBeGreaterThanOrEqual(1);
   });
 
