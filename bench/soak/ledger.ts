@@ -8,6 +8,7 @@ const EXAMPLES_MAX = 10;
 export class Ledger {
   readonly #unseen = new Set<number>();
   readonly #places = new Map<number, string>();
+  readonly #seenAtMs = new Map<number, number>();
   readonly #lastNumbers = new Map<string, number>();
   #acknowledgedCount = 0;
 
@@ -37,11 +38,26 @@ export class Ledger {
       return;
     }
     this.#places.set(number, place);
+    this.#seenAtMs.set(number, performance.now());
     this.#unseen.delete(number);
     if (key === undefined) return;
     const last = this.#lastNumbers.get(key) ?? -1;
     if (number < last) this.reportProblem(`${this.subject}: number ${number} follows number ${last} of the key ${key}`);
     this.#lastNumbers.set(key, number);
+  }
+
+  /** Checks a second read: it must have no number twice, and every number that was first seen within the last `periodMs`. */
+  async compareWith(numbers: AsyncIterable<number>, periodMs: number): Promise<void> {
+    const sinceMs = performance.now() - periodMs;
+    for (const [number, atMs] of this.#seenAtMs) if (atMs < sinceMs) this.#seenAtMs.delete(number);
+    const expected = new Set(this.#seenAtMs.keys());
+    const found = new Set<number>();
+    for await (const number of numbers) {
+      if (found.has(number)) this.reportProblem(`${this.subject}: a second read has number ${number} twice`);
+      found.add(number);
+    }
+    const missing = [...expected.difference(found)];
+    if (missing.length > 0) this.reportProblem(`${this.subject}: a second read lacks ${missing.length}, such as number ${missing[0]}`);
   }
 
   /** Waits until everything acknowledged has been seen, and returns a summary. Rejects if something stays missing. */

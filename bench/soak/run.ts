@@ -10,6 +10,7 @@
 import { copyFileSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { unexpectedErrors } from "../../test/e2e/cluster/chaos-run.ts";
 import { injectFaults } from "./faults.ts";
 import { type Load, type LoadContext, MINUTE_MS, pause } from "./load.ts";
 import { backups } from "./loads/backups.ts";
@@ -70,6 +71,7 @@ async function soak(): Promise<void> {
     runPart("faults", (context) => injectFaults(context, faultIntervalMs)),
     runPart("growth", watchGrowth),
   ]);
+  for (const line of unexpectedErrors(site.cluster)) countProblem("logs", line);
   for (const [at, { logPath }] of site.cluster.nodes.entries()) copyFileSync(logPath, join(RUN_DIRECTORY, `node-${at + 1}.log`));
 }
 

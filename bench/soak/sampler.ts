@@ -52,6 +52,7 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
     },
     details: {
       "peak memory, MiB": memoryBytesOf(pid, "VmHWM") / MIB,
+      "memory of the clients and ledgers, MiB": memoryBytesOf(process.pid, "VmRSS") / MIB,
       "CPU seconds": cpuSecondsOf(pid),
       "outputs of jobs": jobOutputCount,
       "live objects, MiB": metrics.value("pico_object_bytes") / MIB,

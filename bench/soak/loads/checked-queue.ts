@@ -2,8 +2,11 @@
 import type { PicoQueue, QueueMessage } from "../../../src/client/index.ts";
 import { Ledger } from "../ledger.ts";
 import { inBackground, type LoadContext, type Numbered, numberOf, RETENTION_MS } from "../load.ts";
+import { startSecondReads } from "../second-reads.ts";
 
 const CONCURRENCY = 50;
+/** A job is delivered at least once, but only a kill or a move should make it run again after it has succeeded. */
+const REPEATED_SHARE_MAX = 0.005;
 
 export interface QueuePlan {
   /** A plural, which also stands in the summary. */
@@ -16,6 +19,8 @@ export interface QueuePlan {
 export interface CheckedQueue extends AsyncDisposable {
   readonly queue: PicoQueue<Numbered>;
   readonly ledger: Ledger;
+  /** Waits until every acknowledged job has ended, and returns a summary. */
+  settle(): Promise<string>;
 }
 
 interface FinishedJob {
@@ -34,10 +39,12 @@ export async function startCheckedQueue(context: LoadContext, plan: QueuePlan): 
   await queue.create({ finishedJobs, deadLetters, outputTtlMs: RETENTION_MS });
   const ledger = new Ledger(name, context.reportProblem);
   const handled = new Set<number>();
+  let repeatCount = 0;
 
   async function runJob(message: QueueMessage<Numbered>): Promise<unknown> {
     const number = numberOf(message.json());
     const result = await handle(message, number);
+    if (handled.has(number)) repeatCount += 1;
     handled.add(number);
     return result;
   }
@@ -58,10 +65,22 @@ export async function startCheckedQueue(context: LoadContext, plan: QueuePlan): 
     }
   }
 
+  async function settle(): Promise<string> {
+    const summary = `${await ledger.settle()} (${repeatCount} ran again)`;
+    if (repeatCount > REPEATED_SHARE_MAX * handled.size) context.reportProblem(`too many repeats: ${summary}`);
+    return summary;
+  }
+
   // Some jobs fail on purpose. Any other failure that matters shows in a job's ending.
   const onError = (): void => {};
-  const running = inBackground(context, (signal) =>
-    Promise.all([queue.work(runJob, { concurrency: CONCURRENCY, signal, onError }), checkEndings(signal)]),
-  );
-  return { queue, ledger, ...running };
+  const running = new AsyncDisposableStack();
+  running.use(startSecondReads(context, finishedJobs, ledger, numberOfEnding));
+  running.use(inBackground(context, checkEndings));
+  running.use(inBackground(context, (signal) => queue.work(runJob, { concurrency: CONCURRENCY, signal, onError })));
+  return { queue, ledger, settle, [Symbol.asyncDispose]: () => running.disposeAsync() };
+}
+
+function numberOfEnding(value: unknown): number | null {
+  const { outcome, body } = value as FinishedJob;
+  return outcome === "duplicate" || body === undefined ? null : numberOf(body);
 }

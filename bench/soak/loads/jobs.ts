@@ -40,5 +40,5 @@ export async function jobs(context: LoadContext): Promise<string> {
     await Promise.all(Array.from({ length: BATCH_JOBS }, (_, at) => send(batch * BATCH_JOBS + at)));
   });
   for (const ref of waitingRefs) await queue.job(ref).retry();
-  return await ledger.settle();
+  return await checked.settle();
 }

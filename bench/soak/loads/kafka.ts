@@ -10,6 +10,7 @@ import { readTable } from "../../../test/e2e/interop/tables/readers.ts";
 import { sum } from "../../lib/statistics.ts";
 import { Ledger } from "../ledger.ts";
 import { inBackground, type LoadContext, RETENTION_MS } from "../load.ts";
+import { startSecondReads } from "../second-reads.ts";
 import type { Site } from "../site.ts";
 
 const OUTPUT = "output";
@@ -47,6 +48,7 @@ export async function kafka(context: LoadContext): Promise<string> {
 
   const ledger = new Ledger("Kafka records", context.reportProblem);
   await using copier = new Supervised(copierCommand, join(directory, "kafka-copy.log"));
+  await using _secondReads = startSecondReads(context, OUTPUT, ledger, (value) => (value as { readonly n: number }).n);
   await using _consumer = inBackground(context, async (signal) => {
     for await (const { number, place, key } of runClient("consume", OUTPUT, signal)) ledger.see(number, place, key);
   });

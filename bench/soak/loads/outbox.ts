@@ -1,6 +1,7 @@
 /** An application commits rows to its outbox, and rolls some back. A reader follows the topic that they are for. */
 import { Ledger } from "../ledger.ts";
 import { atRate, inBackground, type LoadContext, makeNumbered, numberOf, RETENTION_MS } from "../load.ts";
+import { startSecondReads } from "../second-reads.ts";
 
 const TRANSACTIONS_PER_SECOND = 2;
 const TRANSACTION_ROWS = 5;
@@ -14,6 +15,7 @@ export async function outbox(context: LoadContext): Promise<string> {
   await topic.create({ partitions: 3, retentionMs: RETENTION_MS });
   const ledger = new Ledger("rows of the outbox", context.reportProblem);
 
+  await using _secondReads = startSecondReads(context, "/invoices", ledger, numberOf);
   await using _reader = inBackground(context, async (signal) => {
     for await (const record of topic.records({ signal })) {
       const number = numberOf(record.json());

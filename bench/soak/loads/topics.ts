@@ -1,11 +1,14 @@
-/** Records over HTTP: an elastic topic that a group of two reads, and a compacted stream. */
+/** Records over HTTP: an elastic topic that splits and merges while a group of two reads it, and a compacted stream. */
 import { Ledger } from "../ledger.ts";
-import { atRate, inBackground, type LoadContext, makeNumbered, numberOf, RETENTION_MS } from "../load.ts";
+import { atRate, inBackground, type LoadContext, MINUTE_MS, makeNumbered, numberOf, pause, RETENTION_MS } from "../load.ts";
+import { startSecondReads } from "../second-reads.ts";
 
 const BATCHES_PER_SECOND = 2;
 const BATCH_RECORDS = 50;
 const RECORD_BYTES = 1000;
 const KEY_COUNT = 500;
+const SEGMENTS = { min: 3, max: 8 };
+const RESHAPE_INTERVAL_MS = 2.5 * MINUTE_MS;
 
 function numbersOfBatch(batch: number): number[] {
   return Array.from({ length: BATCH_RECORDS }, (_, at) => batch * BATCH_RECORDS + at);
@@ -23,7 +26,7 @@ export async function elasticTopic(context: LoadContext): Promise<string> {
   const { client } = context.site;
   const ledger = new Ledger("records of an elastic topic", context.reportProblem);
   const topic = client.topic("/events");
-  await topic.create({ segments: { min: 3, max: 8 }, retentionMs: RETENTION_MS });
+  await topic.create({ segments: SEGMENTS, retentionMs: RETENTION_MS });
 
   async function consume(signal: AbortSignal): Promise<void> {
     for await (const batch of client.group("event-readers").consume(["/events"], { signal })) {
@@ -34,6 +37,19 @@ export async function elasticTopic(context: LoadContext): Promise<string> {
     }
   }
 
+  /** The load is too light to cause a split. */
+  async function reshape(signal: AbortSignal): Promise<void> {
+    while (await pause(RESHAPE_INTERVAL_MS, signal)) {
+      const { segments } = await topic.describe({ activeOnly: true });
+      const [first = 0, second = 0] = segments.toSorted((left, right) => (left.lo ?? 0) - (right.lo ?? 0)).map(({ id }) => id);
+      const reshaping = segments.length > SEGMENTS.min ? topic.merge(first, second) : topic.split(first);
+      // A kill can leave the outcome unknown, and the server also merges by itself.
+      await reshaping.catch((error) => console.log(`a split or merge has failed: ${error}`));
+    }
+  }
+
+  await using _operator = inBackground(context, reshape);
+  await using _secondReads = startSecondReads(context, "/events", ledger, numberOf);
   await using _members = inBackground(context, (signal) => Promise.all([consume(signal), consume(signal)]));
   const producer = topic.producer({ id: "soak" });
   await atRate(BATCHES_PER_SECOND, context, async (batch) => {

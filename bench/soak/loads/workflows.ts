@@ -59,5 +59,5 @@ export async function workflows(context: LoadContext): Promise<string> {
     await eventually(`workflow ${number} has called its children`, hasCalled, CALL_MS_MAX, POLL_MS);
     await job.cancel();
   });
-  return `${await parents.ledger.settle()} with ${await children.ledger.settle()}`;
+  return `${await parents.settle()} with ${await children.settle()}`;
 }
