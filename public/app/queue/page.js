@@ -113,8 +113,10 @@ function queueHead(name, tags, buttons) {
   return element("div", { class: "page-head with-action" }, heading, element("div", { class: "acts" }, buttons));
 }
 
+const OUTPUT_TTL_MS_DEFAULT = 86_400_000;
+
 function settingTags(queue) {
-  const { source, finishedJobs, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax } = queue;
+  const { source, finishedJobs, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax, outputTtlMs } = queue;
   const texts = [
     queue.protected && "protected",
     ordered && "ordered by key",
@@ -123,6 +125,7 @@ function settingTags(queue) {
     backoffMs === 0 ? "no backoff" : `backoff ${formatDuration(backoffMs)} to ${formatDuration(backoffMaxMs)}`,
     delayMs > 0 && `delay ${formatDuration(delayMs)}`,
     historyMax !== undefined && (historyMax === 0 ? "no history" : `history of ${formatNumberOf(historyMax, "job")}`),
+    outputTtlMs !== undefined && outputTtlMs !== OUTPUT_TTL_MS_DEFAULT && `results kept for ${formatDuration(outputTtlMs)}`,
   ];
   return [
     element("a", { class: "tag mono", href: streamHref(source), title: "The source" }, source),

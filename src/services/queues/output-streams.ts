@@ -5,7 +5,7 @@ import { elementsOf, membersOf, toJsonLine } from "../../lib/encoding/json-text.
 import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome, parseRef } from "../../wire/jobs.ts";
-import { OUTPUT_TTL_MS_DEFAULT, type QueueSettings } from "../../wire/queue-settings.ts";
+import { OUTPUT_TTL_MS_DEFAULT, OUTPUT_TTL_MS_MIN, type QueueSettings } from "../../wire/queue-settings.ts";
 import type { OutputPage, Report } from "./queue-service.ts";
 
 /** Why a job has left its queue without a result. */
@@ -42,11 +42,12 @@ export interface OutputStream {
 }
 
 /**
- * An output expires after this long without use, but not before its job has ended (`service/output-expiry.ts`). It lasts for as long as
- * its job's id is remembered, because a duplicate gets the result of its original.
+ * An output expires after this long without use, but not before its job has ended (`service/output-expiry.ts`). A duplicate gets the
+ * result of its original, so even the last possible one must have time to ask for it. That never raises the default, which older nodes expect.
  */
 export function outputTtlSecondsOf({ outputTtlMs = OUTPUT_TTL_MS_DEFAULT, deduplicationMs }: QueueSettings): number {
-  return Math.ceil(Math.max(outputTtlMs, deduplicationMs) / 1000);
+  const forDuplicatesMs = Math.min(deduplicationMs + OUTPUT_TTL_MS_MIN, OUTPUT_TTL_MS_DEFAULT);
+  return Math.ceil(Math.max(outputTtlMs, forDuplicatesMs) / 1000);
 }
 
 export function outputName(source: string, queueId: number, origin: JobOrigin): string {

@@ -38,7 +38,7 @@ test("an output stays for as long as a duplicate can ask for it", async () => {
   await queue.ackAll();
   await cluster.clock.advance(1000);
 
-  await passMinutes(cluster, 55);
+  await passMinutes(cluster, 63);
   expect(existing(queue, [output])).toEqual([output]);
   await passMinutes(cluster, 15);
   expect(existing(queue, [output])).toEqual([]);

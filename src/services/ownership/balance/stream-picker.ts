@@ -13,7 +13,7 @@ import type { StreamMove } from "./traffic-plan.ts";
 
 /** Streams scanned per turn of the event loop. */
 const STREAMS_PER_TURN = 4096;
-/** Later picks are not remembered. In a cluster with that many streams, the plan's slack makes moves rare. */
+/** Beyond this, the earliest pick is forgotten. */
 const REMEMBERED_PICKS_MAX = 10_000;
 
 export interface StreamPickerDeps {
@@ -27,7 +27,7 @@ export interface StreamPickerDeps {
 export class StreamPicker {
   /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
   #scan: Iterator<StreamEntry> | null = null;
-  readonly #pickedIds = new Set<number>();
+  #pickedIds = new Set<number>();
 
   constructor(private readonly deps: StreamPickerDeps) {}
 
@@ -94,11 +94,7 @@ export class StreamPicker {
 
   #remember(streamIds: Iterable<number>): void {
     const { view } = this.deps.metadata;
-    for (const streamId of this.#pickedIds) {
-      if (view.streamById(streamId) === null) this.#pickedIds.delete(streamId);
-    }
-    for (const streamId of streamIds) {
-      if (this.#pickedIds.size < REMEMBERED_PICKS_MAX) this.#pickedIds.add(streamId);
-    }
+    const existing = [...this.#pickedIds, ...streamIds].filter((streamId) => view.streamById(streamId) !== null);
+    this.#pickedIds = new Set(existing.slice(-REMEMBERED_PICKS_MAX));
   }
 }
