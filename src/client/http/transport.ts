@@ -308,7 +308,10 @@ export class Transport {
       }
       discard(response);
       hops.push(url);
-      if (hops.length > CLIENT_HOPS_MAX) throw redirectError(`more than ${CLIENT_HOPS_MAX} redirects`, [...hops, next]);
+      if (hops.length > CLIENT_HOPS_MAX) {
+        // While a stream moves, a node that cannot read the command log in time sends clients back to the previous owner.
+        throw redirectError(`more than ${CLIENT_HOPS_MAX} redirects`, [...hops, next]).with({}, { isRetryable: true });
+      }
       url = next;
       trail.urls.push(url);
     }

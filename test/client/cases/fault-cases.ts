@@ -353,6 +353,19 @@ export const faultCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "fault: a producer and a read outlast a redirect loop between nodes that disagree about the owner",
+    notInBrowser: "a browser follows redirects itself, with its own limit",
+    async run({ pico, name, proxy }) {
+      await pico.stream(name).create();
+      let redirectsLeft = 15;
+      const lagging = await proxy("pico", ({ target }) => (redirectsLeft-- > 0 ? redirectTo(target) : PASS));
+      const stream = new PicoClient({ url: lagging.url }).stream(name);
+      await stream.producer({ id: "p" }).append("a");
+      redirectsLeft = 15;
+      equal(texts((await stream.read()).records), ["a"], "records");
+    },
+  },
+  {
     name: "fault: if the stream's owner is unreachable, the error names it and the node that redirected",
     async run({ name }) {
       const fetch: Fetch = async (url) => {
