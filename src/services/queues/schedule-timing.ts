@@ -9,6 +9,8 @@ const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 
 const FIELDS = ["minute (0-59)", "hour (0-23)", "day (1-31)", "month (1-12 or JAN-DEC)", "weekday (0-7 or SUN-SAT)"];
+/** The parser takes SUN for 0, and rejects such a range as descending. It is stored with a 7, which nodes of any release can read. */
+const RANGE_TO_SUNDAY = /\b([1-6]|(?:mon|tue|wed|thu|fri|sat)[a-z]*)-(?:0|sun|sunday)\b/gi;
 
 /** Validates the timing of a schedule, and throws `bad_request` if it is invalid. */
 export function toTiming(cron: string | null, everyMs: number | null, timeZone: string): Timing {
@@ -17,10 +19,11 @@ export function toTiming(cron: string | null, everyMs: number | null, timeZone: 
   }
   if (cron === null && everyMs !== null) return { everyMs };
   if (cron === null || everyMs !== null) throw invalidBody("a schedule needs either cron or everyMs, and not both");
-  const problem = problemOf(cron, timeZone);
-  if (problem === null) return { cron, timeZone };
+  const stored = cron.replace(/(?<=\s)\S+\s*$/, (weekdays) => weekdays.replace(RANGE_TO_SUNDAY, "$1-7"));
+  const problem = problemOf(stored, timeZone);
+  if (problem === null) return { cron: stored, timeZone };
   const invalid = (reason: string) => invalidBody(`invalid cron expression ${quoteInput(cron)}: ${reason}`);
-  const fields = cron.trim().split(/\s+/);
+  const fields = stored.trim().split(/\s+/);
   if (cron.startsWith("@")) throw invalid("use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
   if (fields.length !== FIELDS.length) {
     throw invalid(`expected 5 fields (minute hour day month weekday), found ${fields.length}; for seconds, use an interval`);

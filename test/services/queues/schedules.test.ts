@@ -73,6 +73,22 @@ test.each([
   expect(ticksPerSecond(toTiming(cron, null, "Europe/Berlin")) * 86_400).toBeCloseTo(count);
 });
 
+test.each([
+  ["sat-sun", "sat-7", [6, 0, 6]],
+  ["FRI-SUN", "FRI-7", [5, 6, 0]],
+  ["tue,friday-sunday/2", "tue,friday-7/2", [5, 0, 2]],
+  ["6-0", "6-7", [6, 0, 6]],
+  ["sun-sun,0-0", "sun-sun,0-0", [0, 0, 0]],
+])("the weekdays %p are stored as %p, which every release can read", (given, stored, weekdays) => {
+  const timing = toTiming(`0 0 * * ${given}`, null, "UTC");
+  expect(timing.cron).toBe(`0 0 * * ${stored}`);
+  let atMs = 0;
+  for (const weekday of weekdays) {
+    atMs = tickAfter(timing, atMs);
+    expect(new Date(atMs).getUTCDay()).toBe(weekday);
+  }
+});
+
 test("only a new timing moves the next tick, and a queue is no longer loaded eagerly after its last schedule", async () => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
@@ -101,6 +117,7 @@ test.each([
 test.each([
   ["0 25 * * *", "UTC", '"25" is not a valid hour (0-23)'],
   ["*/5 * * * * *", "UTC", "found 6; for seconds, use an interval"],
+  ["0 0 * * fri-mon", "UTC", '"fri-mon" is not a valid weekday'],
   ["0 0 30 2 *", "UTC", "that date never occurs"],
   ["@daily", "Europe/Berln", 'unknown time zone "Europe/Berln"'],
   ["@dayly", "UTC", "use @hourly, @daily"],
