@@ -49,13 +49,6 @@ export interface JobListOptions extends JobFilters, CallOptions {
 const FILTER_NAMES = ["id", "key", "text", "header", "where"] as const;
 export const LIST_OPTION_NAMES: readonly string[] = [...FILTER_NAMES, "pageSize", "onSkipped", "signal"];
 
-const LIKELY_FILTER_NAME = /^(?:filter|search|query|wher|(?:id|messageId|jobId|key|text|header)s?$)/i;
-
-/** Whether an option is a filter, or was probably meant as one. */
-export function seemsFiltered(options: JobListOptions): boolean {
-  return hasFilters(options) || Object.keys(options).some((name) => LIKELY_FILTER_NAME.test(name));
-}
-
 function hasFilters(filters: JobFilters): boolean {
   return FILTER_NAMES.some((name) => name in filters);
 }

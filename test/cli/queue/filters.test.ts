@@ -71,10 +71,10 @@ test("the lists take each filter, and say what they have skipped and where else 
 
 test("the client refuses a filter without a value, and by default warns once of the jobs that it has skipped", async () => {
   const queue = await create("checked");
-  for (const filters of [{ id: undefined }, { key: "" }, { text: 7 }, { where: [] }, { header: ["a", null] }, { id: "a", wher: ".a=1" }]) {
-    for (const list of [queue.jobs(filters), queue.deadLetters(filters)])
-      await expect(list.next()).rejects.toThrow(/the filter \w+ is|no option/);
+  for (const filters of [{ id: undefined }, { key: "" }, { text: 7 }, { where: [] }, { header: ["a", null] }]) {
+    for (const list of [queue.jobs(filters), queue.deadLetters(filters)]) await expect(list.next()).rejects.toThrow(/the filter \w+ is/);
   }
+  await expect(queue.jobs({ id: "a", wher: ".a=1" }).next()).rejects.toThrow("no option");
   for (const body of ["plain", '{"shop":7}', "plain", '{"shop":7}']) await queue.send(Buffer.from(body));
   using warn = spyOn(console, "warn").mockReturnValue();
   expect(await Array.fromAsync(queue.jobs({ where: ".shop = 7", pageSize: 1 }))).toHaveLength(2);
@@ -82,9 +82,13 @@ test("the client refuses a filter without a value, and by default warns once of 
   expect(warn.mock.calls).toEqual([[expect.stringContaining("skipped 2 records")], [expect.stringContaining('no option "limit"')]]);
 });
 
-test.each(["wher", "Where", "filter", "ids", "keys", "headers", "messageId"])("deadLetters refuses the option %s", async (name) => {
-  const letters = client.queue("misspelled").deadLetters({ [name]: "a" });
-  await expect(letters.next()).rejects.toThrow(`no option "${name}"`);
+test("deadLetters ignores an unknown option as 0.6.0 did, and warns once", async () => {
+  const { queue } = await createWithLetters("misspelled");
+  const all = await Array.fromAsync(queue.deadLetters());
+  const names = ["wher", "filter", "ids", "headers"];
+  using warn = spyOn(console, "warn").mockReturnValue();
+  for (const name of [...names, ...names]) expect(await Array.fromAsync(queue.deadLetters({ [name]: "a" }))).toHaveLength(all.length);
+  expect(warn.mock.calls).toEqual(names.map((name) => [expect.stringContaining(`no option "${name}", and ignores it`)]));
 });
 
 test("a command with a doubtful selection changes nothing", async () => {
