@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { isOutputOfQueue } from "../../../src/services/queues/service/output-expiry.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
+import { Family } from "./children/family.ts";
 import { JobRequests } from "./job-requests.ts";
 
 const DAY_MS = 86_400_000;
@@ -46,6 +47,27 @@ test("the output of an unfinished job expires once its queue has been deleted", 
   expect(await queue.eventsOf(stream)).toMatchObject([{ type: "removed" }]);
   await passDay(cluster);
   expect(exists(queue, stream)).toBe(false);
+});
+
+test("the result of a redriven child stays until its dead parent is gone, even through a crash", async () => {
+  await using family = await Family.create();
+  const parent = await family.calling([{}, {}]);
+  await family.finishChild("copied");
+  await family.children.settle({ reject: [{ receipt: (await family.children.receiveOne()).receipt }] });
+  await family.untilOpen(parent, 0);
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  await family.children.call("POST", `/messages/${parent.refs[1]}/retry`);
+  await family.finishChild("redriven");
+  const outputs = [await family.children.openOutput(parent.refs[0]), await family.children.openOutput(parent.refs[1])];
+  await family.restart();
+  await passDay(family.cluster);
+  await passDay(family.cluster);
+  expect(outputs.map((name) => exists(family.children, name))).toEqual([false, true]);
+
+  await family.parents.call("DELETE", `/messages/${parent.ref}`);
+  await family.untilCleaned();
+  await passDay(family.cluster);
+  expect(exists(family.children, outputs[1])).toBe(false);
 });
 
 test("only a stream with an output's name and TTL needs consent, and none does while an older node is live", async () => {

@@ -1,4 +1,5 @@
 /** The stored records of a queue: their bytes, their versions, and replays of a snapshot that changes have interrupted. */
+
 import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { endEntry, endUnread } from "../../../src/services/queues/endings/endings.ts";
@@ -6,6 +7,7 @@ import { applySettlement } from "../../../src/services/queues/endings/settlement
 import { Entry } from "../../../src/services/queues/state/entry.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { REDRIVEN_CHILDREN_MAX } from "../../../src/services/queues/state/redriven-children.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 
@@ -161,6 +163,17 @@ test("losses are written as the golden text of version 5 once every node can rea
   expect([versionOfRecord(record), JSON.stringify(encode(record))]).toEqual([5, '{"losses":[[1,2,20,4,0,1900]]}']);
   const { losses } = load(state.snapshot(() => 2000).map(encode));
   expect([19, 20, 23, 24].map((offset) => losses.has({ ...ORIGINAL, offset }))).toEqual([false, true, true, false]);
+});
+
+test("redriven children are written as the golden text of version 5, and a snapshot keeps the latest", () => {
+  const state = load([configOf(1)]);
+  const childAt = (offset: number) => ({ segmentId: 2, offset, timestampMs: 900 });
+  state.redrivenChildren.add(childAt(0), "a-0-7-800");
+  const record = state.takeChange(2000);
+  expect([versionOfRecord(record), JSON.stringify(encode(record))]).toEqual([5, '{"redrivenChildren":[[2,0,900,"a-0-7-800"]]}']);
+  for (let offset = 1; offset <= REDRIVEN_CHILDREN_MAX; offset++) state.redrivenChildren.add(childAt(offset), "a-0-8-800");
+  const { redrivenChildren } = load(state.snapshot(() => 2000).map(encode));
+  expect([0, REDRIVEN_CHILDREN_MAX].map((offset) => redrivenChildren.parentOf(childAt(offset)))).toEqual([undefined, "a-0-8-800"]);
 });
 
 test("each new member alone makes a record version 3", () => {

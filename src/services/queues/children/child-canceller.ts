@@ -6,30 +6,28 @@
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
+import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import { firstOriginOf, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
-import { type Job, queueOfStream, queueStreamName } from "../queue-service.ts";
+import type { Job } from "../queue-service.ts";
 import { stepStreamName } from "../steps/step-format.ts";
+import type { ParentFinder } from "./parent-finder.ts";
 import type { Parents } from "./parents.ts";
 
 const CONCURRENT_CANCELS_MAX = 16;
-/** A purge cancels the children of many parents, and must not list all queues for each. */
-const QUEUE_LIST_AGE_MS_MAX = 1000;
 
 export class ChildCanceller {
-  /** The queues whose references have the prefix that was last asked for. */
-  #listed: { readonly prefix: string; readonly queueIds: readonly number[]; readonly atMs: number } | null = null;
-
   constructor(
     private readonly context: QueueContext,
     private readonly jobs: Jobs,
     private readonly parents: Parents,
+    private readonly finder: ParentFinder,
   ) {}
 
   async cancel(parentQueueId: number | null, parent: string, refs: readonly string[]): Promise<void> {
-    if (this.#isJobOfAnotherQueue(parent, parentQueueId)) return;
+    // Someone could choose a queue's name so that its jobs pass for those of another queue.
+    if (this.finder.queuesOf(parent).some((queueId) => queueId !== parentQueueId)) return;
     const children = refs.flatMap((ref) => parseRef(ref) ?? []);
     const dead = await mapConcurrently(children, CONCURRENT_CANCELS_MAX, ({ prefix, ...child }) => this.#cancelOne(parent, child));
     const { state, queue, queueId } = this.context;
@@ -56,24 +54,5 @@ export class ChildCanceller {
       if (!isPicoError(error, "not_found")) throw error;
       return null;
     }
-  }
-
-  /** A reference has only a short hash of its queue's name. So someone could choose a name whose jobs pass for those of another queue. */
-  #isJobOfAnotherQueue(parent: string, parentQueueId: number | null): boolean {
-    const first = parseRef(parent);
-    if (first === null) return false;
-    const others = this.#queuesWith(first.prefix).filter((queueId) => queueId !== parentQueueId);
-    return others.some((queueId) => this.context.cluster.exists(stepStreamName(queueId, first)));
-  }
-
-  #queuesWith(prefix: string): readonly number[] {
-    const { view, clock } = this.context;
-    const atMs = clock.monotonicMs();
-    if (this.#listed?.prefix !== prefix || atMs - this.#listed.atMs > QUEUE_LIST_AGE_MS_MAX) {
-      const queues = view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
-      const queueIds = queues.filter(({ name }) => refPrefixOf(queueOfStream(name)) === prefix).map(({ streamId }) => streamId);
-      this.#listed = { prefix, queueIds, atMs };
-    }
-    return this.#listed.queueIds;
   }
 }

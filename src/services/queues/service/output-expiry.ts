@@ -4,6 +4,8 @@
  * An output is a stream with a TTL. When that runs out, the stream's owner asks the queue, and deletes the stream only if the job has ended.
  * Otherwise the TTL starts again. Nothing is stored for this, so no crash, restore or delete of the queue can leave an output that never
  * expires, and a job costs nothing until its output's TTL runs out.
+ *
+ * A redriven child counts as ended only once its parent has ended too (`children/parent-finder.ts`).
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";

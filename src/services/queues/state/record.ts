@@ -282,6 +282,11 @@ export interface OriginalOfDuplicate {
 
 export type OriginalRow = OutputOfId | OriginalOfDuplicate;
 
+/** A child that has stored a result after a redrive, and the first reference of its parent. */
+export interface RedrivenChildRow extends JobOrigin {
+  readonly parent: string;
+}
+
 /** `skip` makes the queue pass over a record: a cancelled job, a known duplicate, or a dead letter that has left. `now` ends a delay. */
 export type Mark = "skip" | "now";
 
@@ -324,9 +329,10 @@ export interface QueueRecord {
   readonly ends?: readonly EndsRow[];
   readonly purged?: readonly SpanRow[];
   readonly uniques?: readonly UniqueRow[];
-  /** These two are since version 5. */
+  /** These three are since version 5. */
   readonly keyHolds?: readonly KeyHoldRow[];
   readonly losses?: readonly SpanRow[];
+  readonly redrivenChildren?: readonly RedrivenChildRow[];
   /** These three are since version 5 too. `finished/repair.ts` explains the stops. */
   readonly finished?: readonly FinishedRow[];
   readonly finishedProgress?: FinishedProgress;

@@ -1,0 +1,42 @@
+/** Finds, in the children's queue, the parent that a header names. A parent has steps until it ends, so the view suffices for that. */
+import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
+import type { QueueContext } from "../messages/context.ts";
+import { queueOfStream, queueStreamName } from "../queue-service.ts";
+import { stepStreamName } from "../steps/step-format.ts";
+
+/** A purge cancels the children of many parents, and must not list all queues for each. */
+const QUEUE_LIST_AGE_MS_MAX = 1000;
+
+export class ParentFinder {
+  /** The queues whose references have the prefix that was last asked for. */
+  #listed: { readonly prefix: string; readonly queueIds: readonly number[]; readonly atMs: number } | null = null;
+
+  constructor(private readonly context: QueueContext) {}
+
+  /** Returns the ids of the queues that have steps under this reference. It has only a short hash of its queue's name, so several may. */
+  queuesOf(parent: string): number[] {
+    const first = parseRef(parent);
+    if (first === null) return [];
+    return this.#queuesWith(first.prefix).filter((queueId) => this.context.cluster.exists(stepStreamName(queueId, first)));
+  }
+
+  /** Lets the output of an ended job expire, and returns true, unless it is a redriven child whose parent may still ask for it. */
+  releaseOutput(job: JobOrigin): boolean {
+    const { redrivenChildren } = this.context.state;
+    const parent = redrivenChildren.parentOf(job);
+    if (parent !== undefined && this.queuesOf(parent).length > 0) return false;
+    redrivenChildren.forget(job);
+    return true;
+  }
+
+  #queuesWith(prefix: string): readonly number[] {
+    const { view, clock } = this.context;
+    const atMs = clock.monotonicMs();
+    if (this.#listed?.prefix !== prefix || atMs - this.#listed.atMs > QUEUE_LIST_AGE_MS_MAX) {
+      const queues = view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
+      const queueIds = queues.filter(({ name }) => refPrefixOf(queueOfStream(name)) === prefix).map(({ streamId }) => streamId);
+      this.#listed = { prefix, queueIds, atMs };
+    }
+    return this.#listed.queueIds;
+  }
+}

@@ -1,0 +1,48 @@
+/**
+ * The parents of the children that have stored a result after a redrive. Such a parent has heard only of the death, and asks for the result
+ * when it runs again, which may be days later. By then the child's record, which names the parent, has been trimmed. Pure.
+ */
+import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import type { RedrivenChildRow } from "./record.ts";
+
+/** Beyond this many rows, the oldest tenth is forgotten. */
+export const REDRIVEN_CHILDREN_MAX = 50_000;
+
+export class RedrivenChildren {
+  /** Oldest first. */
+  readonly #rows = new Map<string, RedrivenChildRow>();
+  readonly #added: RedrivenChildRow[] = [];
+
+  get hasChanges(): boolean {
+    return this.#added.length > 0;
+  }
+
+  parentOf(child: JobOrigin): string | undefined {
+    return this.#rows.get(formatRef("", child))?.parent;
+  }
+
+  add({ segmentId, offset, timestampMs }: JobOrigin, parent: string): void {
+    const row = { segmentId, offset, timestampMs, parent };
+    this.put(row);
+    this.#added.push(row);
+  }
+
+  put(row: RedrivenChildRow): void {
+    this.#rows.set(formatRef("", row), row);
+    if (this.#rows.size > REDRIVEN_CHILDREN_MAX)
+      for (const key of this.#rows.keys().take(REDRIVEN_CHILDREN_MAX / 10)) this.#rows.delete(key);
+  }
+
+  /** This is not stored, because a row that a load brings back has no effect once its parent has ended. */
+  forget(child: JobOrigin): void {
+    this.#rows.delete(formatRef("", child));
+  }
+
+  takeAdded(): RedrivenChildRow[] {
+    return this.#added.splice(0);
+  }
+
+  all(): IteratorObject<RedrivenChildRow> {
+    return this.#rows.values();
+  }
+}
