@@ -77,7 +77,8 @@ def test_the_ends_are_the_same_in_every_delivery(queue, parent, children):
     run_children(parent, children, lambda job: 2**70 if job.json() == "good" else fail(job))
     deliver(queue, handler)
     assert [step.type for step in parent.steps()] == ["signal", "wait"]
-    assert [step.type for step in asyncio.run(parent.steps_async(calls=True)) if isinstance(step, CallStep)] == ["call", "ended", "ended"]
+    steps = asyncio.run(parent.steps_async(calls=True))
+    assert [step.type for step in steps if isinstance(step, CallStep)] == ["call", "call", "ended", "ended"]
     children.redrive()
     parent.signal("end")
     deliver(queue, handler)
@@ -164,7 +165,7 @@ def test_a_refused_send_uses_up_the_attempts_and_a_redrive_goes_on_from_it(queue
     intercept_sends(lambda _, send: send())
     parent.retry()
     deliver(queue, handler)
-    assert (call_names(parent), children.describe().ready) == (["each (partial 1)", "each"], 3)
+    assert (call_names(parent), children.describe().ready) == (["each (partial 0)", "each (partial 1)", "each"], 3)
 
 
 def test_the_children_that_a_cancelled_task_has_sent_end_with_their_parent(queue, parent, children, intercept_sends):
@@ -191,7 +192,7 @@ def test_a_timeout_during_the_sends_stores_the_sent_children(queue, parent, chil
 
     monkeypatch.setattr(Handling, "_has_timed_out", lambda _: sending.is_set())
     deliver(queue, handler, timeout=600)
-    assert (call_names(parent), parent.describe().failed_step) == (["each (partial 1)"], "each")
+    assert (call_names(parent), parent.describe().failed_step) == (["each (partial 0)", "each (partial 1)"], "each")
 
 
 def test_a_child_with_a_stand_in_reference_is_sent_again(queue, parent, children, intercept_sends):
@@ -206,7 +207,7 @@ def test_a_child_with_a_stand_in_reference_is_sent_again(queue, parent, children
     assert (parent.result(0), children.describe().succeeded) == ([1, 2], 2)
 
 
-def test_a_call_that_has_won_its_race_stays_the_winner_after_a_redrive(queue, parent, children):
+def test_a_call_that_has_won_its_race_stays_the_winner_after_a_redrive(queue, parent, children, caplog):
     async def handler(job):
         return await race(job.call_async("bill", children, 7), job.sleep_async("limit", 3600))
 
@@ -220,6 +221,7 @@ def test_a_call_that_has_won_its_race_stays_the_winner_after_a_redrive(queue, pa
     deliver(queue, handler)
     assert parent.describe().state == "delayed"
     assert parent.steps()[-1].type == "elapsed"
+    assert "waits for the redriven children of 'bill', although 'limit' has ended" in caplog.text
     run_children(parent, children)
     deliver(queue, handler)
     assert parent.result(0) == 7
@@ -248,7 +250,8 @@ def test_children_that_no_record_lists_are_cancelled_although_the_timeout_wins_a
 
     def crash(job):
         job.sleep("limit", 0)
-        for record in job._encoder("each", children, LARGE_VALUES, NewJob(None))().records:
+        unsent = job._encoder("each", children, LARGE_VALUES, NewJob(None))()
+        for record in unsent.to_records("each", range(3), unsent.digests):
             children._sender.send(children.name, [record])
         fail(job)
 
@@ -284,7 +287,7 @@ def test_a_cancelled_task_sends_all_its_children_while_the_handler_goes_on(queue
 
     intercept_sends(lambda _, send: cancelled.wait() and send())
     deliver(queue, handler)
-    assert (call_names(parent), children.describe().ready) == (["each"], 3)
+    assert (call_names(parent), children.describe().ready) == (["each (partial 0)", "each"], 3)
 
 
 def test_a_call_without_await_gets_a_warning(queue, parent, children, intercept_sends, caplog):
@@ -422,3 +425,63 @@ def test_a_generator_may_reuse_its_objects(queue, parent, children):
     deliver(queue, lambda job: job.call_each("each", children, sizes()))
     sent = [(child.message.json()["height"], child.message.headers["height"]) for child in children.jobs()]
     assert sent == [("480", "480"), ("720", "720")]
+
+
+@pytest.fixture
+def crashed(queue, parent, children, intercept_sends):
+    """Three children have arrived, and their references have not."""
+    intercept_sends(lambda _, send: fail(send()))
+    deliver(queue, lambda job: job.call_each("each", children, ["a1", "b", "a1"]))
+    intercept_sends(lambda _, send: send())
+
+
+def test_after_a_crash_children_with_fresh_values_run_once(queue, parent, children, crashed, caplog):
+    replay(queue, parent, children, ["a2", "b", "a3"], ["a4", "b", "a5"])
+    assert (parent.result(0), children.describe().succeeded) == (["a1", "b", "a1"], 3)
+    assert "twice" not in caplog.text
+
+
+def test_after_a_crash_another_list_is_refused(queue, parent, children, crashed):
+    deliver(queue, lambda job: job.call_each("each", children, ["b", "c"]))
+    assert (parent.describe().state, children.describe().ready) == ("dead", 3)
+
+
+def test_after_a_crash_the_worker_warns_if_the_ids_have_expired(queue, children, crashed, caplog):
+    children.update_settings(deduplication=0)
+    deliver(queue, lambda job: job.call_each("each", children, ["a1", "b", "a1"]))
+    assert "may run twice" in caplog.text
+
+
+def test_the_letter_of_a_parent_says_if_the_death_of_its_child_is_final(queue, parent, children):
+    messages = set()
+
+    def handler(job):
+        [error] = job.call_each("bill", children, [7])
+        messages.add(str(error))
+        job.step("notify", list)
+        raise ValueError("not billed") from error
+
+    deliver(queue, handler)
+    run_children(parent, children, fail)
+    for _ in range(2):
+        deliver(queue, handler)
+        assert "its death is final" in parent.describe().error
+    assert len(messages) == 1
+
+
+@pytest.mark.parametrize(("result", "problem"), [(object(), "cannot be encoded as JSON"), ("large", "over the limit")])
+def test_a_parent_hears_why_its_child_has_no_result(queue, parent, children, monkeypatch, result, problem):
+    write = Routes.write_output
+
+    def refuse_large(routes, ref, body, is_start):
+        if b'"large"' in body:
+            raise PicoError("over the limit", code="payload_too_large", status=413)
+        return write(routes, ref, body, is_start)
+
+    monkeypatch.setattr(Routes, "write_output", refuse_large)
+    deliver(queue, lambda job: job.call_each("bill", children, [7]))
+    run_children(parent, children, lambda _: result)
+    deliver(queue, lambda job: job.call_each("bill", children, [7]))
+    [error] = parent.result(0)
+    assert error["outcome"] == "succeeded"
+    assert problem in error["message"]

@@ -47,20 +47,44 @@ describe("a list that has changed since the children were sent", () => {
     await replay(scene, jobsOf("bad", "last", "first"), jobsOf("last", "first", "bad"));
     expect(await resultsOf(scene)).toEqual(["last", "first", "bad"]);
   });
+});
 
-  test("runs each child once if no record lists the first ones", async () => {
-    await using scene = await CallScene.withParent();
+describe("after a crash between the sends and the call", () => {
+  async function crash(scene, jobs) {
     scene.intercept = (_url, body, send) => (body.includes('"refs":["') ? refusal(400, "bad_request") : send());
-    await scene.deliver(calling(scene, jobsOf(..."ab")));
+    await scene.deliver(calling(scene, jobs));
     scene.intercept = (_url, _body, send) => send();
+    scene.errors.length = 0;
     await scene.job.retry();
-    const ran: string[] = [];
-    await replay(scene, jobsOf(..."bcd"), jobsOf(..."bcd"), (child) => {
-      ran.push(child.json());
-      return child.json();
-    });
-    expect(await resultsOf(scene)).toEqual([..."bcd"]);
-    expect(ran.sort()).toEqual([..."abcd"]);
+  }
+
+  test.each([
+    ["has fresh values", ["a1", "b", "a1"], ["a2", "b", "a3"], ["a1", "b", "a1"]],
+    ["has another order", [..."aba"], [..."baa"], [..."baa"]],
+  ])("each child runs once if the list %s", async (_, sent, later, results) => {
+    await using scene = await CallScene.withParent();
+    await crash(scene, jobsOf(...sent));
+    await scene.deliver(calling(scene, jobsOf(...later)));
+    await scene.runChildren((child) => scene.does(child.json())());
+    await scene.deliver(calling(scene, jobsOf(...later)));
+    expect(scene.ran.toSorted()).toEqual(sent.toSorted());
+    expect(await resultsOf(scene)).toEqual(results);
+    expect(scene.errors.join()).not.toContain("twice");
+  });
+
+  test("another list is refused, and sends no child", async () => {
+    await using scene = await CallScene.withParent();
+    await crash(scene, jobsOf(..."ab"));
+    expect(await scene.deliver(calling(scene, jobsOf(..."bcd")))).toBe("dead");
+    expect(scene.errors).toEqual([expect.stringContaining("compute the list in a step")]);
+    expect(await scene.waitingChildren()).toHaveLength(2);
+  });
+
+  test("the worker warns if the children's ids have expired", async () => {
+    await using scene = await CallScene.withParent({}, {}, { deduplicationMs: 0 });
+    await crash(scene, jobsOf(..."ab"));
+    expect(await scene.deliver(calling(scene, jobsOf(..."ab")))).toBe("delayed");
+    expect(scene.errors).toEqual([expect.stringMatching(/may run twice.*raise deduplicationMs/)]);
   });
 });
 

@@ -54,9 +54,30 @@ describe("redriving the children, and then the parents", () => {
     expect(await scene.records()).toContain("elapsed limit");
     expect(await scene.deliver(handler)).toBe("delayed");
     expect(scene.ran).toEqual([]);
+    expect(scene.errors.at(-1)).toMatch(/"limit" has ended.*redriven children of "bill".*cancel/);
     await scene.runChildren();
     await scene.deliver(handler);
     expect(await scene.job.result()).toBe(7);
+  });
+
+  test("the parent's letter says if that is too late, although the handler gets the same error", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const handler = (message) =>
+      message.call("bill", scene.children, 7).catch(async (cause) => {
+        if (cause.name !== "JobError") throw cause;
+        scene.ran.push(cause.message);
+        await message.step("notify", () => {});
+        throw new Error("not billed", { cause });
+      });
+    await scene.deliver(handler);
+    await scene.runChildren(fail);
+    for (let round = 1; round <= 2; round++) {
+      expect(await scene.deliver(handler)).toBe("dead");
+      expect((await scene.job.describe()).error).toMatch(/its death is final.*send a new job.*no luck/);
+      await scene.children.redrive();
+      await scene.queue.redrive();
+    }
+    expect(scene.ran).toEqual([expect.stringMatching(/^no luck/), scene.ran[0]]);
   });
 
   test("a parent hears that its child has succeeded, even if the result is gone", async () => {
@@ -110,4 +131,17 @@ test("a call without await gets a warning", async () => {
   await using scene = await CallScene.withParent();
   expect(await scene.deliver((message) => void message.call("bill", scene.children, 1))).toBe("succeeded");
   expect(scene.errors).toEqual([expect.stringContaining("await each call")]);
+});
+
+test.each([
+  ["the worker", "x".repeat(4_200_000), "the value has 4200002 bytes"],
+  ["the server", "x", "refused with payload_too_large"],
+])("a parent hears why %s has refused its child's result", async (_, result, problem) => {
+  await using scene = await CallScene.withParent();
+  const handler = (message) => message.callEach("bill", scene.children, jobsOf(7));
+  await scene.deliver(handler);
+  scene.intercept = (_url, body, send) => (body.includes('"result":"x"') ? refusal(413, "payload_too_large") : send());
+  await scene.runChildren(() => result);
+  await scene.deliver(handler);
+  expect(await scene.job.result()).toMatchObject([{ reason: { outcome: "succeeded", message: expect.stringContaining(problem) } }]);
 });

@@ -31,7 +31,7 @@ describe("results", () => {
     await scene.runChildren((child) => (child.json() === "bad" ? fail() : "small"));
     await scene.deliver(handler);
     expect(await scene.records()).toEqual(["signal resize", "sleep rest"]);
-    expect((await scene.job.steps({ calls: true })).map(({ type }) => type).join(" ")).toBe("signal call ended ended ended sleep");
+    expect((await scene.job.steps({ calls: true })).map(({ type }) => type).join(" ")).toBe("signal call call ended ended ended sleep");
 
     await scene.children.redrive();
     await scene.job.retry();
@@ -144,7 +144,7 @@ describe("interrupted sends", () => {
     scene.interceptSends((_, send) => send());
     await scene.job.retry();
     await scene.deliver(handler);
-    expect(await scene.callNames()).toEqual(["each (partial 2)", "each"]);
+    expect(await scene.callNames()).toEqual(["each (partial 0)", "each (partial 2)", "each"]);
     await scene.runChildren((child) => scene.does(child.json())());
     await scene.deliver(handler);
     expect((await scene.job.result()).map(({ value }) => value)).toEqual(["first", "bad", "last"]);
@@ -173,7 +173,7 @@ describe("interrupted sends", () => {
     });
     const handler = (message) => message.callEach("each", scene.children, LARGE_JOBS);
     await scene.deliver(handler, { timeoutMs: DAY_MS });
-    expect(await scene.callNames()).toEqual(["each (partial 1)"]);
+    expect(await scene.callNames()).toEqual(["each (partial 0)", "each (partial 1)"]);
     expect((await scene.job.describe()).failedStep).toBe("each");
     expect(await scene.deliver(handler)).toBe("delayed");
     expect((await scene.children.describe()).ready).toBe(3);

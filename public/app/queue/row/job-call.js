@@ -15,6 +15,7 @@ const TAB_OF_STATE = { dead: "dead", open: "ready", removed: "finished", succeed
 export function describeChildren(counts) {
   const states = ["succeeded", "dead", "removed", "open"].filter((state) => counts[state] > 0);
   const total = states.reduce((sum, state) => sum + counts[state], 0);
+  if (total === 0) return "children are being sent";
   const parts = states.map((state) => `${formatCount(counts[state])} ${state}`);
   return `${formatCount(total)} ${total === 1 ? "child" : "children"}: ${parts.join(", ")}`;
 }
@@ -43,7 +44,7 @@ export function makeCall(item, { queue, parent, refs }) {
   const show = () => {
     const groups = SHOWN_ORDER.map((state) => children.filter((child) => child.state === state));
     const shown = groups.flat().slice(0, SHOWN_CHILDREN_MAX);
-    const worst = shown[0]?.state ?? "succeeded";
+    const worst = shown[0]?.state ?? "open";
     const href = queueHref(queue, { tab: TAB_OF_STATE[worst], search: `parent:${parent}` });
     const more = children.length > shown.length ? [element("a", { href }, "Find all children")] : [];
     item.dataset.children = worst;

@@ -7,7 +7,7 @@ import { makeCall } from "./job-call.js";
 import { formatEnd } from "./job-wait.js";
 
 const VALUE_CHARACTERS_MAX = 500;
-/** Marks a call whose sends were cut short. The next record of that call has the same children, and replaces it. */
+/** Marks a call whose sends are not complete. The next record of that call has the same children, and replaces it. */
 const PARTIAL_SUFFIX = / \(partial \d+\)$/;
 const TYPE_LABELS = { step: "step", sleep: "sleep", wait: "wait for", signal: "signal", elapsed: "time is up for" };
 

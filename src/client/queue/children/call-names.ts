@@ -3,8 +3,9 @@
  * job, so none of these may change.
  *
  * - `resize` lists all children.
- * - `resize (partial 17)` comes before it if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
- * - `resize (redriven 1)` comes after it, and lists the dead children that have been redriven.
+ * - `resize (partial 0)` comes before the first send, if there are several children. It has only their digests, which fix their ids.
+ * - `resize (partial 17)` follows that if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
+ * - `resize (redriven 1)` comes last, and lists the dead children that have been redriven.
  */
 import { PermanentError } from "../core/message.ts";
 
@@ -25,11 +26,17 @@ export function parseSuffix(recordName: string): { readonly name: string; readon
 }
 
 /**
- * `rank` counts the earlier children with this digest. With the child's index instead, a list that has changed since a crash would have its
- * new children dropped as duplicates of others. An only child has no digest.
+ * Each id ends in the number of earlier children with the same digest. With the child's index instead, a list that has changed since a
+ * restore lost its records would have its new children dropped as duplicates of others. An only child has no digest.
  */
-export function defaultChildId(parentRef: string, digest: string | undefined, name: string, rank: number): string {
-  return digest === undefined ? `${parentRef} ${name} ${rank}` : `${parentRef} ${digest} ${name} ${rank}`;
+export function defaultChildIds(parentRef: string, name: string, digests: readonly string[] | undefined): string[] {
+  if (digests === undefined) return [`${parentRef} ${name} 0`];
+  const countsByDigest = new Map<string, number>();
+  return digests.map((digest) => {
+    const rank = countsByDigest.get(digest) ?? 0;
+    countsByDigest.set(digest, rank + 1);
+    return `${parentRef} ${digest} ${name} ${rank}`;
+  });
 }
 
 export function checkCallName(name: string): void {

@@ -11,7 +11,7 @@ import type { ChildJob } from "../core/child-jobs.ts";
 import type { QueueMessage } from "../core/message.ts";
 import { hasHeader } from "../core/parent-jobs.ts";
 import { JOB_OPTION_NAMES, toMessageRecord } from "../sending/send-options.ts";
-import { defaultChildId, mistakeInCall } from "./call-names.ts";
+import { defaultChildIds, mistakeInCall } from "./call-names.ts";
 import { digestOf } from "./child-digests.ts";
 import type { ChildLink } from "./child-link.ts";
 
@@ -57,16 +57,18 @@ export function toChildRecords(
 ): NewRecord[] {
   const { firstRef } = parent;
   const parentHeader = { name: PARENT_HEADER, value: utf8Encoder.encode(firstRef) };
-  const countsByDigest = new Map<string | undefined, number>();
+  const defaultIds = defaultChildIds(firstRef, name, digests);
   return mapChildren(name, jobs, (job, index) => {
-    const digest = digests?.[index];
-    const rank = countsByDigest.get(digest) ?? 0;
-    countsByDigest.set(digest, rank + 1);
-    const { value, id = defaultChildId(firstRef, digest, name, rank), ...options } = job;
+    const { value, id = defaultIds[index] ?? "", ...options } = job;
     const record = toMessageRecord(value, { ...options, id, output: true }, nowMs, link.tracing);
     if (link.routes.queue === parentQueue) checkIndependent(record, id, parent);
     return { ...record, headers: [...record.headers, parentHeader] };
   });
+}
+
+export function withId(record: NewRecord, id: string): NewRecord {
+  const idHeader = { name: MESSAGE_HEADERS.messageId, value: utf8Encoder.encode(id) };
+  return { ...record, headers: record.headers.map((header) => (header.name === idHeader.name ? idHeader : header)) };
 }
 
 /** Throws a `PermanentError` if any child is invalid, so that none is sent. */

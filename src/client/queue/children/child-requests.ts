@@ -63,6 +63,17 @@ async function sendChild(link: ChildLink, record: NewRecord): Promise<string> {
   throw errorWithoutStack(`a child was sent to ${link.routes.queue} ${SENDS_PER_CHILD_MAX} times, but its reference never arrived`);
 }
 
+/** Returns for how long the queue remembers ids, or null if it does not say. Only a warning depends on it, so it is not retried. */
+export async function findIdWindowMs({ routes }: ChildLink): Promise<number | null> {
+  try {
+    const { deduplicationMs, deduplicationKeptMs = deduplicationMs } = await routes.describe(undefined);
+    return deduplicationKeptMs;
+  } catch (error) {
+    if (!isStreamError(error)) throw error;
+    return null;
+  }
+}
+
 /**
  * Returns those of these dead children that are open again or may have succeeded. It reads their outputs, as the server does, so that the
  * two agree. `beforeEach` may throw to end the search.

@@ -27,7 +27,7 @@ export interface ChildQueue<Value = unknown> {
 
 /** A record of `call` or `callEach`, from `job.steps({ calls: true })`: a `call` lists its children, and each then gets an `ended`. */
 export type JobCallStep = {
-  /** The call's name. It ends in `(partial N)` if the sends were interrupted, and in `(redriven N)` if dead children were redriven. */
+  /** The call's name. It ends in `(partial N)` while only N children are sent, and in `(redriven N)` if dead children were redriven. */
   readonly name: string;
   /** When it was stored, in milliseconds since 1970. */
   readonly atMs: number;

@@ -1,7 +1,7 @@
 /** Describes whatever a handler threw. Nothing here throws, whatever the value. */
 import { messageOf } from "../../../lib/errors.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../wire/queue-settings.ts";
-import { JobError } from "./job-error.ts";
+import { describeChildOf, JobError } from "./job-error.ts";
 
 /** How many levels of `cause` are described. The bound also stops the recursion if the causes form a cycle. */
 const DEPTH_MAX = 4;
@@ -25,7 +25,7 @@ export function errorText(error: unknown, depth = 0): string {
     const { name, message, code, cause, errors } = error as Thrown;
     if (typeof message !== "string") return Symbol.toStringTag in error ? describeInstance(error) : JSON.stringify(error, withBigInts);
     const isNameUseful = typeof name === "string" && (message === "" || (name !== "Error" && !VERDICTS.includes(name)));
-    const child = error instanceof JobError && error.child !== undefined ? `child ${error.child.ref} in queue ${error.child.queue}` : "";
+    const child = error instanceof JobError ? describeChildOf(error) : "";
     let text = [isNameUseful ? name : "", child, message].filter((part) => part !== "").join(": ");
     const hasCode = typeof code === "string" || typeof code === "number";
     if (hasCode && !text.includes(String(code))) text += ` (${code})`;

@@ -26,3 +26,18 @@ export class JobError extends Error {
     Object.defineProperty(this, "message", { enumerable: true });
   }
 }
+
+const finalityChecks = new WeakMap<JobError, () => boolean>();
+
+/** A child's death can become final after the handler has got its error, and that error must be the same in every delivery. */
+export function trackFinality(error: JobError, isFinal: () => boolean): void {
+  finalityChecks.set(error, isFinal);
+}
+
+/** Names the child for its parent's dead letter. The remedy goes here, because the child's own long error may be cut. */
+export function describeChildOf(error: JobError): string {
+  if (error.child === undefined) return "";
+  const child = `child ${error.child.ref} in queue ${error.child.queue}`;
+  if (finalityChecks.get(error)?.() !== true) return child;
+  return `${child} (its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, so send a new job)`;
+}

@@ -3,6 +3,7 @@
  *
  * Invariants:
  * - No child is sent before the server has agreed to store a call for that queue, or without room for the record.
+ * - The digests of several children are stored before any is sent. So a repeat has the same ids, even if a value has a fresh time in it.
  * - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only
  *   the children that it finds there.
  * - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
@@ -12,16 +13,16 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
-import { checkCallName, mistakeInCall, withSuffix } from "../children/call-names.ts";
+import { checkCallName, defaultChildIds, mistakeInCall, withSuffix } from "../children/call-names.ts";
 import { pairChildren } from "../children/child-digests.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";
-import { checkChildList, encodeChildren, toChildRecords } from "../children/child-records.ts";
-import { findRedriven, sendChildren } from "../children/child-requests.ts";
+import { checkChildList, encodeChildren, toChildRecords, withId } from "../children/child-records.ts";
+import { findIdWindowMs, findRedriven, sendChildren } from "../children/child-requests.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorWithoutStack } from "../core/error-text.ts";
 import { excuseRejectionsWith } from "../core/excused-rejections.ts";
-import { JobError } from "../core/job-error.ts";
+import { JobError, trackFinality } from "../core/job-error.ts";
 import { SnoozeError } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { StepCall } from "./step-call.ts";
@@ -29,7 +30,7 @@ import { noRoomFor, permanentIfRefused } from "./step-checks.ts";
 import type { NewStep, StepLog, StepLogDeps } from "./step-log.ts";
 import { type KnownStep, resultOf, type StepRecords, type StepResult } from "./step-records.ts";
 import { lackOfCalls } from "./step-requests.ts";
-import { changedChildrenWarning } from "./step-warnings.ts";
+import { changedChildrenWarning, expiredIdsWarning, heldWaitWarning } from "./step-warnings.ts";
 
 /** While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time. */
 const UPGRADE_SNOOZE_MS = 5000;
@@ -42,6 +43,7 @@ interface NewChildren {
   readonly digests: readonly string[] | undefined;
   /** Empty if the call is stored already. */
   readonly records: readonly NewRecord[];
+  readonly haveDefaultIds: readonly boolean[];
 }
 
 export interface ChildCallsDeps extends StepLogDeps {
@@ -63,6 +65,7 @@ export interface CallHost {
   isLeaseConfirmed(): boolean;
   isSucceeding(): boolean;
   reserveRoom(call: StepCall): boolean;
+  freeRoom(call: StepCall): void;
   store(call: StepCall, step: NewStep): Promise<KnownStep>;
   park(call: StepCall): Promise<void>;
 }
@@ -89,7 +92,7 @@ export class ChildCalls {
       const caller = { name, parent: this.host.delivery.message, parentQueue: routes.queue, nowMs: clock.nowMs() };
       const encoded = encodeChildren(name, jobs);
       const records = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, encoded) : [];
-      const children = { count: jobs.length, digests: encoded.digests, records };
+      const children = { count: jobs.length, digests: encoded.digests, records, haveDefaultIds: jobs.map(({ id }) => id === undefined) };
       return (call) => (children.count === 0 ? this.#runEmpty(call) : this.#run(call, link, children));
     } catch (error) {
       return () => Promise.reject(error);
@@ -121,11 +124,19 @@ export class ChildCalls {
       const start = records.find("call", name);
       const place = records.children.placeOf(name);
       if (start !== undefined && place !== null && records.children.hasEnded(name)) {
-        const ends = records.children.endsOf(name).map(({ ref, end }) => toSettled(end, { queue: link.routes.queue, ref }));
+        const isFinal = (): boolean => records.mayDependOn(place);
+        const ends = records.children.endsOf(name).map(({ ref, end }) => toSettled(end, { queue: link.routes.queue, ref }, isFinal));
         return { start, place, value: this.#storedIndexesOf(name, children).map((index) => ends[index]) };
       }
-      // If the sends were cut short, the call is not stored, and this throws the reason.
-      await this.host.park(call);
+      this.host.freeRoom(call);
+      try {
+        // If the sends were cut short, the call is not stored, and this throws the reason.
+        await this.host.park(call);
+      } catch (reason) {
+        const heldWait = place !== null && reason instanceof SnoozeError ? records.waitEndedAfter(place) : undefined;
+        if (heldWait !== undefined) this.host.delivery.warn(heldWaitWarning(name, heldWait));
+        throw reason;
+      }
     }
   }
 
@@ -222,11 +233,11 @@ export class ChildCalls {
       const isAwaited = !delivery.hasReached("draining") || call.ancestors.length > 0;
       return delivery.abortReason === null && (this.#mustCompleteSends || (isAwaited && delivery.halt === null));
     };
-    // After a partial record, the call keeps that record's order.
-    const digests = records.children.digestsOf(name) ?? children.digests;
-    const storedIndexes = this.#storedIndexesOf(name, children);
-    const ordered = [...children.records];
-    for (const [position, record] of children.records.entries()) ordered[storedIndexes[position] ?? position] = record;
+    if (!isWanted()) return;
+    if (records.children.digestsOf(name) !== undefined) await this.#warnIfIdsHaveExpired(name, link);
+    else if (children.digests !== undefined) await this.#storeDigests(call, link, children.digests);
+    const digests = records.children.digestsOf(name);
+    const ordered = this.#asFirstSent(name, children);
     const { refs, indexes, failure } = await sendChildren(link, ordered, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));
     if (refs.length === children.count && (await store(this.#recordOf(name, link, refs, digests))) === null) {
@@ -239,6 +250,38 @@ export class ChildCalls {
     if (refs.some((ref) => !listed.has(ref)))
       await store(this.#recordOf(withSuffix(name, "partial", refs.length), link, refs, digests, indexes));
     if (failure !== null) throw failure.reason;
+  }
+
+  async #storeDigests(call: StepCall, link: ChildLink, digests: readonly string[]): Promise<void> {
+    const { host } = this;
+    await host.store(call, this.#recordOf(withSuffix(call.name, "partial", 0), link, [], digests));
+    // That record has used the room which was reserved.
+    host.freeRoom(call);
+    if (!host.reserveRoom(call)) throw noRoomFor(call.name);
+  }
+
+  /** If no record lists any child, the delivery that stored their digests may have crashed after its sends. */
+  async #warnIfIdsHaveExpired(name: string, link: ChildLink): Promise<void> {
+    const { delivery, log, records } = this.host;
+    const start = records.find("call", withSuffix(name, "partial", 0));
+    if (start === undefined || records.children.sentRefsOf(name).size > 0) return;
+    const windowMs = await findIdWindowMs(link);
+    const ageMs = log.serverNowMs - start.atMs;
+    if (windowMs !== null && ageMs >= windowMs) delivery.warn(expiredIdsWarning(name, link.routes.queue, ageMs, windowMs));
+  }
+
+  /** Returns the records in the order, and with the default ids, that the stored digests give them. */
+  #asFirstSent(name: string, children: NewChildren): NewRecord[] {
+    const { delivery, records } = this.host;
+    const storedIndexes = this.#storedIndexesOf(name, children);
+    const defaultIds = defaultChildIds(delivery.message.firstRef, name, records.children.digestsOf(name));
+    const ordered = [...children.records];
+    for (const [position, record] of children.records.entries()) {
+      const index = storedIndexes[position] ?? position;
+      const id = children.haveDefaultIds[position] ? defaultIds[index] : undefined;
+      ordered[index] = id === undefined ? record : withId(record, id);
+    }
+    return ordered;
   }
 
   async #addRoundIfRedriven(call: StepCall, link: ChildLink): Promise<void> {
@@ -267,9 +310,10 @@ export class ChildCalls {
   }
 }
 
-function toSettled(end: JobEnd, child: JobError["child"]): PromiseSettledResult<unknown> {
+function toSettled(end: JobEnd, child: JobError["child"], isFinal: () => boolean): PromiseSettledResult<unknown> {
   if (end.type === "result") return { status: "fulfilled", value: end.value ?? null };
   const reason = new JobError(end, child);
+  if (end.type === "dead") trackFinality(reason, isFinal);
   // The call may be in a function that the handler awaits only later, perhaps in another delivery.
   excuseRejectionsWith(reason);
   return { status: "rejected", reason };

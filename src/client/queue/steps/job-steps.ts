@@ -158,11 +158,9 @@ export class JobSteps implements StepMethods {
       isLeaseConfirmed: () => this.#isLeaseConfirmed,
       isSucceeding: () => this.#isSucceeding,
       reserveRoom: (call) => this.#reserveRoom(call),
+      freeRoom: (call) => this.#reservations.delete(call),
       store: (call, step) => this.#store(call, step),
-      park: (call) => {
-        this.#reservations.delete(call);
-        return this.#park(call, this.#log.serverNowMs + STEP_WAIT_MS_MAX);
-      },
+      park: (call) => this.#park(call, this.#log.serverNowMs + STEP_WAIT_MS_MAX),
     });
     const running = this.#order.isIdle ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
     const run = this.#childCalls.prepare(name, queue, jobs);

@@ -107,6 +107,11 @@ export class StepRecords {
     return this.#lastUsedPlace >= place;
   }
 
+  /** Returns the name of a sleep or a wait that has ended after this place. */
+  waitEndedAfter(place: number): string | undefined {
+    return this.#calls.find(({ type, name }) => KINDS[type] === "start" && (this.find("end", name)?.index ?? -1) > place)?.name;
+  }
+
   /** Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record. */
   hasUnmarkedAfter(index: number): boolean {
     return this.#lastUnmarkedIndex > index;

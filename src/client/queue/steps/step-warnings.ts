@@ -53,3 +53,13 @@ export function changedChildrenWarning(name: string): string {
   const problem = `the call ${JSON.stringify(name)} has children that differ from those that were sent, so it matches their results by position`;
   return `${problem}; that is right only if they stand for the same work in the same order, so compute the list in a step`;
 }
+
+export function expiredIdsWarning(name: string, queue: string, ageMs: number, windowMs: number): string {
+  const problem = `the children of the call ${JSON.stringify(name)} may run twice, because a delivery began to send them ${Math.ceil(ageMs)} ms ago`;
+  return `${problem}, and the queue ${JSON.stringify(queue)} remembers ids for ${windowMs} ms; raise deduplicationMs there`;
+}
+
+export function heldWaitWarning(name: string, waitName: string): string {
+  const problem = `although ${JSON.stringify(waitName)} has ended, the job waits for the redriven children of ${JSON.stringify(name)}`;
+  return `${problem}, because that call had ended first; to go on without them, cancel those children`;
+}

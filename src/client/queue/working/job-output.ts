@@ -9,6 +9,8 @@
 
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/units.ts";
+import { PARENT_HEADER, RESULT_ERROR_MEMBER } from "../../../wire/jobs.ts";
+import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../wire/queue-settings.ts";
 import { unlessAborted } from "../../core/abort.ts";
 import { endsWithin } from "../../core/ends-within.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
@@ -91,6 +93,8 @@ export class JobOutput {
   #isStalled = false;
   #takesReports = true;
   #lastWarning = "";
+  /** Why the result can never be stored. */
+  #resultProblem = "";
 
   constructor(
     private readonly deps: JobOutputDeps,
@@ -138,13 +142,21 @@ export class JobOutput {
   async #writeResult(result: unknown): Promise<Written> {
     this.#takesReports = false;
     const text = this.#encode(result, "resultLost");
-    if (text === null) {
-      this.start();
-      await this.flush();
-      return { status: "rejected" };
+    if (text !== null) {
+      this.#batchFor(text.bytes).result = text.json;
+      const written = await this.#written;
+      if (written.status !== "rejected") return written;
     }
-    this.#batchFor(text.bytes).result = text.json;
-    return this.#written;
+    this.#reportProblemToParent();
+    this.start();
+    await this.flush();
+    return { status: "rejected" };
+  }
+
+  #reportProblemToParent(): void {
+    if (!this.delivery.message.headers.some(({ name }) => name === PARENT_HEADER)) return;
+    const json = JSON.stringify({ [RESULT_ERROR_MEMBER]: this.#resultProblem.slice(0, QUEUE_ERROR_CHARACTERS_MAX) });
+    this.#batchFor(json.length).progress.push(json);
   }
 
   /** Resolves once all that has been reported is written, or as soon as a request stalls. */
@@ -265,6 +277,7 @@ export class JobOutput {
 
   /** The same problem is reported once, however many reports it fails, and once more if it also fails the result. */
   #warn(consequence: Consequence, cause: unknown): void {
+    if (consequence === "resultLost") this.#resultProblem = errorText(cause);
     const warning = `${CONSEQUENCES[consequence]}: ${errorText(cause)}`;
     if (warning === this.#lastWarning) return;
     this.#lastWarning = warning;

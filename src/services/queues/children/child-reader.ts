@@ -1,7 +1,8 @@
 /** Finds out, in the children's queue, whether and how they have ended. A child's end is what a read of its output says. */
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import { formatRef, type JobOrigin, refPrefixOf } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, RESULT_ERROR_MEMBER, refPrefixOf } from "../../../wire/jobs.ts";
 import type { Outputs } from "../jobs/outputs.ts";
 import { wantsOutput } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -12,6 +13,7 @@ import { toStorableEnd } from "./end-limits.ts";
 
 const READ_BYTES_MAX = 4 * MIB;
 const DUPLICATE_END = removedEvent("duplicate").text;
+const END_WITHOUT_RESULT = removedEvent("succeeded").text;
 
 export class ChildReader {
   constructor(
@@ -26,6 +28,7 @@ export class ChildReader {
     try {
       const { page } = await this.outputs.read(child, null, 0, this.context.ended);
       if (page.end === DUPLICATE_END) return this.#explainDuplicate(child);
+      if (page.end === END_WITHOUT_RESULT) return explainMissingResult(page.events);
       return page.end === null ? null : toStorableEnd(page.end);
     } catch (error) {
       // There is no such job, it has no output, or that is damaged. Waiting would not help.
@@ -83,4 +86,12 @@ export class ChildReader {
     }
     return found;
   }
+}
+
+function explainMissingResult(events: readonly string[]): string {
+  const { value } = JSON.parse(events.findLast((event) => event !== END_WITHOUT_RESULT) ?? "{}");
+  const problem = isObject(value) ? value[RESULT_ERROR_MEMBER] : undefined;
+  if (typeof problem !== "string") return END_WITHOUT_RESULT;
+  const error = `the job succeeded, so do not send it again, but its result could not be stored: ${problem}`;
+  return toStorableEnd(plainEvent({ type: "removed", error, outcome: "succeeded" }).text);
 }

@@ -55,3 +55,8 @@ export function callOfRound(name: string): string | null {
 export function callOfPartial(name: string): string | null {
   return /^(.+) \(partial \d+\)$/s.exec(name)?.[1] ?? null;
 }
+
+/** Whether this is the partial call that comes before the first send. It has no children yet, but fixes their digests, and so their ids. */
+export function precedesSends(name: string): boolean {
+  return name === `${callOfPartial(name)} (partial 0)`;
+}

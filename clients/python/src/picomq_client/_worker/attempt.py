@@ -40,7 +40,9 @@ OUTPUT_HEADER = {"name": "pico-output", "value": "true"}
 class Attempt:
     def __init__(self, deps: AttemptDeps, message: Document, lease: Lease) -> None:
         self.lease = lease
-        self.output = Output(deps.routes, deps.leases, lease) if OUTPUT_HEADER in message.get("headers", ()) else None
+        headers = message.get("headers", ())
+        is_child = any(header["name"] == "pico-parent" for header in headers)
+        self.output = Output(deps.routes, deps.leases, lease, is_child=is_child) if OUTPUT_HEADER in headers else None
         self.handling = Handling(deps, lease, self.output)
         self._deps = deps
         self._message = message

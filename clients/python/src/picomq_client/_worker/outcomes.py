@@ -11,6 +11,7 @@ from typing import Literal
 from .._durations import to_milliseconds
 from .._errors import JobError, PermanentError, RetryLater
 from .._json import Document
+from .children.final_deaths import note_on_finality
 from .leases import Lease
 
 #: The server keeps no more of an error.
@@ -79,7 +80,7 @@ def summarize(error: BaseException) -> str:
     except Exception:
         message = "its message cannot be read"
     if isinstance(error, JobError) and error.child is not None:
-        message = f"child {error.child['ref']} in queue {error.child['queue']}: {message}"
+        message = f"child {error.child['ref']} in queue {error.child['queue']}{note_on_finality(error)}: {message}"
     # These only choose an outcome, so their names explain nothing.
     if message and type(error) in (PermanentError, RetryLater):
         return message

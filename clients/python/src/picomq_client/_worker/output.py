@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+import json
 import threading
 from collections import deque
 from dataclasses import dataclass, field
@@ -15,6 +16,7 @@ from dataclasses import dataclass, field
 from .._concurrency.threads import start_in_thread
 from .._json import encode_json, json_object
 from .leases import Lease, Leases
+from .outcomes import ERROR_CHARACTERS_MAX
 from .retry_rules import is_rejection
 from .routes import Routes
 
@@ -25,6 +27,8 @@ BATCH_BYTES_MAX = MIB
 VALUE_BYTES_MAX = 4 * MIB - 256
 #: Beyond this many unwritten bytes, a report waits, so that the handler cannot fill the memory.
 UNWRITTEN_BYTES_MAX = 8 * MIB
+#: The subject of the warnings about a result.
+RESULT = "the result"
 
 
 @dataclass
@@ -35,10 +39,13 @@ class _Batch:
 
 
 class Output:
-    def __init__(self, routes: Routes, leases: Leases, lease: Lease) -> None:
+    def __init__(self, routes: Routes, leases: Leases, lease: Lease, *, is_child: bool) -> None:
         self._routes = routes
         self._leases = leases
         self._lease = lease
+        self._is_child = is_child
+        #: Why the result can never be stored.
+        self._result_problem: str | None = None
         self._changed = threading.Condition()
         self._batches: deque[_Batch] = deque()
         self._unwritten_bytes = 0
@@ -71,7 +78,7 @@ class Output:
 
     def finish(self, result: object) -> str | None:
         """Writes the result after the reports, for as long as any outage lasts. Returns what `flush` returns."""
-        encoded = self._encode(result, "the result")
+        encoded = self._encode(result, RESULT)
         with self._changed:
             self._takes_reports = False
             self._batch_for(len(encoded or b"")).result = encoded
@@ -79,7 +86,18 @@ class Output:
             self._is_writing = True
         if writes_here:
             self._write_batches()
-        return self.flush(None)
+        status = self.flush(None)
+        if self._is_child and self._result_problem is not None:
+            self._report_to_parent(self._result_problem)
+        return status
+
+    def _report_to_parent(self, problem: str) -> None:
+        """The server puts this last report into the error that the job's parent gets."""
+        report = json.dumps({"picoResultError": problem[:ERROR_CHARACTERS_MAX]}).encode()
+        with self._changed:
+            self._batch_for(len(report)).reports.append(report)
+            self._start_writing()
+        self.flush(None)
 
     def flush(self, timeout: float | None) -> str | None:
         """Waits until everything is written, and returns the status of the last response.
@@ -157,7 +175,7 @@ class Output:
                 self._lease.warn(f"job {self._lease.ref} is not acknowledged, and may run again, because {problem}")
                 return "abandoned"
             if not self._is_closed:
-                self._warn("the output" if batch.result is None else "the result", str(error))
+                self._warn("the output" if batch.result is None else RESULT, str(error))
             return None
         self._is_start_stored = True
         if status == "stale":
@@ -165,6 +183,8 @@ class Output:
         return status
 
     def _warn(self, subject: str, problem: str) -> None:
+        if subject == RESULT:
+            self._result_problem = problem
         self._warn_once(f"{subject} of job {self._lease.ref} cannot be stored, which does not fail the job: {problem}")
 
     def _warn_of_loss(self, subject: str, loss: str) -> None:

@@ -1,13 +1,16 @@
 """The names of a call's records, and the default ids of its children. They must equal those of the TypeScript client.
 
 - `resize` lists all children.
-- `resize (partial 17)` comes before it if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
-- `resize (redriven 1)` comes after it, and lists the dead children that have been redriven.
+- `resize (partial 0)` comes before the first send, if there are several children. It has only their digests, which fix their ids.
+- `resize (partial 17)` follows that if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
+- `resize (redriven 1)` comes last, and lists the dead children that have been redriven.
 """
 
 from __future__ import annotations
 
 import re
+from collections import Counter
+from collections.abc import Sequence
 from typing import Literal
 
 from ..._errors import PermanentError
@@ -21,12 +24,20 @@ def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -
     return f"{name} ({suffix} {count})"
 
 
-def default_child_id(parent_ref: str, digest: str | None, name: str, rank: int) -> str:
-    """`rank` counts the earlier children with this digest. An only child has no digest.
+def default_child_ids(parent_ref: str, name: str, digests: Sequence[str]) -> list[str]:
+    """Each id ends in the number of earlier children with the same digest. An only child has no digest.
 
-    With the child's index instead, a list that has changed since a crash would have its new children dropped as duplicates of others.
+    With the child's index instead, a list that has changed since a restore lost its records would have its new children dropped as
+    duplicates of others.
     """
-    return f"{parent_ref} {name} {rank}" if digest is None else f"{parent_ref} {digest} {name} {rank}"
+    if not digests:
+        return [f"{parent_ref} {name} 0"]
+    ids = []
+    counts_by_digest: Counter[str] = Counter()
+    for digest in digests:
+        ids.append(f"{parent_ref} {digest} {name} {counts_by_digest[digest]}")
+        counts_by_digest[digest] += 1
+    return ids
 
 
 def check_call_name(name: str) -> None:

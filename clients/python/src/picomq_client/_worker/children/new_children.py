@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import itertools
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from ..._new_jobs import NewJob, job_body, job_headers, with_options
 from ..._new_records import checked_items, encode_record, header_list
 from ..._queue.base import QueueBase
 from .digests import digest_of
-from .names import check_call_name, default_child_id, mistake_in_call
+from .names import check_call_name, default_child_ids, mistake_in_call
 
 CHILDREN_MAX = 10_000
 
@@ -27,14 +26,31 @@ class Parent:
 
 
 @dataclass(frozen=True)
+class NewChild:
+    body: bytes
+    key: str | bytes | None
+    headers: list[tuple[str, str | bytes | None]]
+    has_own_id: bool
+
+    def to_record(self, default_id: str) -> bytes:
+        return encode_record(self.body, self.key, self.headers if self.has_own_id else [*self.headers, ("pico-message-id", default_id)])
+
+
+@dataclass(frozen=True)
 class NewChildren:
     queue: QueueBase
     count: int
     #: Empty if the call is stored already.
-    records: list[bytes]
+    unsent: list[NewChild]
     parent_ref: str
     #: Empty for an only child, which cannot be taken for another.
     digests: list[str]
+
+    def to_records(self, name: str, stored_indexes: Sequence[int], stored_digests: Sequence[str]) -> list[bytes]:
+        """Returns the records in the order, and with the default ids, that the stored digests give them."""
+        by_index = dict(zip(stored_indexes, self.unsent, strict=True))
+        default_ids = default_child_ids(self.parent_ref, name, stored_digests)
+        return [by_index[index].to_record(default_id) for index, default_id in enumerate(default_ids)]
 
 
 def encode_children(parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_stored: bool) -> NewChildren:
@@ -48,22 +64,17 @@ def encode_children(parent: Parent, name: str, queue: object, values: Iterable[o
         remedy = "get both queues from one client, even if both URLs lead to the same server or cluster, and then redrive the job"
         raise mistake_in_call(name, f"{problem}; {remedy}")
     listed = _checked_list(name, values, options)
-    records = []
+    unsent = []
     digests = []
-    counts_by_digest: Counter[str | None] = Counter()
     for index, (job, body) in enumerate(listed):
         try:
-            digest = None
             if len(listed) > 1:
-                digest = digest_of([job.key, job.id, job.unique], body)
-                digests.append(digest)
+                digests.append(digest_of([job.key, job.id, job.unique], body))
             if not is_stored:
-                default_id = default_child_id(parent.first_ref, digest, name, counts_by_digest[digest])
-                counts_by_digest[digest] += 1
-                records.append(_encode_child(parent, queue, job, body, default_id))
+                unsent.append(_checked_child(parent, queue, job, body))
         except (TypeError, ValueError) as error:
             raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
-    return NewChildren(queue, len(listed), records, parent.first_ref, digests)
+    return NewChildren(queue, len(listed), unsent, parent.first_ref, digests)
 
 
 def _checked_list(name: str, values: Iterable[object], options: NewJob) -> list[tuple[NewJob, bytes]]:
@@ -88,16 +99,20 @@ def _checked_list(name: str, values: Iterable[object], options: NewJob) -> list[
     return listed
 
 
-def _encode_child(parent: Parent, queue: QueueBase, job: NewJob, body: bytes, default_id: str) -> bytes:
+def _checked_child(parent: Parent, queue: QueueBase, job: NewJob, body: bytes) -> NewChild:
     if job.output is False:
         raise ValueError("a child always has output; leave that option out")
-    job = replace(job, id=default_id if job.id is None else job.id, output=True)
+    job = replace(job, output=True)
     if queue.name == parent.queue:
         if job.key is not None and _bytes_of(job.key) == _bytes_of(parent.ordered_key):
             raise ValueError("it has its parent's key in an ordered queue, so each would wait for the other; use another key or queue")
-        if job.id == parent.id:
+        if job.id is not None and job.id == parent.id:
             raise ValueError("it has its parent's id, so the parent would wait for itself; use another id, or leave it out")
-    return encode_record(body, job.key, [*job_headers(job, queue._inject), ("pico-parent", parent.first_ref)])
+    headers = [*job_headers(job, queue._inject), ("pico-parent", parent.first_ref)]
+    child = NewChild(body, job.key, headers, has_own_id=job.id is not None)
+    # This raises for an invalid key or header.
+    child.to_record(default_id="")
+    return child
 
 
 def _bytes_of(key: str | bytes | None) -> bytes | None:

@@ -9,9 +9,8 @@ from dataclasses import dataclass
 from ..._errors import PicoError
 from ..._http.messages import Request
 from ..._new_records import split_into_batches
-from ..._paths import job_path
+from ..._paths import job_path, queue_path
 from ..._queue.base import QueueBase
-from .new_children import NewChildren
 
 SENDS_PER_CHILD_MAX = 3
 CONCURRENT_LOOKUPS_MAX = 8
@@ -25,31 +24,39 @@ class SentChildren:
     failure: Exception | None = None
 
 
-def send_children(children: NewChildren, earlier_refs: Mapping[int, str], is_wanted: Callable[[], bool]) -> SentChildren:
+def send_children(queue: QueueBase, records: Sequence[bytes], earlier_refs: Mapping[int, str], is_wanted: Callable[[], bool]) -> SentChildren:
     """Sends the children that are not in `earlier_refs`, one request at a time, until one fails or they are no longer wanted."""
     sent = SentChildren(dict(earlier_refs))
-    unsent = [index for index in range(children.count) if index not in sent.refs_by_index]
-    for batch in split_into_batches([children.records[index] for index in unsent]):
+    unsent = [index for index in range(len(records)) if index not in sent.refs_by_index]
+    for batch in split_into_batches([records[index] for index in unsent]):
         if sent.failure is not None or not is_wanted():
             break
         try:
-            _send_batch(children, unsent[: len(batch)], sent.refs_by_index)
+            _send_batch(queue, records, unsent[: len(batch)], sent.refs_by_index)
         except Exception as error:
             sent.failure = error
         del unsent[: len(batch)]
     return sent
 
 
-def _send_batch(children: NewChildren, indexes: Sequence[int], refs_by_index: dict[int, str]) -> None:
+def _send_batch(queue: QueueBase, records: Sequence[bytes], indexes: Sequence[int], refs_by_index: dict[int, str]) -> None:
     """A child that gets a stand-in is sent again, since a duplicate's reference leads to it."""
-    queue = children.queue
     for _ in range(SENDS_PER_CHILD_MAX):
-        refs = queue._sender.send(queue.name, [children.records[index] for index in indexes])
+        refs = queue._sender.send(queue.name, [records[index] for index in indexes])
         refs_by_index.update((index, ref) for index, ref in zip(indexes, refs, strict=True) if not ref.endswith(STAND_IN_ENDINGS))
         indexes = [index for index in indexes if index not in refs_by_index]
         if not indexes:
             return
     raise RuntimeError(f"a child was sent to {queue.name} {SENDS_PER_CHILD_MAX} times, but its reference never arrived")
+
+
+def find_id_window(queue: QueueBase) -> float | None:
+    """Returns for how many seconds the queue remembers ids, or None if it does not say. It is only for a warning, and so not retried."""
+    try:
+        status = queue._transport.attempt(Request("GET", queue_path(queue.name))).document("deduplicationKeptMs")
+    except PicoError:
+        return None
+    return float(status["deduplicationKeptMs"]) / 1000
 
 
 def find_redriven(queue: QueueBase, refs: Sequence[str], is_wanted: Callable[[], bool]) -> list[str]:

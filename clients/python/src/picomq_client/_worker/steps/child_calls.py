@@ -4,6 +4,7 @@ It runs on threads of its own, so that a caller that is cancelled cannot interru
 
 Invariants:
 - No child is sent before the server has agreed to store a call for that queue.
+- The digests of several children are stored before any is sent. So a repeat has the same ids, even if a value has a fresh time in it.
 - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only the
   children that it finds there.
 - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
@@ -15,19 +16,20 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from functools import partial
 from typing import Literal
 
 from ..._concurrency.threads import start_in_thread
 from ..._errors import JobError, PermanentError, PicoError, Snooze
 from ..._json import Document, encode_json
 from ..children.digests import pair_children
+from ..children.final_deaths import track_finality
 from ..children.names import mistake_in_call, with_suffix
-from ..children.requests import find_redriven, send_children
+from ..children.requests import find_id_window, find_redriven, send_children
 from ..leases import Lease
 from ..routes import Routes
 from . import checks, warnings
-from .calls import ChildCall
+from .calls import Call, ChildCall
 from .log import StepLog
 
 #: While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time.
@@ -37,7 +39,7 @@ CHANGED_CALLS_MAX = 1000
 
 
 class ChildCalls:
-    """Callers hold `lock`, and so does this class while it calls `is_wanted` and `on_end`. It is not held during a request."""
+    """Callers hold `lock`, and so does this class while it calls `is_wanted`, `has_room` and `on_end`. It is not held during a request."""
 
     def __init__(
         self,
@@ -46,6 +48,7 @@ class ChildCalls:
         log: StepLog,
         lock: threading.Condition,
         is_wanted: Callable[[ChildCall], bool],
+        has_room: Callable[[str], bool],
         on_end: Callable[[ChildCall, BaseException | None], None],
     ) -> None:
         #: The names of the calls that have a thread. Each may add a record.
@@ -58,6 +61,7 @@ class ChildCalls:
         self._records = log.records
         self._lock = lock
         self._is_wanted = is_wanted
+        self._has_room = has_room
         self._on_end = on_end
 
     def mistake_in_list(self, call: ChildCall) -> Exception | None:
@@ -99,7 +103,17 @@ class ChildCalls:
         ends = self._records.children.ends_of(call.name)
         results = [_result_of(call.children.queue.name, *ends[index]) for index in self._stored_indexes_of(call)]
         self._errors_by_name[call.name] = [result for result in results if isinstance(result, JobError)]
+        for error in self._errors_by_name[call.name]:
+            if error.reason == "dead":
+                track_finality(error, partial(self._records.may_depend_on, call.place))
         return results
+
+    def warn_of_held_waits(self, parked: Sequence[Call]) -> None:
+        """Call it when the job goes to sleep. A parked call that already has a place waits for redriven children."""
+        for call in parked:
+            place = self._records.children.place_of(call.name)
+            if place is not None and (wait_name := self._records.wait_ended_after(place)) is not None:
+                self._lease.warn(warnings.held_wait(self._lease.ref, call.name, wait_name))
 
     def call_that_gave(self, error: BaseException) -> str | None:
         """Returns the name of the call that has this error among its results."""
@@ -149,12 +163,15 @@ class ChildCalls:
                 self._check(call.name, queue)
             except PicoError as error:
                 raise checks.permanent_if_rejected(call.name, error) from None
+        self._warn_if_ids_have_expired(call)
         with self._lock:
-            # After a partial record, the call keeps that record's order.
-            digests = self._records.children.digests_of(call.name) or call.children.digests
-            ordered = [record for _, record in sorted(zip(self._stored_indexes_of(call), call.children.records, strict=True))]
+            if not self._is_wanted(call) or not self._store_digests(call):
+                return
+            digests = self._records.children.digests_of(call.name)
+            stored_indexes = self._stored_indexes_of(call)
             earlier_refs = dict(self._records.children.sent_refs_of(call.name))
-        sent = send_children(replace(call.children, records=ordered), earlier_refs, lambda: self._is_still_wanted(call))
+        records = call.children.to_records(call.name, stored_indexes, digests or call.children.digests)
+        sent = send_children(call.children.queue, records, earlier_refs, lambda: self._is_still_wanted(call))
         indexes = sorted(sent.refs_by_index)
         refs = [sent.refs_by_index[index] for index in indexes]
         with self._lock:
@@ -168,6 +185,28 @@ class ChildCalls:
             # The queue may have been deleted, or the token may have lost a right.
             self._checked_queues.pop(queue, None)
             raise sent.failure
+
+    def _store_digests(self, call: ChildCall) -> bool:
+        """Returns whether the sends may begin."""
+        if not call.children.digests or self._records.children.digests_of(call.name):
+            return True
+        if not self._store(call, with_suffix(call.name, "partial", 0), [], call.children.digests):
+            return False
+        # That record has used the room which was reserved.
+        if not self._has_room(call.name):
+            raise checks.no_room(call.name)
+        return True
+
+    def _warn_if_ids_have_expired(self, call: ChildCall) -> None:
+        """If no record lists any child, the delivery that stored their digests may have crashed after its sends."""
+        with self._lock:
+            start = self._records.find("call", with_suffix(call.name, "partial", 0))
+            if start is None or self._records.children.sent_refs_of(call.name):
+                return
+        window = find_id_window(call.children.queue)
+        age = self._log.server_time() - start["atMs"] / 1000
+        if window is not None and age >= window:
+            self._lease.warn(warnings.expired_ids(self._lease.ref, call.name, call.children.queue.name, age, window))
 
     def _check(self, name: str, queue: str) -> None:
         """Asks whether the server would store a call to this queue."""

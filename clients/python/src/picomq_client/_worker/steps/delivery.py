@@ -75,7 +75,7 @@ class Delivery:
         self._changed = threading.Condition()
         self._log = StepLog(deps.routes, deps.leases, deps.lease, self._changed, self._end_request)
         self._records = self._log.records
-        self._children = ChildCalls(deps.routes, deps.lease, self._log, self._changed, self._wants_children, self._end_calling)
+        self._children = ChildCalls(deps.routes, deps.lease, self._log, self._changed, self._wants_children, self._has_room, self._end_calling)
         self._order = Order(self._records)
         self._calls = OpenCalls()
         self._turns = Turns(self._tick)
@@ -400,8 +400,9 @@ class Delivery:
         else:
             self._refuse(call, checks.no_room(call.name))
 
-    def _has_room(self) -> bool:
-        reserved_count = len(self._children.busy_names.union(self._log.writes)) + self._calls.count("running")
+    def _has_room(self, own_name: str | None = None) -> bool:
+        """The room that the call `own_name` has reserved counts as free."""
+        reserved_count = len(self._children.busy_names.union(self._log.writes) - {own_name}) + self._calls.count("running")
         return self._records.limited_count + reserved_count < checks.RECORDS_MAX
 
     def _store(self, call: Call, record_type: str, **members: bytes) -> None:
@@ -660,6 +661,7 @@ class Delivery:
             self._halt_with(self._explain_failure())
         else:
             self._note_end_of_waiting()
+            self._children.warn_of_held_waits(parked)
             self._warnings.note_sleep(parked, self._has_branches)
             self._halt_with(Snooze(min(call.parked_until for call in parked) - self._log.server_time()))
         return math.inf

@@ -87,6 +87,11 @@ class Records:
         """
         return self._last_used_place >= place
 
+    def wait_ended_after(self, place: int) -> str | None:
+        """Returns the name of a sleep or a wait that has ended after this place."""
+        ends = (self.find("end", name) for kind, name in self._first if kind == "start")
+        return next((end["name"] for end in ends if end is not None and end["index"] > place), None)
+
     def has_unmarked_after(self, index: int) -> bool:
         """Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record."""
         return self._last_unmarked_index > index
