@@ -24,7 +24,9 @@ class SentChildren:
     failure: Exception | None = None
 
 
-def send_children(queue: QueueBase, records: Sequence[bytes], earlier_refs: Mapping[int, str], is_wanted: Callable[[], bool]) -> SentChildren:
+def send_children(
+    queue: QueueBase, records: Sequence[bytes], earlier_refs: Mapping[int, str], is_wanted: Callable[[], bool]
+) -> SentChildren:
     """Sends the children that are not in `earlier_refs`, one request at a time, until one fails or they are no longer wanted."""
     sent = SentChildren(dict(earlier_refs))
     unsent = [index for index in range(len(records)) if index not in sent.refs_by_index]

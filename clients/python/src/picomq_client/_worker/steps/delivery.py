@@ -75,7 +75,9 @@ class Delivery:
         self._changed = threading.Condition()
         self._log = StepLog(deps.routes, deps.leases, deps.lease, self._changed, self._end_request)
         self._records = self._log.records
-        self._children = ChildCalls(deps.routes, deps.lease, self._log, self._changed, self._wants_children, self._has_room, self._end_calling)
+        self._children = ChildCalls(
+            deps.routes, deps.lease, self._log, self._changed, self._wants_children, self._has_room, self._end_calling
+        )
         self._order = Order(self._records)
         self._calls = OpenCalls()
         self._turns = Turns(self._tick)
