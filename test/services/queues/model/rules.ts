@@ -218,9 +218,18 @@ export class QueueModel {
   expireOutputs() {
     for (const job of this.jobs) {
       const isFinishedLetter = job.state === "dead" && this.copyOf(job)?.isFinished === true;
-      job.hasOutputExpired ||= job.state === "done" || isFinishedLetter;
+      job.hasOutputExpired ||= (job.state === "done" || isFinishedLetter) && !this.#isKeptForParent(job);
       job.isFollowedAgain = false;
     }
+  }
+
+  /** The result of a redriven child stays for as long as its parent has steps. */
+  #isKeptForParent({ hasResult, record, origin }) {
+    if (!hasResult || record === origin) return false;
+    return this.world.queues.values().some(({ isDeleted, jobs, steps }) => {
+      const parent = jobs.find(({ ref }) => ref === origin.headers["pico-parent"]);
+      return !isDeleted && parent !== undefined && steps.ownerOf(parent) !== null && steps.recordsOf(parent).length > 0;
+    });
   }
 
   /** An SQS move task receives each job of the dead-letter queue, sends it to the queue that it came from, and deletes it. */

@@ -31,6 +31,13 @@ const SEQUENCES = {
     sendChild("stranger", { id: "x", parent: undefined }),
     ...onParent("crash", "cancel"),
   ],
+  "a redriven child's result lasts as long as its parent": [
+    ...CALL,
+    ...onChild("receive", "reject"),
+    ...onParent("reject"),
+    ...onChild("redrive", "receive", "result", "ack"),
+    ...onParent("weekend", "cancel", "weekend"),
+  ],
   "a dead parent gets its child's result after a crash": [...CALL, ...onParent("reject", "crash"), ...onChild("receive", "result")],
 };
 
