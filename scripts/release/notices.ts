@@ -15,6 +15,8 @@ const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 const NOTICE_FILE = /^(?:licen[cs]e|notice|copying)/i;
 /** Bun's own statement of what it links. */
 const BUN_STATEMENT = "bun-types/docs/project/license.mdx";
+/** That statement has no copyright line. This is the header of a source file of Bun that has one, at commit 002d4115. */
+const BUN_COPYRIGHT = join(import.meta.dir, "bun-copyright.txt");
 /** Bun's packages lack the text of the LGPL, and Debian and Ubuntu have it here. */
 const SYSTEM_LICENCES = "/usr/share/common-licenses";
 /** A package with one of these may lack the text. The Unlicense has no conditions, and `LICENSE` has the text of the other. */
@@ -85,8 +87,12 @@ function runtimeSections(): string[] {
     .replace(/^---\n.*?\n---\n+/s, "")
     .replace(/ +\|/g, " |")
     .replace(/-{4,}/g, "---");
+  const copyright = [
+    "Bun's statement above has no copyright line. Its publisher, Codeblog Corp, has one in some of Bun's source files.",
+    "This is the notice in src/js/builtins/ProcessObjectInternals.ts:",
+  ].join("\n");
   return [
-    section(`Bun ${Bun.version} (MIT), with the libraries that it links`, [relinking, statement]),
+    section(`Bun ${Bun.version} (MIT), with the libraries that it links`, [relinking, statement, copyright, readText(BUN_COPYRIGHT)]),
     section("GNU Library General Public License 2, for JavaScriptCore and WebCore", [readText(join(SYSTEM_LICENCES, "LGPL-2"))]),
     section("GNU Lesser General Public License 2.1, for TinyCC", [readText(join(SYSTEM_LICENCES, "LGPL-2.1"))]),
     ...bunLibraries(statement).map(({ name, texts }) => section(`${name}, in Bun`, texts)),

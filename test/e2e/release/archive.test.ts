@@ -59,10 +59,11 @@ test.each(["elysia/LICENSE", "uplot/LICENSE", "swagger-ui-dist/NOTICE", "swagger
   },
 );
 
-test("the notices have Kafka's, and Bun's with its libraries and both versions of the LGPL", () => {
+test("the notices have Kafka's, and Bun's with its copyright, its libraries and both versions of the LGPL", () => {
   const expected = [
     readFileSync(join(ROOT, "src/api/kafka/wire/KAFKA-NOTICE"), "utf8").trim(),
     `Bun ${Bun.version} (MIT)`,
+    "Copyright 2023 Codeblog Corp. All rights reserved.",
     `commit ${process.versions.webkit}`,
     "boringssl",
     "GNU LIBRARY GENERAL PUBLIC LICENSE",
