@@ -9,12 +9,12 @@ import type { Feature } from "./feature.ts";
 export const FILLER_COMMITS = 70;
 export const LONG_METADATA = "x".repeat(4000);
 
-interface Member {
+export interface Member {
   readonly memberId: string;
   readonly generation: number;
 }
 
-async function commit({ pico }: FixtureNode, group: string, member: Member, offsets: object): Promise<void> {
+export async function commit({ pico }: FixtureNode, group: string, member: Member, offsets: object): Promise<void> {
   await call("PUT", `${pico}/_groups/${group}/offsets`, { ...member, offsets });
 }
 

@@ -58,6 +58,12 @@ export async function settle(url: string, outcomes: object): Promise<void> {
   expect(await call("POST", `${url}/settle`, outcomes)).toMatchObject({ stale: [] });
 }
 
+/** Stores the job's result, and acknowledges it. */
+export async function succeed(url: string, { ref, receipt }: Pick<Message, "ref" | "receipt">, result: unknown): Promise<void> {
+  await call("POST", `${url}/messages/${ref}/output`, { receipt, result });
+  await settle(url, { ack: [receipt] });
+}
+
 export function describeQueue(url: string): Promise<unknown> {
   return getWithout(url, "oldestAgeMs", "nodeId");
 }

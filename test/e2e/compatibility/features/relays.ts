@@ -41,3 +41,27 @@ export const relays: Feature = {
     expect(text.match(/(?<=^data: ).*/gm)).toEqual(['{"word":"one"}', '{"word":"twö"}', '{"word":"three"}', "[DONE]"]);
   },
 };
+
+/** A chat's run, which names the message before it. It was stopped, and has confirmed that. */
+const STOPPED_RECORDS = [
+  { key: "start", body: '"first"', headers: [{ name: "after", value: '"question"' }] },
+  { body: '{"type":"start","messageId":"answer"}' },
+  { key: "end", body: '"stopped"' },
+  { key: "end", body: '"confirmed"' },
+];
+
+export const stoppedChats: Feature = {
+  async write({ pico }, name) {
+    await create(`${pico}/${name}`, { "content-type": "application/json", "pico-ttl": String(TTL_SECONDS) });
+    await appendBatch(`${pico}/${name}`, STOPPED_RECORDS);
+  },
+
+  read: relays.read,
+
+  async resume({ pico }, name) {
+    const relay = new PicoClient({ url: pico }).relay(`/${name}`, { ttlSeconds: TTL_SECONDS });
+    const text = await (await relay.resume({ unfinished: "question" })).text();
+    expect(text).toContain('data: {"type":"start","messageId":"answer"}');
+    expect(text).not.toContain("confirmed");
+  },
+};

@@ -20,10 +20,12 @@ const COOL_OFF = { type: "sleep", name: "cool off", ms: DAY_MS };
 const APPROVAL = { type: "wait", name: "approval", ms: DAY_MS };
 const APPROVED = { type: "signal", name: "approval", value: true };
 
-type Jobs = Record<"sleeping" | "waiting" | "signalled" | "dead", Pick<Message, "ref" | "receipt">>;
+export type Delivery = Pick<Message, "ref" | "receipt">;
+
+type Jobs = Record<"sleeping" | "waiting" | "signalled" | "dead", Delivery>;
 
 /** Sends a job, receives it and stores its records. */
-async function startJob(url: string, body: string, records: readonly object[]): Promise<Pick<Message, "ref" | "receipt">> {
+export async function startJob(url: string, body: string, records: readonly object[]): Promise<Delivery> {
   await call("POST", `${url}/messages`, { body });
   const { ref, receipt } = await receiveOne(url);
   for (const [from, step] of records.entries()) {
@@ -36,7 +38,7 @@ async function approve(url: string, ref: string): Promise<void> {
   expect(await call("POST", `${url}/messages/${ref}/signals`, { name: "approval", value: true })).toMatchObject({ accepted: true });
 }
 
-function snooze(url: string, receipt: string): Promise<void> {
+export function snooze(url: string, receipt: string): Promise<void> {
   return settle(url, { snooze: [{ receipt, delayMs: DAY_MS }] });
 }
 
@@ -121,5 +123,25 @@ export const movedSteps: Feature<string> = {
       const response = await call("POST", `${url}/messages/${ref}/steps`, { receipt, from: 0 });
       expect(response).toMatchObject({ steps: [CHARGE, APPROVAL, APPROVED] });
     }
+  },
+};
+
+const MARKED = [
+  { type: "step", name: "inner", value: 1, seen: 0, outer: "öuter" },
+  { type: "step", name: "öuter", value: 2, seen: 0 },
+  { ...APPROVAL, seen: 2 },
+];
+
+/** Only a worker gets the marks, so one holds the job's receipt. */
+export const stepMarks: Feature<Delivery> = {
+  async write(node, name) {
+    await call("PUT", queueUrl(node, name), { leaseMs: LEASE_MS });
+    return startJob(queueUrl(node, name), "marked", MARKED);
+  },
+
+  async read(node, name, { ref, receipt }) {
+    const response = await call<{ steps: object[] }>("POST", `${queueUrl(node, name)}/messages/${ref}/steps`, { receipt, from: 0 });
+    expect(response.steps).toMatchObject(MARKED);
+    return response.steps;
   },
 };

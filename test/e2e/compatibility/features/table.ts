@@ -1,6 +1,10 @@
 /** The features that recordings have besides plain streams. `release.ts` says which release added each. */
+
+import { childJobs } from "./calls.ts";
 import { copiedRecords } from "./copies.ts";
+import { finishedJobs, interruptedJobs, outputTtl, waitingEndings } from "./endings.ts";
 import type { Feature } from "./feature.ts";
+import { finalExports } from "./final-exports.ts";
 import { changedWebhooks, groups, subscriptions } from "./groups.ts";
 import { jobs, queueLimits, schedules } from "./jobs.ts";
 import { kafka, transactions } from "./kafka.ts";
@@ -9,15 +13,18 @@ import { payloads } from "./payloads.ts";
 import { protection } from "./protection.ts";
 import { creationTimes, lastRuns, queueHistory } from "./queue-history.ts";
 import { queues } from "./queues.ts";
-import { relays } from "./relays.ts";
+import { relays, stoppedChats } from "./relays.ts";
+import { senders } from "./senders.ts";
 import { sqs } from "./sqs.ts";
-import { movedSteps, steps } from "./steps.ts";
-import { decodingOptions, exactColumns, files, parquetFiles, schemaFormats, tables } from "./tables.ts";
+import { movedSteps, stepMarks, steps } from "./steps.ts";
+import { decodingOptions, exactColumns, files, formerColumns, parquetFiles, schemaFormats, tables } from "./tables.ts";
 import { signatures, sqsKeys, subjects, tokenLimits, tokens, viewTokens } from "./tokens.ts";
 import { compaction, topics } from "./topics.ts";
+import { formerGroupNames, holds, thinning } from "./trimming.ts";
 
 const FEATURES = {
   changedWebhooks,
+  childJobs,
   compaction,
   consumerProtocol,
   copiedRecords,
@@ -25,13 +32,20 @@ const FEATURES = {
   decodingOptions,
   exactColumns,
   files,
+  finalExports,
+  finishedJobs,
+  formerColumns,
+  formerGroupNames,
   groups,
+  holds,
+  interruptedJobs,
   jobs,
   kafka,
   kafkaGroups,
   lastRuns,
   mixedGroups,
   movedSteps,
+  outputTtl,
   parquetFiles,
   payloads,
   protection,
@@ -41,19 +55,24 @@ const FEATURES = {
   relays,
   schedules,
   schemaFormats,
+  senders,
   sharedPatterns,
   signatures,
   sqs,
   sqsKeys,
+  stepMarks,
   steps,
+  stoppedChats,
   subjects,
   subscriptions,
   tables,
+  thinning,
   tokenLimits,
   tokens,
   topics,
   transactions,
   viewTokens,
+  waitingEndings,
 };
 
 export type FeatureName = keyof typeof FEATURES;
@@ -71,5 +90,10 @@ export interface Sample {
 }
 
 export function samplesOf(names: readonly FeatureName[], places: readonly Place[] = ["uploaded", "wal"]): Sample[] {
-  return names.flatMap((name) => places.map((place) => ({ name: `${name.toLowerCase()}-${place}`, feature: FEATURES[name] })));
+  const samples = names.flatMap((name) => {
+    const feature: Feature<unknown> = FEATURES[name];
+    const ownPlaces = places.filter((place) => place === "uploaded" || !feature.isSlow);
+    return ownPlaces.map((place) => ({ name: `${name.toLowerCase()}-${place}`, feature }));
+  });
+  return [...samples.filter(({ feature }) => feature.isSlow), ...samples.filter(({ feature }) => !feature.isSlow)];
 }

@@ -4,7 +4,9 @@ import { join } from "node:path";
 import { type FileMetaData, parquetMetadata } from "hyparquet";
 import { decodeManifest } from "../../../../src/services/export/iceberg/manifest.ts";
 import { decodeManifestList } from "../../../../src/services/export/iceberg/manifest-list.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { readParquetColumns } from "../../../support/parquet-columns.ts";
+import { WAIT_MS_MAX } from "../checkout.ts";
 import { DAY_MS } from "../fixture/clock.ts";
 import { call, create, type FixtureNode, getWithout } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
@@ -154,6 +156,30 @@ export const exactColumns: Feature = tableWith([
   { name: "day", type: "date" },
   { name: "local", type: "timestamp_ntz" },
 ]);
+
+/** One column has got another type. Another has then got a field that row 3, which is in no file yet, does not have. */
+export const formerColumns: Feature = {
+  async write(node, name) {
+    const url = `${node.pico}/_streams/${name}`;
+    const number = { name: "n", type: "double" };
+    const cost = { name: "cost", type: "double", path: "price" };
+    await writeRows(node, name, { files: "iceberg", columns: [{ ...number, type: "long" }, cost] });
+    await call("PATCH", url, { columns: [number, cost], backfill: true });
+    await flush(node, name);
+    const isFilled = async (): Promise<boolean> =>
+      (await call<{ filesStatus: { backfill?: object } }>("GET", url)).filesStatus.backfill === undefined;
+    await eventually(`the backfill of ${name} has ended`, isFilled, WAIT_MS_MAX);
+    await appendRow(node, name, 3);
+    await call("PATCH", url, { columns: [number, { ...cost, path: "amount" }] });
+  },
+
+  read: tables.read,
+
+  async resume(node, name) {
+    await call("POST", `${node.pico}/${name}`, { n: 4, amount: 7 });
+    expect((await readTable(node, name)).rows.map(({ cost }) => cost)).toEqual(["12.5", "12.5", "12.5", "12.5", "7"]);
+  },
+};
 
 /** Only the settings are stored. The schemas stay in the registry. */
 export const schemaFormats: Feature = {
