@@ -65,7 +65,7 @@ export async function succeed(url: string, { ref, receipt }: Pick<Message, "ref"
 }
 
 export function describeQueue(url: string): Promise<unknown> {
-  return getWithout(url, "oldestAgeMs", "nodeId");
+  return getWithout(url, "oldestAgeMs", "nodeId", "coordinatedSinceMs", "lastReceiveAtMs");
 }
 
 export function waitForDeadLetters(url: string, count: number): Promise<void> {
