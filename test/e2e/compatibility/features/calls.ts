@@ -74,6 +74,10 @@ export const childJobs: Feature<Record<"parent" | "late" | "otherParent" | "only
     await succeed(childrenUrl, early, "früh");
     await expectEnds(node, name, parent, 3);
 
+    // The children's queue stores the parent of a redriven child, to keep that child's result.
+    await call("POST", `${childrenUrl}/redrive`);
+    for (const redriven of await receiveAtLeast(childrenUrl, 1)) await succeed(childrenUrl, redriven, "redriven");
+
     const otherParent = await startJob(url, "other parent", []);
     const onlyChild = await startChild(childrenUrl, otherParent, "only");
     await storeCall(node, name, otherParent, "open", [onlyChild]);
