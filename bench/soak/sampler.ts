@@ -32,8 +32,10 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
 
   // An Iceberg table keeps every row by design, so its files are counted apart.
   const isOfTable = ({ key }: StoredObject): boolean => key.includes("/_iceberg/");
+  // Each kill leaves a notice of a few bytes. It must stay, because the cluster cannot tell a dead process from one that may wake up.
+  const isFenceNotice = ({ key }: StoredObject): boolean => key.includes("/fence/");
   const stored = await listObjects(site.minio, STORE_PREFIX);
-  const objects = stored.filter((object) => !isOfTable(object));
+  const objects = stored.filter((object) => !isOfTable(object) && !isFenceNotice(object));
   const tableFiles = stored.filter(isOfTable);
   const archive = (await listObjects(site.minio, ARCHIVE_PREFIX)).filter((object) => !isOfTable(object));
   return {
@@ -56,6 +58,7 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
       "CPU seconds": cpuSecondsOf(pid),
       "outputs of jobs": jobOutputCount,
       "live objects, MiB": metrics.value("pico_object_bytes") / MIB,
+      "fence notices": stored.filter(isFenceNotice).length,
       "files of the table": tableFiles.length,
       "files of the table, MiB": mebibytesOf(tableFiles),
       ...Object.fromEntries(tables.map(({ name, rows }) => [`rows of ${name}`, rows])),
