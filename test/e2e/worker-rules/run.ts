@@ -77,8 +77,9 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
     const deadlineMs = performance.now() + 1000 * Number(flags.timeout);
     while (!(await Promise.race([working, Bun.sleep(WAKE_INTERVAL_MS)]))) {
       if (worker.hasExited) return ["the worker's process has exited"];
-      if (performance.now() > deadlineMs) return ["the worker has not ended"];
-      if (failure === undefined && (await job.describe()).isSnoozed) await job.retry();
+      if (performance.now() > deadlineMs) return [`the worker has not ended: ${await describeOpenWork(queue)}`];
+      // The job may wake and die after the lookup, and a plain retry would then redrive it.
+      if (failure === undefined && (await job.describe()).isSnoozed) await job.retryAndDescribe({}, "delayed");
     }
     if (failure !== undefined && injector.injectedCount === 0) return ["the worker has sent no such request"];
     return compare(await readEnding(job, urgent, await working, caller), expected);
@@ -86,6 +87,12 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
     leaving.abort();
     await proxy.close();
   }
+}
+
+/** A worker that still receives while a job is leased has probably lost the response with that job. */
+async function describeOpenWork(queue: PicoQueue): Promise<string> {
+  const { ready, leased, delayed, dead, lastReceiveAtMs } = await queue.describe();
+  return JSON.stringify({ ready, leased, delayed, dead, lastReceiveAtMs, nowMs: Date.now() });
 }
 
 type Heard = Pick<Ending, "reports" | "hasResult" | "callerError">;
