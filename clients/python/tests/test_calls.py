@@ -140,6 +140,13 @@ def test_the_ends_of_children_leave_room_for_steps(queue, parent, children):
     assert parent.result(0) == 1001
 
 
+@pytest.mark.parametrize(("room", "expected"), [(2, ("delayed", 2)), (1, ("dead", 0))])
+def test_a_list_is_sent_only_with_room_for_two_records(queue, parent, children, monkeypatch, room, expected):
+    monkeypatch.setattr("picomq_client._worker.steps.checks.RECORDS_MAX", room)
+    deliver(queue, lambda job: job.call_each("each", children, [1, 2]))
+    assert (parent.describe().state, children.describe().ready) == expected
+
+
 def test_a_child_gets_the_trace_of_its_caller_and_does_not_pass_its_parent_on(node, queue, parent, children):
     span = contextvars.ContextVar("span")
 

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { JobError, PicoClient } from "../../../src/client/index.ts";
+import { STEP_RECORDS_MAX } from "../../../src/wire/jobs.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene, jobsOf, refusal } from "./call-scene.ts";
 import { DAY_MS, fail } from "./step-scene.ts";
@@ -118,6 +119,23 @@ describe("results", () => {
     await scene.children.purge();
     await scene.deliver(handler);
     expect(await scene.job.result()).toBe(1001);
+  });
+
+  test.each([
+    [2, "delayed", 2],
+    [1, "dead", 0],
+  ])("with room for %d more records, a job that calls a list is %s and has sent %d children", async (room, state, sentCount) => {
+    await using scene = await CallScene.withParent();
+    // Storing so many records would take seconds, so the worker gets copies of one.
+    await scene.job.signal("filler");
+    const withCopies = (_, value) => (value?.[0]?.name === "filler" ? Array(STEP_RECORDS_MAX - room).fill(value[0]) : value);
+    scene.intercept = async (url, _, send) => {
+      const response = await send();
+      return url.endsWith("/steps") ? Response.json(JSON.parse(await response.text(), withCopies)) : response;
+    };
+    expect(await scene.deliver((message) => message.callEach("each", scene.children, jobsOf(1, 2)))).toBe(state);
+    expect(await scene.waitingChildren()).toHaveLength(sentCount);
+    expect(await Array.fromAsync(scene.children.jobs({ state: "done" }))).toEqual([]);
   });
 
   test("a child gets the trace, and does not pass its parent on", async () => {

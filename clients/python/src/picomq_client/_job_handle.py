@@ -97,7 +97,7 @@ class CallStep:
 
     #: The value of a `call` has the `queue` and the `refs` of the children. That of an `ended` has the `index` and the `end` of one.
     type: Literal["call", "ended"]
-    #: It ends in `(partial N)` if the sends were interrupted, and in `(redriven N)` if dead children were redriven.
+    #: It ends in `(partial N)` while only N children are sent, and in `(redriven N)` if dead children were redriven.
     name: str
     value: dict[str, Any]
     #: When it was stored, in seconds since 1970.
