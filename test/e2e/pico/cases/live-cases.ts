@@ -159,9 +159,16 @@ export const liveCases: CaseList = [
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
+      const started = Promise.withResolvers<void>();
+      const reading = pico.events(`${name}?seq=now&live=sse`, (events) => {
+        if (events.length > 0) started.resolve();
+        return bodies(events).length >= 2;
+      });
       const [response] = await Promise.all([
-        pico.events(`${name}?seq=now&live=sse`, (events) => bodies(events).length >= 2),
+        reading,
         soon(async () => {
+          // An append that overtook the read would move the tail at which it starts.
+          await Promise.race([started.promise, reading]);
           await pico.post(name, "b");
           await pico.post(name, "c");
         }),
