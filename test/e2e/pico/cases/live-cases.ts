@@ -36,6 +36,8 @@ export const liveCases: CaseList = [
       await pico.fill(name, ["a"]);
       for (const [index, query] of ["seq=now", "seq=2&format=raw", "seq=3&format=binary"].entries()) {
         const [response] = await Promise.all([pico.get(`${name}?live=long-poll&${query}`), appendSoon(pico, name, `r${index}`)]);
+        const hasStartedAfterAppend = query === "seq=now" && response.status === 204 && response.headers.get("pico-next-seq") === "2";
+        if (hasStartedAfterAppend) throw new SlowMachineError("the append overtook the long poll, which then waited at the new tail");
         status(response, 200, query);
         isTrue(response.text.includes(`r${index}`), `${query} has the record`);
         equal([response.headers.get("pico-next-seq"), response.headers.get("pico-up-to-date")], [String(index + 2), "true"], query);
