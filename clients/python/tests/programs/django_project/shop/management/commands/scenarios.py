@@ -30,7 +30,7 @@ def describe_connection():
 def handle_plain(job):
     description = describe_connection()
     match job.json():
-        case "fail":
+        case "fail" | "fail outside an iterator":
             query("SELECT 1 / 0")
         case "sleep":
             job.sleep("nap", 3600)
@@ -48,6 +48,8 @@ async def handle_async(job):
         case "fail":
             async for _ in Order.objects.aiterator(chunk_size=1):
                 await sync_to_async(query)("SELECT 1 / 0")
+        case "fail outside an iterator":
+            await sync_to_async(query)("SELECT 1 / 0")
         case "sleep":
             await job.sleep_async("nap", 3600)
         case "wait for the lock":
