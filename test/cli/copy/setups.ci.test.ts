@@ -120,7 +120,7 @@ test(
       readBlocks("deleted-topic.md")
         .filter((block) => block.heading === heading)
         .map(({ text }) => text.replaceAll("/mnt/backup/pico", archive).replaceAll("http://127.0.0.1:4437", server.url));
-    expect(commandsUnder("If a producer has created the topic again")).toEqual([`pico copy /orders --from ${archive}`]);
+    expect(commandsUnder("Copy the topic back").flatMap((text) => text.split("\n"))).toContain(`pico copy /orders --from ${archive}`);
     const [remedy = ""] = commandsUnder("Put the backup before the new records");
     expect((await server.pico(["copy", "/orders", "--from", archive])).errors).toContain("has 1 partition, and the original has 3");
     await server.follow(remedy);
