@@ -83,7 +83,7 @@ export async function* fetchPages(
   do {
     const page = await get(withQuery(path, { cursor }));
     if (isFiltered && page.filtered !== true) {
-      throw new StreamError("unsupported", "the server cannot filter jobs; upgrade it to a release after 0.6.0");
+      throw new StreamError("unsupported", "the server cannot filter jobs; upgrade it to 0.7.0 or later");
     }
     cursor = typeof page.next === "string" ? page.next : undefined;
     // The last page has the counts of the whole list.

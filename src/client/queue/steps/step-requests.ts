@@ -76,7 +76,7 @@ function unsupported(cause: unknown): StreamError {
 }
 
 export function lackOfCalls(cause: unknown): StreamError {
-  return lackOf("child jobs; upgrade it to a release after 0.6.0", cause);
+  return lackOf("child jobs; upgrade it to 0.7.0 or later", cause);
 }
 
 function lackOf(featureAndRemedy: string, cause: unknown): StreamError {

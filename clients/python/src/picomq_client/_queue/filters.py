@@ -36,7 +36,7 @@ class Filters:
         if not self.parameters:
             return
         if page.get("filtered") is not True:
-            raise PicoError("the server cannot filter jobs; upgrade it to a release after 0.6.0", code="unsupported")
+            raise PicoError("the server cannot filter jobs; upgrade it to 0.7.0 or later", code="unsupported")
         # The last page has the counts of the whole list.
         if page.get("next") is not None:
             return

@@ -27,7 +27,7 @@ class LackOfCalls(PicoError):
 
 
 def lack_of_calls() -> LackOfCalls:
-    return LackOfCalls("the server does not support child jobs; upgrade it to a release after 0.6.0", code="unsupported")
+    return LackOfCalls("the server does not support child jobs; upgrade it to 0.7.0 or later", code="unsupported")
 
 
 def mistake(name: str, problem: str) -> PermanentError:
