@@ -70,6 +70,36 @@ test("the result of a redriven child stays until its dead parent is gone, even t
   expect(exists(family.children, outputs[1])).toBe(false);
 });
 
+test.each(["a plain send", "another parent's child"])(
+  "a redriven job that was %s keeps its result for its duplicate's parent",
+  async (kind) => {
+    await using family = await Family.create();
+    const first = kind === "a plain send" ? null : await family.calling([{ id: "shared" }]);
+    const original = first?.refs[0] ?? (await family.children.post({ output: true, id: "shared" }));
+    const parent = await family.calling([{ id: "shared" }]);
+    await family.children.settle({ reject: [{ receipt: (await family.children.receiveOne()).receipt }] });
+    await family.untilOpen(parent, 0);
+    await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+    await family.children.call("POST", `/messages/${original}/retry`);
+    await family.finishChild("redriven");
+    const output = await family.children.openOutput(original);
+    if (first !== null) await family.parents.call("DELETE", `/messages/${first.ref}`);
+    await family.untilCleaned(1);
+    await family.restart();
+    await passDay(family.cluster);
+    await passDay(family.cluster);
+    expect((await family.children.call("GET", `/messages/${parent.refs[0]}/output?waitMs=0`)).end).toEqual({
+      type: "result",
+      value: "redriven",
+    });
+
+    await family.parents.call("DELETE", `/messages/${parent.ref}`);
+    await family.untilCleaned();
+    await passDay(family.cluster);
+    expect(exists(family.children, output)).toBe(false);
+  },
+);
+
 test("only a stream with an output's name and TTL needs consent, and none does while an older node is live", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);

@@ -20,11 +20,14 @@ export class ParentFinder {
     return this.#queuesWith(first.prefix).filter((queueId) => this.context.cluster.exists(stepStreamName(queueId, first)));
   }
 
-  /** Lets the output of an ended job expire, and returns true, unless it is a redriven child whose parent may still ask for it. */
+  /** Lets the output of an ended job expire, and returns true, unless it is a redriven child that one of its parents may still ask for. */
   releaseOutput(job: JobOrigin): boolean {
-    const { redrivenChildren } = this.context.state;
+    const { duplicateLinks, redrivenChildren } = this.context.state;
     const parent = redrivenChildren.parentOf(job);
-    if (parent !== undefined && this.queuesOf(parent).length > 0) return false;
+    if (parent === undefined) return true;
+    // Sorting puts the parents of one queue together, so that they share one listing of the queues.
+    const parents = [parent, ...duplicateLinks.parentsOf(job)].sort();
+    if (parents.some((each) => this.queuesOf(each).length > 0)) return false;
     redrivenChildren.forget(job);
     return true;
   }

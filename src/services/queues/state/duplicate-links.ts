@@ -21,8 +21,8 @@ export class DuplicateLinks {
   readonly #added: OriginalOfDuplicate[] = [];
   /** The parents of those duplicates that have one. */
   readonly #parents = new Map<string, string>();
-  /** By original, the parent that all its duplicates have, or else null. It is built on demand, since most queues cancel no children. */
-  #commonParents: Map<string, string | null> | null = null;
+  /** By original, the parents of its duplicates, with null for none. It is built on demand, since most queues never ask. */
+  #parentsByOriginal: Map<string, Set<string | null>> | null = null;
 
   constructor(private readonly whereIs: (original: JobOrigin) => Whereabouts) {}
 
@@ -32,19 +32,28 @@ export class DuplicateLinks {
 
   /** Whether a job with another parent, or none, was dropped in favour of this one. */
   isNeededByOthers(original: JobOrigin, parent: string): boolean {
-    if (this.#commonParents === null) {
-      this.#commonParents = new Map();
-      for (const [key, each] of this.#originals) this.#noteCommonParent(key, each);
-    }
-    const common = this.#commonParents.get(keyOf(original));
-    return common !== undefined && common !== parent;
+    const parents = this.#parentSetOf(original);
+    return parents.values().some((each) => each !== parent);
   }
 
-  #noteCommonParent(duplicateRef: string, original: JobOrigin): void {
-    if (this.#commonParents === null) return;
-    const parent = this.#parents.get(duplicateRef) ?? null;
-    const common = this.#commonParents.get(keyOf(original));
-    this.#commonParents.set(keyOf(original), common === undefined || common === parent ? parent : null);
+  /** Returns the parents of the jobs that were dropped in favour of this one. */
+  parentsOf(original: JobOrigin): string[] {
+    return [...this.#parentSetOf(original)].filter((parent) => parent !== null);
+  }
+
+  #parentSetOf(original: JobOrigin): ReadonlySet<string | null> {
+    if (this.#parentsByOriginal === null) {
+      this.#parentsByOriginal = new Map();
+      for (const [key, each] of this.#originals) this.#indexParent(key, each);
+    }
+    return this.#parentsByOriginal.get(keyOf(original)) ?? new Set();
+  }
+
+  #indexParent(duplicateRef: string, original: JobOrigin): void {
+    if (this.#parentsByOriginal === null) return;
+    const parents = this.#parentsByOriginal.get(keyOf(original)) ?? new Set();
+    parents.add(this.#parents.get(duplicateRef) ?? null);
+    this.#parentsByOriginal.set(keyOf(original), parents);
   }
 
   add(duplicate: JobOrigin, original: JobOrigin, parent?: string): void {
@@ -58,7 +67,7 @@ export class DuplicateLinks {
   put({ duplicateRef, original, parent }: OriginalOfDuplicate): void {
     this.#originals.set(duplicateRef, original);
     if (parent !== undefined) this.#parents.set(duplicateRef, parent);
-    this.#noteCommonParent(duplicateRef, original);
+    this.#indexParent(duplicateRef, original);
   }
 
   takeAdded(): OriginalOfDuplicate[] {
@@ -76,7 +85,7 @@ export class DuplicateLinks {
   #delete(key: string): void {
     this.#originals.delete(key);
     this.#parents.delete(key);
-    this.#commonParents = null;
+    this.#parentsByOriginal = null;
   }
 
   #evict(): void {

@@ -223,12 +223,14 @@ export class QueueModel {
     }
   }
 
-  /** The result of a redriven child stays for as long as its parent has steps. */
-  #isKeptForParent({ hasResult, record, origin }) {
-    if (!hasResult || record === origin) return false;
+  /** The result of a redriven child stays for as long as its parent, or that of one of its duplicates, has steps. */
+  #isKeptForParent(job) {
+    if (!job.hasResult || job.record === job.origin) return false;
+    const children = [job, ...this.jobs.filter(({ duplicateOf }) => duplicateOf === job)];
+    const parentRefs = children.flatMap(({ origin }) => origin.headers["pico-parent"] ?? []);
     return this.world.queues.values().some(({ isDeleted, jobs, steps }) => {
-      const parent = jobs.find(({ ref }) => ref === origin.headers["pico-parent"]);
-      return !isDeleted && parent !== undefined && steps.ownerOf(parent) !== null && steps.recordsOf(parent).length > 0;
+      const parents = jobs.filter(({ ref }) => parentRefs.includes(ref));
+      return !isDeleted && parents.some((parent) => steps.ownerOf(parent) !== null && steps.recordsOf(parent).length > 0);
     });
   }
 

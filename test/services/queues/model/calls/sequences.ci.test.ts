@@ -38,6 +38,16 @@ const SEQUENCES = {
     ...onChild("redrive", "receive", "result", "ack"),
     ...onParent("weekend", "cancel", "weekend"),
   ],
+  "a redriven stranger's result lasts as long as the parent of its duplicate": [
+    ...START,
+    sendChild("c", { id: "x", parent: undefined }),
+    sendChild("duplicate", { id: "x" }),
+    call("duplicate"),
+    ...onChild("receive", "reject"),
+    ...onParent("reject"),
+    ...onChild("redrive", "receive", "result", "ack"),
+    ...onParent("weekend", "cancel", "weekend"),
+  ],
   "a dead parent gets its child's result after a crash": [...CALL, ...onParent("reject", "crash"), ...onChild("receive", "result")],
 };
 
