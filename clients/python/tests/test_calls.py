@@ -251,13 +251,31 @@ def test_a_parent_hears_that_its_redriven_child_has_succeeded_even_if_the_result
     assert "Do not send it again" in parent.describe().error
 
 
+def test_a_parent_still_has_the_error_of_its_child_once_the_letter_and_the_output_are_gone(node, queue, parent, children):
+    def handler(job):
+        return job.call("bill", children, 7)
+
+    deliver(queue, handler)
+    [child] = children.jobs()
+    run_children(parent, children, fail)
+    queue.work(handler, until_empty=True)
+    url = f"{node.url}/_sys/queues/{children.name}"
+    with urllib3.PoolManager() as http:
+        output = json.loads(http.request("PUT", f"{url}/messages/{child.ref}/output").data)["stream"]
+        children.purge(dead=True)
+        http.request("DELETE", node.url + output)
+    queue.redrive()
+    queue.work(handler, until_empty=True)
+    assert "may have succeeded. Earlier, it had died of: ValueError: declined" in parent.describe().error
+
+
 def test_children_that_no_record_lists_are_cancelled_although_the_timeout_wins_at_once(queue, parent, children):
     async def handler(job):
         await race(job.sleep_async("limit", 0), job.call_each_async("each", children, LARGE_VALUES))
 
     def crash(job):
         job.sleep("limit", 0)
-        unsent = job._encoder("each", children, LARGE_VALUES, NewJob(None))()
+        unsent = job._encoder("each", children, LARGE_VALUES, NewJob(None), is_list=True)()
         for record in unsent.to_records("each", range(3), unsent.digests):
             children._sender.send(children.name, [record])
         fail(job)
@@ -379,16 +397,39 @@ def test_a_changed_list_gets_its_results_in_its_new_order(queue, parent, childre
     assert parent.result(0) == list("caab")
 
 
-def test_a_changed_list_is_refused_if_it_has_shifted(queue, parent, children):
+def test_a_changed_list_is_refused_if_it_has_shifted_until_the_call_is_renamed(queue, parent, children):
     [error] = replay(queue, parent, children, "ab", "bc")
     assert "compute the list in a step" in error
+    assert "rename the call" in error
     assert parent.describe().state == "dead"
+    parent.retry()
+    deliver(queue, lambda job: job.call_each("renamed", children, ["b", "c"]))
+    run_children(parent, children)
+    deliver(queue, lambda job: job.call_each("renamed", children, ["b", "c"]))
+    assert parent.result(0) == ["b", "c"]
 
 
-def test_a_changed_list_is_matched_by_position_if_no_value_has_moved(queue, parent, children):
-    [warning] = replay(queue, parent, children, ["a?at=1", "b"], ["a?at=2", "b"])
-    assert "by position" in warning
-    assert parent.result(0) == ["a?at=1", "b"]
+def test_a_changed_list_is_matched_by_its_ids_alone(queue, parent, children):
+    sent = [NewJob("a1", id="a"), NewJob("b1", id="b")]
+    assert replay(queue, parent, children, sent, [NewJob("b2", id="b"), NewJob("a2", id="a")]) == []
+    assert parent.result(0) == ["b1", "a1"]
+
+
+def test_a_list_from_a_step_keeps_its_numbers_and_the_order_of_its_members(queue, parent, children):
+    def handler(job):
+        return len(job.call_each("each", children, job.step("list", lambda: [1.0, 1e-7, 2**70, {"z": 0, 2: 0, 1: 0}])))
+
+    deliver(queue, handler)
+    run_children(parent, children)
+    deliver(queue, handler)
+    assert parent.result(0) == 4
+
+
+def test_a_plain_call_is_recognised_by_its_name(queue, parent, children):
+    deliver(queue, lambda job: job.call("bill", children, 1, id="a"))
+    run_children(parent, children)
+    deliver(queue, lambda job: job.call_async("bill", children, 2, id="b"))
+    assert parent.result(0) == 1
 
 
 @pytest.mark.parametrize("failing_send", [1, 2], ids=["no record", "a partial record"])
@@ -442,14 +483,16 @@ def crashed(queue, parent, children, intercept_sends):
     intercept_sends(lambda _, send: send())
 
 
-def test_after_a_crash_children_with_fresh_values_run_once(queue, parent, children, crashed, caplog):
-    replay(queue, parent, children, ["a2", "b", "a3"], ["a4", "b", "a5"])
+def test_after_a_crash_children_in_another_order_run_once(queue, parent, children, crashed, caplog):
+    replay(queue, parent, children, ["b", "a1", "a1"], ["a1", "b", "a1"])
     assert (parent.result(0), children.describe().succeeded) == (["a1", "b", "a1"], 3)
     assert "twice" not in caplog.text
 
 
-def test_after_a_crash_another_list_is_refused(queue, parent, children, crashed):
-    deliver(queue, lambda job: job.call_each("each", children, ["b", "c"]))
+@pytest.mark.parametrize(("values", "problem"), [(["b", "c"], "began to send 3"), (["b2", "a2", "a2"], "at index 0")])
+def test_after_a_crash_another_list_is_refused(queue, parent, children, crashed, values, problem):
+    deliver(queue, lambda job: job.call_each("each", children, values))
+    assert problem in parent.describe().error
     assert (parent.describe().state, children.describe().ready) == ("dead", 3)
 
 

@@ -3,6 +3,8 @@ import { CallScene, jobsOf, refusal } from "./call-scene.ts";
 import { fail } from "./step-scene.ts";
 
 const calling = (scene, jobs) => (message) => message.callEach("each", scene.children, jobs);
+/** The id of each child is the first letter of its value. */
+const jobsWithIds = (...values) => values.map((value) => ({ value, id: value[0] }));
 const resultsOf = async (scene) => (await scene.job.result()).map(({ value }) => value);
 
 describe("a list that has changed since the children were sent", () => {
@@ -26,17 +28,27 @@ describe("a list that has changed since the children were sent", () => {
     expect(await resultsOf(scene)).toEqual(["b", "a"]);
   });
 
-  test("is refused if it has shifted", async () => {
+  test("is matched by the ids alone, if it has them", async () => {
     await using scene = await CallScene.withParent();
-    expect(await replay(scene, jobsOf(..."ab"), jobsOf(..."bc"))).toBe("dead");
-    expect((await scene.job.describe()).error).toContain("compute the list in a step");
+    await replay(scene, jobsWithIds("a1", "b1"), jobsWithIds("b2", "a2"));
+    expect(await resultsOf(scene)).toEqual(["b1", "a1"]);
+    expect(scene.errors).toEqual([]);
   });
 
-  test("is matched by position, with a warning, if values have changed in place", async () => {
+  test.each([
+    ["the earlier list", "each", [..."ab"]],
+    ["a renamed call", "renamed", [..."bc"]],
+  ])("is refused if it has shifted, and a redrive with %s recovers the job", async (_, name, values) => {
     await using scene = await CallScene.withParent();
-    await replay(scene, jobsOf("a?at=1", "b", "c?at=1"), jobsOf("a?at=2", "b", "c?at=2"));
-    expect(await resultsOf(scene)).toEqual(["a?at=1", "b", "c?at=1"]);
-    expect(scene.errors).toEqual([expect.stringContaining("by position")]);
+    expect(await replay(scene, jobsOf(..."ab"), jobsOf(..."bc"))).toBe("dead");
+    expect((await scene.job.describe()).error).toMatch(/index 1.*in a step.*stable id.*earlier list.*rename the call/);
+    await scene.job.retry();
+    const handler = (message) => message.callEach(name, scene.children, jobsOf(...values));
+    if ((await scene.deliver(handler)) === "delayed") {
+      await scene.runChildren();
+      await scene.deliver(handler);
+    }
+    expect(await resultsOf(scene)).toEqual(values);
   });
 
   test("sends the missing child after a send has failed", async () => {
@@ -49,6 +61,22 @@ describe("a list that has changed since the children were sent", () => {
   });
 });
 
+test("a plain call is recognised by its name, whatever its value and its id", async () => {
+  await using scene = await CallScene.withParent();
+  await scene.deliver((message) => message.call("bill", scene.children, 1, { id: "a" }));
+  await scene.runChildren();
+  await scene.deliver((message) => message.call("bill", scene.children, 2, { id: "b" }));
+  expect([await scene.job.result(), scene.errors]).toEqual([1, []]);
+});
+
+test("after all sends were rejected, the error for another count does not claim that any child was sent", async () => {
+  await using scene = await CallScene.withParent();
+  scene.interceptSends(() => refusal(400, "schema_violation"));
+  await scene.deliver(calling(scene, jobsOf(..."ab")));
+  expect(await scene.deliver(calling(scene, jobsOf(..."abc")))).toBe("dead");
+  expect((await scene.job.describe()).error).toMatch(/began to send 2.*rename the call/);
+});
+
 describe("after a crash between the sends and the call", () => {
   async function crash(scene, jobs) {
     scene.intercept = (_url, body, send) => (body.includes('"refs":["') ? refusal(400, "bad_request") : send());
@@ -59,23 +87,23 @@ describe("after a crash between the sends and the call", () => {
   }
 
   test.each([
-    ["has fresh values", ["a1", "b", "a1"], ["a2", "b", "a3"], ["a1", "b", "a1"]],
-    ["has another order", [..."aba"], [..."baa"], [..."baa"]],
+    ["has ids and fresh values", jobsWithIds("a1", "b1"), jobsWithIds("b2", "a2"), ["b1", "a1"]],
+    ["has another order", jobsOf(..."aba"), jobsOf(..."baa"), [..."baa"]],
   ])("each child runs once if the list %s", async (_, sent, later, results) => {
     await using scene = await CallScene.withParent();
-    await crash(scene, jobsOf(...sent));
-    await scene.deliver(calling(scene, jobsOf(...later)));
+    await crash(scene, sent);
+    await scene.deliver(calling(scene, later));
     await scene.runChildren((child) => scene.does(child.json())());
-    await scene.deliver(calling(scene, jobsOf(...later)));
-    expect(scene.ran.toSorted()).toEqual(sent.toSorted());
+    await scene.deliver(calling(scene, later));
+    expect(scene.ran.toSorted()).toEqual(results.toSorted());
     expect(await resultsOf(scene)).toEqual(results);
     expect(scene.errors.join()).not.toContain("twice");
   });
 
-  test("another list is refused, and sends no child", async () => {
+  test.each(["bcd", "BA"])("the other list %s is refused, and sends no child", async (later) => {
     await using scene = await CallScene.withParent();
     await crash(scene, jobsOf(..."ab"));
-    expect(await scene.deliver(calling(scene, jobsOf(..."bcd")))).toBe("dead");
+    expect(await scene.deliver(calling(scene, jobsOf(...later)))).toBe("dead");
     expect(scene.errors).toEqual([expect.stringContaining("compute the list in a step")]);
     expect(await scene.waitingChildren()).toHaveLength(2);
   });

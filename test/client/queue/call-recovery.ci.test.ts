@@ -93,6 +93,19 @@ describe("redriving the children, and then the parents", () => {
     await deliverRound(scene, handler);
     expect((await scene.job.describe()).error).toContain("Do not send it again");
   });
+
+  test("a parent still has its child's error once the letter and the output are gone", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const handler = (message) => message.call("bill", scene.children, 7);
+    await scene.deliver(handler);
+    await scene.runChildren(fail);
+    await scene.deliver(handler);
+    await scene.children.purge({ dead: true });
+    for await (const { name } of scene.client.list({ prefix: "/children/output/" })) await scene.client.stream(name).delete();
+    await scene.queue.redrive();
+    await deliverRound(scene, handler);
+    expect((await scene.job.describe()).error).toMatch(/may have succeeded.*no luck/);
+  });
 });
 
 describe("children that no record lists", () => {
@@ -103,7 +116,7 @@ describe("children that no record lists", () => {
     const link = scene.children.linkForChildren();
     const [crashed] = await scene.queue.receive({ waitMs: 30_000 });
     const caller = { name: "each", parent: crashed, parentQueue: "jobs", nowMs: Date.now() };
-    for (const record of toChildRecords(caller, link, encodeChildren("each", jobs))) await link.send(record);
+    for (const record of toChildRecords(caller, link, encodeChildren("callEach", "each", jobs))) await link.send(record);
     await scene.queue.settle({ release: [crashed.receipt] });
 
     await scene.job.signal("limit");

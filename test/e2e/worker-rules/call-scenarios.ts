@@ -1,16 +1,31 @@
 /** Scenarios of `call` and `callEach`. The children go to their parent's queue, so the same worker runs them. */
-import type { Action, Scenario } from "./scenario.ts";
+import type { Action, Child, Scenario } from "./scenario.ts";
 
 const WORK: readonly Action[] = [{ do: "step", name: "work" }];
 const BILL = { do: "call", name: "bill", handler: WORK } as const;
-const callEach = (...counts: number[]): Action => ({ do: "call each", name: "each", handler: WORK, counts });
+const callLists = (...lists: Child[][]): Action => ({ do: "call each", name: "each", lists });
+const callEach = (...counts: number[]): Action => callLists(...counts.map((count) => Array(count).fill({ value: WORK })));
+/** A child with this data in its body, which its handler ignores. */
+const childWith = (data: unknown, options: Omit<Child, "value"> = {}): Child => ({
+  value: WORK.map((action) => ({ ...action, data })),
+  ...options,
+});
 const refused = (error: string): Scenario["expected"] => ({ job: "dead", deliveries: 1, effects: 0, error });
+
+const ORDINARY_JSON = { z: 'é😀\n"/', a: [-7, 0.25, 1798677353828, true, null, {}] };
+const CHANGED_LISTS: Readonly<Record<string, Action>> = {
+  "another only child": callLists([childWith("a")], [childWith("b")]),
+  "an only child with another id": callLists([childWith("a", { id: "a" })], [childWith("b", { id: "b" })]),
+  "other ids": callLists(...["ab", "cd"].map((ids) => [...ids].map((id) => childWith(null, { id })))),
+  "a value that has changed in place": callLists([childWith("a"), childWith("b1")], [childWith("a"), childWith("b2")]),
+  "one child in place of another": callLists([childWith("a"), childWith("b")], [childWith("a"), childWith("a")]),
+};
 
 export const CALL_SCENARIOS: readonly Scenario[] = [
   {
     name: "call: the default ids have the parent's reference, the digest, the name and the number among equal children",
     options: { concurrency: 1 },
-    handler: [{ do: "call each", name: "größe", handler: [{ do: "note the id" }], counts: [2] }],
+    handler: [{ do: "call each", name: "größe", lists: [Array(2).fill({ value: [{ do: "note the id" }] })] }],
     expected: { job: "succeeded", notes: "PARENT acf8bed02f71 größe 0, PARENT acf8bed02f71 größe 1, [done done]", reported: "" },
   },
   {
@@ -25,7 +40,7 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: "call: a cancelled child is among the ends",
-    handler: [{ do: "call each", name: "each", handler: [{ do: "cancel the job" }], counts: [1] }],
+    handler: [callLists([{ value: [{ do: "cancel the job" }] }])],
     expected: { job: "succeeded", notes: "[removed]" },
   },
   {
@@ -46,6 +61,29 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
       expected: { job: "dead", error: "compute the list in a step" },
     }),
   ),
+  ...Object.entries(CHANGED_LISTS).map(
+    ([change, call]): Scenario => ({
+      name: `call: a list with ${change} is a mistake`,
+      handler: [call, { do: "snooze once" }],
+      expected: { job: "dead", error: "compute the list in a step, or give each child a stable id" },
+    }),
+  ),
+  {
+    name: "call: the digest of a child with an id has only that id",
+    handler: [callLists([childWith(1, { id: "ä", key: "k", unique: "u" })]), { do: "note the digests" }],
+    expected: { job: "succeeded", notes: "[done], each 4f155a5db061" },
+  },
+  {
+    name: "call: the digest of any other child has its key, its unique name and its JSON",
+    handler: [callLists([childWith(ORDINARY_JSON, { key: "k", unique: "ü" })]), { do: "note the digests" }],
+    expected: { job: "succeeded", notes: "[done], each 70978bebad9f" },
+  },
+  { name: "call: a plain call has no digest", handler: [BILL, { do: "note the digests" }], expected: { notes: "done, bill" } },
+  {
+    name: "call: the default id of an only child has no digest",
+    handler: [callLists([{ value: [{ do: "note the id" }] }])],
+    expected: { job: "succeeded", notes: "PARENT each 0, [done]" },
+  },
   { name: "call: too many children", handler: [callEach(10_001)], expected: refused("the limit is 10000") },
   { name: "call: a name that is too long", handler: [{ ...BILL, name: "😀".repeat(121) }], expected: refused("use at most 240") },
   { name: "call: a reserved name", handler: [{ ...BILL, name: "bill (redriven 1)" }], expected: refused("reserved") },

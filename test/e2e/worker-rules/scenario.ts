@@ -46,14 +46,24 @@ export type Action =
   | { readonly do: "send"; readonly to: "urgent" | "own"; readonly handler: readonly Action[] }
   /** Calls a child, by default in the job's own queue, and notes its result. */
   | { readonly do: "call"; readonly name: string; readonly handler: readonly Action[]; readonly key?: string; readonly queue?: string }
-  /** Notes each child's result or reason. The first count of children is for the first delivery, and the last for all others. */
-  | { readonly do: "call each"; readonly name: string; readonly handler: readonly Action[]; readonly counts: readonly number[] }
+  /** Notes each child's result or reason. The first list is for the first delivery, and the last for all others. */
+  | { readonly do: "call each"; readonly name: string; readonly lists: readonly (readonly Child[])[] }
   /** Notes a child's id, with PARENT in place of its parent's reference. */
   | { readonly do: "note the id" }
+  /** Notes the name and the digests of each stored call. */
+  | { readonly do: "note the digests" }
   /** Catches everything. */
   | { readonly do: "swallow"; readonly body: readonly Action[] }
   /** Catches everything, and repeats the body until it succeeds or the handler is told to stop. */
   | { readonly do: "retry until stopped"; readonly body: readonly Action[] };
+
+export interface Child {
+  /** Its handler. */
+  readonly value: readonly Action[];
+  readonly id?: string;
+  readonly key?: string;
+  readonly unique?: string;
+}
 
 /** What is compared once the worker has ended. */
 export interface Ending {

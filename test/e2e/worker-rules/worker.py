@@ -12,7 +12,7 @@ from concurrent import futures
 
 import urllib3
 
-from picomq_client import Client, JobError, JobWarning, PicoError, Snooze
+from picomq_client import Client, JobError, JobWarning, NewJob, PicoError, Snooze
 
 output_lock = threading.Lock()
 
@@ -136,11 +136,14 @@ class ScenarioWorker:
                 queue = self.client.queue(action.get("queue", self.queue.name))
                 self.notes.append(job.call(action["name"], queue, action["handler"], key=action.get("key")))
             case "call each":
-                count = action["counts"][0 if self.deliveries == 1 else -1]
-                ends = job.call_each(action["name"], self.queue, [action["handler"]] * count)
+                children = action["lists"][0 if self.deliveries == 1 else -1]
+                ends = job.call_each(action["name"], self.queue, [NewJob(**child) for child in children])
                 self.notes.append(f"[{' '.join(end.reason if isinstance(end, JobError) else end for end in ends)}]")
             case "note the id":
                 self.notes.append(job.headers["pico-message-id"].replace(job.headers["pico-parent"], "PARENT"))
+            case "note the digests":
+                calls = [step for step in self.queue.job(job.ref).steps(calls=True) if step.type == "call"]
+                self.notes.extend(" ".join([call.name, *call.value.get("digests", [])]) for call in calls)
             case "swallow":
                 with contextlib.suppress(BaseException):
                     self.perform_all(job, action["body"])

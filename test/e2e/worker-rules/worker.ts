@@ -120,7 +120,7 @@ class ScenarioWorker {
         return this.#notes.push(await job.call<string>(action.name, queue, action.handler, { key: action.key ?? null }));
       }
       case "call each": {
-        const children = Array(action.counts.at(this.#deliveries === 1 ? 0 : -1)).fill({ value: action.handler });
+        const children = action.lists.at(this.#deliveries === 1 ? 0 : -1) ?? [];
         const ends = await job.callEach(action.name, this.#queue, children);
         return this.#notes.push(`[${ends.map((end) => (end.status === "fulfilled" ? end.value : end.reason.reason)).join(" ")}]`);
       }
@@ -128,6 +128,11 @@ class ScenarioWorker {
         const header = (wanted: string): string => Buffer.from(job.headers.find(({ name }) => name === wanted)?.value ?? []).toString();
         return this.#notes.push(header("pico-message-id").replace(header("pico-parent"), "PARENT"));
       }
+      case "note the digests":
+        for (const step of await this.#queue.job(job.ref).steps({ calls: true })) {
+          if (step.type === "call") this.#notes.push([step.name, ...(step.value.digests ?? [])].join(" "));
+        }
+        return;
       case "swallow":
         return this.#performAll(job, action.body).catch(() => {});
       case "retry until stopped":

@@ -27,10 +27,10 @@ export function parseSuffix(recordName: string): { readonly name: string; readon
 
 /**
  * Each id ends in the number of earlier children with the same digest. With the child's index instead, a list that has changed since a
- * restore lost its records would have its new children dropped as duplicates of others. An only child has no digest.
+ * restore lost its records would have its new children dropped as duplicates of others. The id of an only child has no digest.
  */
 export function defaultChildIds(parentRef: string, name: string, digests: readonly string[] | undefined): string[] {
-  if (digests === undefined) return [`${parentRef} ${name} 0`];
+  if (digests === undefined || digests.length === 1) return [`${parentRef} ${name} 0`];
   const countsByDigest = new Map<string, number>();
   return digests.map((digest) => {
     const rank = countsByDigest.get(digest) ?? 0;

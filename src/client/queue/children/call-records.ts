@@ -80,7 +80,9 @@ export class CallRecords {
   /** Returns the latest end of each child that has one, in the order of the children. */
   endsOf(name: string): { readonly ref: string; readonly end: JobEnd }[] {
     const endsByRef = new Map<string | undefined, JobEnd>();
-    for (const { refs, endsByIndex } of this.#roundsOf(name)) for (const [index, end] of endsByIndex) endsByRef.set(refs[index], end);
+    for (const { refs, endsByIndex } of this.#roundsOf(name)) {
+      for (const [index, end] of endsByIndex) endsByRef.set(refs[index], withEarlierDeath(end, endsByRef.get(refs[index])));
+    }
     return (this.refsOf(name) ?? []).flatMap((ref) => {
       const end = endsByRef.get(ref);
       return end === undefined ? [] : { ref, end };
@@ -94,4 +96,10 @@ export class CallRecords {
     }
     return rounds;
   }
+}
+
+/** An end without an outcome may only mean that the child's letter was purged. Its death is then still why there is no result. */
+function withEarlierDeath(end: JobEnd, earlier: JobEnd | undefined): JobEnd {
+  if (end.type !== "removed" || end.outcome !== undefined || earlier?.type !== "dead") return end;
+  return { ...end, error: `${end.error}. Earlier, it had died of: ${earlier.error}` };
 }

@@ -10,6 +10,7 @@ import { isStreamError } from "../../core/stream-error.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
 import type { QueueMessage } from "../core/message.ts";
 import { hasHeader } from "../core/parent-jobs.ts";
+import type { CallMethod } from "../core/step-methods.ts";
 import { JOB_OPTION_NAMES, toMessageRecord } from "../sending/send-options.ts";
 import { defaultChildIds, mistakeInCall } from "./call-names.ts";
 import { digestOf } from "./child-digests.ts";
@@ -20,7 +21,7 @@ const OPTION_NAMES = ["value", ...JOB_OPTION_NAMES.filter((option) => option !==
 export interface EncodedChildren {
   /** Their values are bytes. */
   readonly jobs: readonly ChildJob[];
-  /** Undefined for an only child, which cannot be taken for another. */
+  /** Undefined for `call`. Its name alone identifies its child, as that of a step identifies its work. */
   readonly digests: readonly string[] | undefined;
 }
 
@@ -39,15 +40,13 @@ export function checkChildList(name: string, jobs: unknown): void {
 }
 
 /** Does the part of the work that a replay needs too. */
-export function encodeChildren(name: string, given: readonly ChildJob[]): EncodedChildren {
+export function encodeChildren(method: CallMethod, name: string, given: readonly ChildJob[]): EncodedChildren {
   const jobs = mapChildren(name, given, (job) => {
     if (typeof job !== "object" || job === null || !("value" in job)) throw invalidInput("it has no value; pass each child as { value }");
     checkOptionNames("a child", job, OPTION_NAMES);
     return { ...job, value: binaryOf(job.value, "the message") ?? encodeJson(job.value) };
   });
-  if (jobs.length === 1) return { jobs, digests: undefined };
-  const bytesOf = (option: unknown): Uint8Array => binaryOf(option, "an option") ?? utf8Encoder.encode(String(option ?? ""));
-  return { jobs, digests: mapChildren(name, jobs, ({ key, id, unique, value }) => digestOf([key, id, unique].map(bytesOf), value)) };
+  return { jobs, digests: method === "call" ? undefined : mapChildren(name, jobs, digestOf) };
 }
 
 export function toChildRecords(
@@ -64,11 +63,6 @@ export function toChildRecords(
     if (link.routes.queue === parentQueue) checkIndependent(record, id, parent);
     return { ...record, headers: [...record.headers, parentHeader] };
   });
-}
-
-export function withId(record: NewRecord, id: string): NewRecord {
-  const idHeader = { name: MESSAGE_HEADERS.messageId, value: utf8Encoder.encode(id) };
-  return { ...record, headers: record.headers.map((header) => (header.name === idHeader.name ? idHeader : header)) };
 }
 
 /** Throws a `PermanentError` if any child is invalid, so that none is sent. */

@@ -93,7 +93,10 @@ export async function findRedriven({ routes }: ChildLink, refs: readonly string[
   return refs.filter((_, index) => isRedriven[index]);
 }
 
-/** A result expires. The parent must not report the old death then, or somebody would have the work done again. */
+/**
+ * A child that has succeeded has no outcome if an SQS task has moved it, or if it has no result and the history has forgotten it. The parent
+ * must not report only the old death then, or somebody would have the work done again.
+ */
 function mayHaveSucceeded(end: JobEnd): boolean {
   return end.type === "result" || (end.type === "removed" && (end.outcome === undefined || end.outcome === "succeeded"));
 }

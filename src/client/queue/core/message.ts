@@ -138,7 +138,7 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     value: Body | Uint8Array,
     options: ChildOptions = {},
   ): Promise<Result> {
-    const ending = this.callEach<Result, Body>(name, queue, [{ ...options, value }]);
+    const ending = this.#steps.callChildren("call", name, queue, [{ ...options, value }]) as Promise<PromiseSettledResult<Result>[]>;
     const result = ending.then(([end]) => (end?.status === "fulfilled" ? end.value : Promise.reject(end?.reason)));
     // Of two calls that are started together and awaited in turn, the second may never be awaited.
     result.catch(() => {});
@@ -147,15 +147,15 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
 
   /**
    * Like `call`, for up to 10,000 children. It sleeps until all have ended, and returns what `Promise.allSettled` would, with a `JobError`
-   * as each `reason`. Every delivery must pass the same list, so compute it in a step if it could change. A list of another length makes
-   * the job a dead letter.
+   * as each `reason`. Every delivery must pass the same children, in any order, or the job becomes a dead letter. A child is recognised by
+   * its `id`, or without one by its value, key and unique name. So compute the list in a step if it could change.
    */
   callEach<Result = unknown, Body = unknown>(
     name: string,
     queue: ChildQueue<Body>,
     jobs: readonly ChildJob<Body>[],
   ): Promise<PromiseSettledResult<Result>[]> {
-    return this.#steps.callEach(name, queue, jobs) as Promise<PromiseSettledResult<Result>[]>;
+    return this.#steps.callChildren("callEach", name, queue, jobs) as Promise<PromiseSettledResult<Result>[]>;
   }
 
   get #steps(): StepMethods {

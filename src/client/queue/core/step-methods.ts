@@ -13,10 +13,12 @@ export type Stored<Value> = unknown extends Value
       ? { [Name in keyof Value]: Stored<Value[Name]> }
       : Value;
 
+export type CallMethod = "call" | "callEach";
+
 export interface StepMethods {
   step(name: string, run: () => unknown): Promise<unknown>;
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown>;
-  callEach(name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown>;
+  callChildren(method: CallMethod, name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown>;
   /** Keeps the job from going to sleep until this call of `message.report` has settled. Resolves or rejects as that call does. */
   trackReport(report: Promise<void>): Promise<void>;
 }

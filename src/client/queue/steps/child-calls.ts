@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - No child is sent before the server has agreed to store a call for that queue, or without room for the record.
- * - The digests of several children are stored before any is sent. So a repeat has the same ids, even if a value has a fresh time in it.
+ * - The digests of several children are stored before any is sent. So a changed list is refused even after a crash.
  * - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only
  *   the children that it finds there.
  * - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
@@ -13,10 +13,10 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
-import { checkCallName, defaultChildIds, mistakeInCall, withSuffix } from "../children/call-names.ts";
-import { pairChildren } from "../children/child-digests.ts";
+import { checkCallName, withSuffix } from "../children/call-names.ts";
+import { changedList, pairChildren } from "../children/child-digests.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";
-import { checkChildList, encodeChildren, toChildRecords, withId } from "../children/child-records.ts";
+import { checkChildList, encodeChildren, toChildRecords } from "../children/child-records.ts";
 import { findIdWindowMs, findRedriven, sendChildren } from "../children/child-requests.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
@@ -25,17 +25,17 @@ import { excuseRejectionsWith } from "../core/excused-rejections.ts";
 import { JobError, trackFinality } from "../core/job-error.ts";
 import { SnoozeError } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
+import type { CallMethod } from "../core/step-methods.ts";
 import type { StepCall } from "./step-call.ts";
 import { noRoomFor, permanentIfRefused } from "./step-checks.ts";
 import type { NewStep, StepLog, StepLogDeps } from "./step-log.ts";
 import { type KnownStep, resultOf, type StepRecords, type StepResult } from "./step-records.ts";
 import { lackOfCalls } from "./step-requests.ts";
-import { changedChildrenWarning, expiredIdsWarning, heldWaitWarning } from "./step-warnings.ts";
+import { expiredIdsWarning, heldWaitWarning } from "./step-warnings.ts";
 
 /** While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time. */
 const UPGRADE_SNOOZE_MS = 5000;
 const CHECKED_QUEUES_MAX = 1000;
-const CHANGED_CALLS_MAX = 1000;
 
 /** The children of a call, in the order of this delivery's list. */
 interface NewChildren {
@@ -43,7 +43,6 @@ interface NewChildren {
   readonly digests: readonly string[] | undefined;
   /** Empty if the call is stored already. */
   readonly records: readonly NewRecord[];
-  readonly haveDefaultIds: readonly boolean[];
 }
 
 export interface ChildCallsDeps extends StepLogDeps {
@@ -52,8 +51,6 @@ export interface ChildCallsDeps extends StepLogDeps {
   readonly routes: QueueRoutes;
   /** What the server has last said about calls to each queue. The worker's deliveries share it. */
   readonly checkedQueues: Map<string, "accepted" | "unavailable">;
-  /** The names of the calls whose changed children the worker has warned of. */
-  readonly changedCalls: Set<string>;
 }
 
 /** What a call shares with the steps and waits of its delivery. `JobSteps` explains the methods. */
@@ -83,16 +80,16 @@ export class ChildCalls {
    * Returns the function that runs the call, and throws any error from there. Like `send`, it encodes the children at once, so that they
    * get the current trace, and the handler may change their values afterwards.
    */
-  prepare(name: string, queue: unknown, jobs: readonly ChildJob[]): (call: StepCall) => Promise<StepResult> {
+  prepare(method: CallMethod, name: string, queue: unknown, jobs: readonly ChildJob[]): (call: StepCall) => Promise<StepResult> {
     const { clock, routes, url } = this.deps;
     try {
       checkCallName(name);
       checkChildList(name, jobs);
       const link = linkOf(name, queue, url);
       const caller = { name, parent: this.host.delivery.message, parentQueue: routes.queue, nowMs: clock.nowMs() };
-      const encoded = encodeChildren(name, jobs);
+      const encoded = encodeChildren(method, name, jobs);
       const records = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, encoded) : [];
-      const children = { count: jobs.length, digests: encoded.digests, records, haveDefaultIds: jobs.map(({ id }) => id === undefined) };
+      const children = { count: jobs.length, digests: encoded.digests, records };
       return (call) => (children.count === 0 ? this.#runEmpty(call) : this.#run(call, link, children));
     } catch (error) {
       return () => Promise.reject(error);
@@ -142,17 +139,10 @@ export class ChildCalls {
 
   /** Returns the index that each child has in the call's records. Throws if those are of another list. */
   #storedIndexesOf(name: string, { count, digests }: NewChildren): readonly number[] {
-    const { changedCalls } = this.deps;
     this.#requireSameCount(name, count);
     const stored = this.host.records.children.digestsOf(name);
     if (stored === undefined || digests === undefined) return Array.from({ length: count }, (_, index) => index);
-    const { indexes, isAssumed } = pairChildren(name, stored, digests);
-    if (isAssumed && !changedCalls.has(name)) {
-      if (changedCalls.size >= CHANGED_CALLS_MAX) changedCalls.clear();
-      changedCalls.add(name);
-      this.host.delivery.warn(changedChildrenWarning(name));
-    }
-    return indexes;
+    return pairChildren(name, stored, digests);
   }
 
   /** The handler matches results to its list by index, so with another list it would take one child's result for another's. */
@@ -164,7 +154,7 @@ export class ChildCalls {
     const listed = records.children.refsOf(name) ?? records.children.digestsOf(name);
     const earlierCount = listed?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
     if (earlierCount === count) return;
-    throw mistakeInCall(name, `has ${count} children, but an earlier delivery has sent ${earlierCount}; compute the list in a step`);
+    throw changedList(name, `has ${count} children, but an earlier delivery began to send ${earlierCount}; compute the list in a step`);
   }
 
   async #start(call: StepCall, link: ChildLink, children: NewChildren): Promise<void> {
@@ -235,9 +225,9 @@ export class ChildCalls {
     };
     if (!isWanted()) return;
     if (records.children.digestsOf(name) !== undefined) await this.#warnIfIdsHaveExpired(name, link);
-    else if (children.digests !== undefined) await this.#storeDigests(call, link, children.digests);
-    const digests = records.children.digestsOf(name);
-    const ordered = this.#asFirstSent(name, children);
+    else if (children.digests !== undefined && children.count > 1) await this.#storeDigests(call, link, children.digests);
+    const digests = records.children.digestsOf(name) ?? children.digests;
+    const ordered = this.#inStoredOrder(name, children);
     const { refs, indexes, failure } = await sendChildren(link, ordered, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));
     if (refs.length === children.count && (await store(this.#recordOf(name, link, refs, digests))) === null) {
@@ -270,17 +260,10 @@ export class ChildCalls {
     if (windowMs !== null && ageMs >= windowMs) delivery.warn(expiredIdsWarning(name, link.routes.queue, ageMs, windowMs));
   }
 
-  /** Returns the records in the order, and with the default ids, that the stored digests give them. */
-  #asFirstSent(name: string, children: NewChildren): NewRecord[] {
-    const { delivery, records } = this.host;
+  #inStoredOrder(name: string, children: NewChildren): NewRecord[] {
     const storedIndexes = this.#storedIndexesOf(name, children);
-    const defaultIds = defaultChildIds(delivery.message.firstRef, name, records.children.digestsOf(name));
     const ordered = [...children.records];
-    for (const [position, record] of children.records.entries()) {
-      const index = storedIndexes[position] ?? position;
-      const id = children.haveDefaultIds[position] ? defaultIds[index] : undefined;
-      ordered[index] = id === undefined ? record : withId(record, id);
-    }
+    for (const [position, record] of children.records.entries()) ordered[storedIndexes[position] ?? position] = record;
     return ordered;
   }
 

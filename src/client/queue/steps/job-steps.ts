@@ -23,7 +23,7 @@ import type { Delivery } from "../core/delivery.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { excuseRejectionsWith } from "../core/excused-rejections.ts";
 import { QueueMessage, SnoozeError } from "../core/message.ts";
-import type { StepMethods } from "../core/step-methods.ts";
+import type { CallMethod, StepMethods } from "../core/step-methods.ts";
 import { ChildCalls, type ChildCallsDeps } from "./child-calls.ts";
 import { FailedSteps } from "./failed-step.ts";
 import { ParkedWaits } from "./parked-waits.ts";
@@ -149,7 +149,7 @@ export class JobSteps implements StepMethods {
     });
   }
 
-  callEach(name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown> {
+  callChildren(method: CallMethod, name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown> {
     this.#childCalls ??= new ChildCalls(this.deps, {
       delivery: this.delivery,
       log: this.#log,
@@ -163,7 +163,7 @@ export class JobSteps implements StepMethods {
       park: (call) => this.#park(call, this.#log.serverNowMs + STEP_WAIT_MS_MAX),
     });
     const running = this.#order.isIdle ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
-    const run = this.#childCalls.prepare(name, queue, jobs);
+    const run = this.#childCalls.prepare(method, name, queue, jobs);
     const call = this.#newCall(name);
     call.hasChildren = true;
     this.#undecidedCalls.add(call);

@@ -49,11 +49,6 @@ function listOf(names: readonly string[]): string {
   return otherCount > 0 ? `${shown.join(", ")} and ${otherCount} more` : shown.join(", ");
 }
 
-export function changedChildrenWarning(name: string): string {
-  const problem = `the call ${JSON.stringify(name)} has children that differ from those that were sent, so it matches their results by position`;
-  return `${problem}; that is right only if they stand for the same work in the same order, so compute the list in a step`;
-}
-
 export function expiredIdsWarning(name: string, queue: string, ageMs: number, windowMs: number): string {
   const problem = `the children of the call ${JSON.stringify(name)} may run twice, because a delivery began to send them ${Math.ceil(ageMs)} ms ago`;
   return `${problem}, and the queue ${JSON.stringify(queue)} remembers ids for ${windowMs} ms; raise deduplicationMs there`;

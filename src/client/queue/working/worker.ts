@@ -308,7 +308,6 @@ export class QueueWorker implements WorkerLoop {
       stepValues: new StepValues(),
       url: this.#transport.base,
       checkedQueues: new Map(),
-      changedCalls: new Set(),
     };
     this.#attemptDepsByQueue.set(routes, deps);
     return deps;

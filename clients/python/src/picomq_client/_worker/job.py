@@ -193,7 +193,7 @@ class Job(Record[Body_co]):
         options = NewJob(
             None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max
         )
-        ends = calling.call_children(self._open_steps(), name, self._encoder(name, queue, [value], options))
+        ends = calling.call_children(self._open_steps(), name, self._encoder(name, queue, [value], options, is_list=False))
         return calling.only_result(ends)
 
     async def call_async(
@@ -214,7 +214,7 @@ class Job(Record[Body_co]):
         options = NewJob(
             None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max
         )
-        ends = await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, [value], options))
+        ends = await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, [value], options, is_list=False))
         return calling.only_result(ends)
 
     def call_each(
@@ -231,14 +231,15 @@ class Job(Record[Body_co]):
     ) -> list[Any | JobError]:
         """Like `call`, for up to 10,000 children. It sleeps until all have ended.
 
-        The values and options are those of `Queue.send_many`. Every delivery must pass the same values, so compute them in a step if they
-        could change. Another number of them makes the job a dead letter.
+        The values and options are those of `Queue.send_many`. Every delivery must pass the same children, in any order, or the job
+        becomes a dead letter. A child is recognised by the `id` of its `NewJob`, or without one by its value, key and unique name. So
+        compute the values in a step if they could change.
 
         Returns:
             Each child's result or `JobError`, in order, as `asyncio.gather` does with `return_exceptions=True`.
         """
         options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
-        return calling.call_children(self._open_steps(), name, self._encoder(name, queue, values, options))
+        return calling.call_children(self._open_steps(), name, self._encoder(name, queue, values, options, is_list=True))
 
     async def call_each_async(
         self,
@@ -254,8 +255,10 @@ class Job(Record[Body_co]):
     ) -> list[Any | JobError]:
         """Like `call_each`, for an `async def` handler."""
         options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
-        return await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, values, options))
+        return await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, values, options, is_list=True))
 
-    def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob) -> Callable[[], NewChildren]:
+    def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_list: bool) -> Callable[[], NewChildren]:
         parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), self.key if self._is_ordered else None)
-        return lambda: encode_children(parent, name, queue, values, options, is_stored=self._open_steps().has_stored_call(name))
+        return lambda: encode_children(
+            parent, name, queue, values, options, is_list=is_list, is_stored=self._open_steps().has_stored_call(name)
+        )

@@ -25,8 +25,6 @@ class Routes:
         self.retries = retries
         #: What the server has last said about calls from this queue to each other one.
         self.checked_queues: dict[str, Literal["accepted", "unavailable"]] = {}
-        #: The names of the calls whose changed children the worker has warned of.
-        self.changed_calls: set[str] = set()
         self._path = queue_path(queue)
 
     def receive(self, request: Document) -> Document:

@@ -85,7 +85,11 @@ class CallRecords:
 
     def ends_of(self, name: str) -> list[tuple[str, Document]]:
         """Returns the reference and the latest end of each child that has one, in the order of the children."""
-        ends_by_ref = {listed.refs[index]: end for listed in self._rounds_of(name) for index, end in listed.ends_by_index.items()}
+        ends_by_ref: dict[str, Document] = {}
+        for listed in self._rounds_of(name):
+            for index, end in listed.ends_by_index.items():
+                ref = listed.refs[index]
+                ends_by_ref[ref] = _with_earlier_death(end, ends_by_ref.get(ref))
         return [(ref, ends_by_ref[ref]) for ref in self.refs_of(name) if ref in ends_by_ref]
 
     def _rounds_of(self, name: str) -> list[_Round]:
@@ -95,3 +99,10 @@ class CallRecords:
             rounds.append(listed)
             listed = self._rounds.get(with_suffix(name, "redriven", len(rounds)))
         return rounds
+
+
+def _with_earlier_death(end: Document, earlier: Document | None) -> Document:
+    """An end without an outcome may only mean that the child's letter was purged. Its death is then still why there is no result."""
+    if end["type"] != "removed" or "outcome" in end or earlier is None or earlier["type"] != "dead":
+        return end
+    return {**end, "error": f"{end['error']}. Earlier, it had died of: {earlier['error']}"}

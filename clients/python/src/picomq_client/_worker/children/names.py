@@ -25,12 +25,12 @@ def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -
 
 
 def default_child_ids(parent_ref: str, name: str, digests: Sequence[str]) -> list[str]:
-    """Each id ends in the number of earlier children with the same digest. An only child has no digest.
+    """Each id ends in the number of earlier children with the same digest. The id of an only child has no digest.
 
     With the child's index instead, a list that has changed since a restore lost its records would have its new children dropped as
     duplicates of others.
     """
-    if not digests:
+    if len(digests) <= 1:
         return [f"{parent_ref} {name} 0"]
     ids = []
     counts_by_digest: Counter[str] = Counter()

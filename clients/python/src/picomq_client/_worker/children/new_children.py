@@ -43,7 +43,7 @@ class NewChildren:
     #: Empty if the call is stored already.
     unsent: list[NewChild]
     parent_ref: str
-    #: Empty for an only child, which cannot be taken for another.
+    #: Empty for `call`. Its name alone identifies its child, as that of a step identifies its work.
     digests: list[str]
 
     def to_records(self, name: str, stored_indexes: Sequence[int], stored_digests: Sequence[str]) -> list[bytes]:
@@ -53,7 +53,9 @@ class NewChildren:
         return [by_index[index].to_record(default_id) for index, default_id in enumerate(default_ids)]
 
 
-def encode_children(parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_stored: bool) -> NewChildren:
+def encode_children(
+    parent: Parent, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_list: bool, is_stored: bool
+) -> NewChildren:
     """Raises `PermanentError` if any child is invalid, so that none is sent."""
     check_call_name(name)
     if not isinstance(queue, QueueBase):
@@ -68,8 +70,8 @@ def encode_children(parent: Parent, name: str, queue: object, values: Iterable[o
     digests = []
     for index, (job, body) in enumerate(listed):
         try:
-            if len(listed) > 1:
-                digests.append(digest_of([job.key, job.id, job.unique], body))
+            if is_list:
+                digests.append(digest_of(job, body))
             if not is_stored:
                 unsent.append(_checked_child(parent, queue, job, body))
         except (TypeError, ValueError) as error:

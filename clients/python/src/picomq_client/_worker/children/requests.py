@@ -80,5 +80,6 @@ def _is_redriven(queue: QueueBase, ref: str) -> bool:
         raise
     if end is None or end["type"] == "result":
         return True
-    # A result expires. The parent must not report the old death then, or somebody would have the work done again.
+    # A child that has succeeded has no outcome if an SQS task has moved it, or if it has no result and the history has forgotten it.
+    # The parent must not report only the old death then, or somebody would have the work done again.
     return end["type"] == "removed" and end.get("outcome") in (None, "succeeded")

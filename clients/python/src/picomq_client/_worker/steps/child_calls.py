@@ -4,7 +4,7 @@ It runs on threads of its own, so that a caller that is cancelled cannot interru
 
 Invariants:
 - No child is sent before the server has agreed to store a call for that queue.
-- The digests of several children are stored before any is sent. So a repeat has the same ids, even if a value has a fresh time in it.
+- The digests of several children are stored before any is sent. So a changed list is refused even after a crash.
 - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only the
   children that it finds there.
 - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
@@ -22,9 +22,9 @@ from typing import Literal
 from ..._concurrency.threads import start_in_thread
 from ..._errors import JobError, PermanentError, PicoError, Snooze
 from ..._json import Document, encode_json
-from ..children.digests import pair_children
+from ..children.digests import changed_list, pair_children
 from ..children.final_deaths import track_finality
-from ..children.names import mistake_in_call, with_suffix
+from ..children.names import with_suffix
 from ..children.requests import find_id_window, find_redriven, send_children
 from ..leases import Lease
 from ..routes import Routes
@@ -35,7 +35,6 @@ from .log import StepLog
 #: While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time.
 UPGRADE_SNOOZE_SECONDS = 5
 CHECKED_QUEUES_MAX = 1000
-CHANGED_CALLS_MAX = 1000
 
 
 class ChildCalls:
@@ -54,7 +53,6 @@ class ChildCalls:
         #: The names of the calls that have a thread. Each may add a record.
         self.busy_names: set[str] = set()
         self._checked_queues = routes.checked_queues
-        self._changed_calls = routes.changed_calls
         self._errors_by_name: dict[str, list[JobError]] = {}
         self._lease = lease
         self._log = log
@@ -77,13 +75,7 @@ class ChildCalls:
         stored = self._records.children.digests_of(call.name)
         if not stored or not call.children.digests or stored == call.children.digests:
             return range(call.children.count)
-        pairing = pair_children(call.name, stored, call.children.digests)
-        if pairing.is_assumed and call.name not in self._changed_calls:
-            if len(self._changed_calls) >= CHANGED_CALLS_MAX:
-                self._changed_calls.clear()
-            self._changed_calls.add(call.name)
-            self._lease.warn(warnings.changed_children(self._lease.ref, call.name))
-        return pairing.indexes
+        return pair_children(call.name, stored, call.children.digests)
 
     def _require_same_count(self, call: ChildCall) -> None:
         """The handler matches results to its list by index, so with another list it would take one child's result for another's."""
@@ -96,8 +88,8 @@ class ChildCalls:
         else:
             earlier_count = max(count, max(self._records.children.sent_refs_of(call.name), default=-1) + 1)
         if earlier_count != count:
-            problem = f"has {count} children, but an earlier delivery has sent {earlier_count}"
-            raise mistake_in_call(call.name, f"{problem}; compute the list in a step")
+            problem = f"has {count} children, but an earlier delivery began to send {earlier_count}"
+            raise changed_list(call.name, f"{problem}; compute the list in a step")
 
     def results_of(self, call: ChildCall) -> list[object]:
         ends = self._records.children.ends_of(call.name)
@@ -167,10 +159,10 @@ class ChildCalls:
         with self._lock:
             if not self._is_wanted(call) or not self._store_digests(call):
                 return
-            digests = self._records.children.digests_of(call.name)
+            digests = self._records.children.digests_of(call.name) or call.children.digests
             stored_indexes = self._stored_indexes_of(call)
             earlier_refs = dict(self._records.children.sent_refs_of(call.name))
-        records = call.children.to_records(call.name, stored_indexes, digests or call.children.digests)
+        records = call.children.to_records(call.name, stored_indexes, digests)
         sent = send_children(call.children.queue, records, earlier_refs, lambda: self._is_still_wanted(call))
         indexes = sorted(sent.refs_by_index)
         refs = [sent.refs_by_index[index] for index in indexes]
@@ -188,7 +180,7 @@ class ChildCalls:
 
     def _store_digests(self, call: ChildCall) -> bool:
         """Returns whether the sends may begin."""
-        if not call.children.digests or self._records.children.digests_of(call.name):
+        if call.children.count == 1 or self._records.children.digests_of(call.name):
             return True
         if not self._store(call, with_suffix(call.name, "partial", 0), [], call.children.digests):
             return False

@@ -116,11 +116,6 @@ def _list_of(names: list[str]) -> str:
     return f"{shown} and {len(names) - NAMES_SHOWN_MAX} more" if len(names) > NAMES_SHOWN_MAX else shown
 
 
-def changed_children(ref: str, name: str) -> str:
-    problem = f"job {ref} has changed children of its call {name!r} since they were sent, so it matches their results by position"
-    return f"{problem}; that is right only if they stand for the same work in the same order, so compute the list in a step"
-
-
 def expired_ids(ref: str, name: str, queue: str, age: float, window: float) -> str:
     problem = f"the children of the call {name!r} of job {ref} may run twice, because a delivery began to send them {age:.0f} s ago"
     return f"{problem}, and the queue {queue!r} remembers ids for {window:g} s; raise its deduplication"
