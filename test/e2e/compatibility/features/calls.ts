@@ -1,108 +1,206 @@
-/** Child jobs. One parent has a call that has ended, and one that is half done. Another parent waits for its only child. */
+/**
+ * Child jobs. The client runs the parents, so the recording has its records, digests and default ids, and a later client must recognise them.
+ *
+ * | parent | is recorded |
+ * | --- | --- |
+ * | `redriven` | dead, with a round for one redriven child. Another has been redriven since, and its queue keeps the result |
+ * | `open` | asleep, with one result. Its other child is a duplicate of a job that still runs |
+ * | `plain` | asleep in a `call`, whose child still runs |
+ * | `interrupted` | dead, with a partial call that lacks the child in the middle |
+ * | `unlisted` | dead, with only the digests, although its children have arrived |
+ */
 import { expect } from "bun:test";
+import { type ChildJob, PicoClient, type PicoQueue, type QueueMessage } from "../../../../src/client/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { WAIT_MS_MAX } from "../checkout.ts";
-import { call, type FixtureNode } from "../fixture/node.ts";
+import { DAY_MS } from "../fixture/clock.ts";
+import { call, type FixtureNode, statusOf } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
-import { LEASE_MS, queueUrl, receiveAtLeast, receiveOne, settle, snapshotQueue, succeed } from "./queues.ts";
-import { type Delivery, snooze, startJob } from "./steps.ts";
+import { LEASE_MS, queueUrl, receiveAtLeast, receiveOne, settle, snapshotQueue, succeed, waitForDeadLetters } from "./queues.ts";
+import type { Delivery } from "./steps.ts";
 
-const ENDS = [
-  { name: "ended", value: { index: 0, end: { type: "dead", error: "hopeless" } } },
-  { name: "ended", value: { index: 1, end: { type: "removed", outcome: "cancelled" } } },
-  { name: "open", value: { index: 0, end: { type: "result", value: "früh" } } },
-  { name: "open", value: { index: 1, end: { type: "result", value: "late" } } },
-];
+const LISTS = {
+  redriven: [{ value: "first" }, { value: "second" }, { value: "cancelled" }],
+  open: [{ value: "früh" }, { value: "duplicate", id: "shared" }],
+  interrupted: [{ value: "named", key: "k", unique: "ü" }, { value: "refused" }, { value: "own", id: "ä" }],
+  unlisted: [{ value: "twin" }, { value: "twin" }],
+} satisfies Record<string, ChildJob<string>[]>;
 
-interface StepPage {
-  readonly next: number;
-  readonly steps: readonly { readonly type: string }[];
+const INTERRUPTED_DIGESTS = ["03f0cba83c70", "58a3dc63cd11", "4f155a5db061"];
+
+type Parent = keyof typeof LISTS | "plain";
+
+interface Held {
+  readonly parents: Record<Parent, string>;
+  readonly original: Delivery;
+  readonly plainChildRef: string;
+  readonly redrivenChildRef: string;
+  /** The output of a child that has succeeded at once. */
+  readonly ordinaryOutput: string;
 }
 
-function readSteps(node: FixtureNode, name: string, { ref }: Delivery): Promise<StepPage> {
-  return call<StepPage>("GET", `${queueUrl(node, name)}/messages/${ref}/steps`);
+/** Fails the sends of `interrupted` before they arrive, and those of `unlisted` afterwards. */
+async function fetchWithFailingSends(url: string, request: RequestInit): Promise<Response> {
+  const body = url.includes("?queue=") ? await new Response(request.body).text() : "";
+  if (body.includes('"refused"')) return Response.json({ error: "schema_violation", message: "refused" }, { status: 400 });
+  const response = await fetch(url, request);
+  if (!body.includes('"twin"')) return response;
+  await response.bytes();
+  return Response.json({ error: "permission_denied", message: "lost" }, { status: 403 });
 }
 
-async function startChild(url: string, parent: Delivery, id: string): Promise<Delivery> {
-  await call("POST", `${url}/messages`, { body: id, id, output: true, headers: [{ name: "pico-parent", value: parent.ref }] });
-  const { ref, receipt } = await receiveOne(url);
-  return { ref, receipt };
+class Family {
+  readonly parents: PicoQueue<Parent>;
+  readonly children: PicoQueue<string>;
+  readonly childrenUrl: string;
+
+  constructor(
+    node: FixtureNode,
+    name: string,
+    private readonly phase: "write" | "resume",
+  ) {
+    const client = new PicoClient({ url: node.pico, seams: phase === "write" ? { fetch: fetchWithFailingSends } : {} });
+    this.parents = client.queue(name);
+    this.children = client.queue(`${name}-children`);
+    this.childrenUrl = queueUrl(node, this.children.name);
+  }
+
+  /** A resumed parent reverses its list, so that only the digests lead to the right results. */
+  async handle(message: QueueMessage<Parent>): Promise<unknown> {
+    const parent = message.json();
+    if (parent === "plain") return message.call("only", this.children, "only");
+    const ends = await message.callEach("each", this.children, this.phase === "write" ? LISTS[parent] : LISTS[parent].toReversed());
+    return ends.map((end) => {
+      if (end.status === "fulfilled") return end.value;
+      if (end.reason.reason === "dead") throw end.reason;
+      return end.reason.outcome;
+    });
+  }
+
+  async start(parent: Parent, state: "delayed" | "dead"): Promise<string> {
+    const ref = await this.parents.send(parent, { output: true });
+    await this.runUntil(ref, state);
+    return ref;
+  }
+
+  async runUntil(ref: string, state: "delayed" | "dead"): Promise<void> {
+    const job = this.parents.job(ref);
+    const stop = new AbortController();
+    const working = this.parents.work((message) => this.handle(message), { signal: stop.signal, sleepAfterMs: 0, onError() {} });
+    const reaching = eventually(`the parent is ${state}`, async () => (await job.describe()).state === state, WAIT_MS_MAX);
+    await Promise.all([working, reaching.finally(() => stop.abort())]);
+  }
+
+  async callsOf(ref: string): Promise<object[]> {
+    return (await this.parents.job(ref).steps({ calls: true })).filter(({ type }) => type === "call");
+  }
+
+  async redriveChild(ref: string, result: string): Promise<void> {
+    await this.children.job(ref).retry();
+    for (const child of await receiveAtLeast(this.childrenUrl, 1)) await succeed(this.childrenUrl, child, result);
+  }
 }
 
-async function storeCall(
-  node: FixtureNode,
-  name: string,
-  parent: Delivery,
-  callName: string,
-  children: readonly Delivery[],
-): Promise<void> {
-  const refs = children.map(({ ref }) => ref);
-  const digests = refs.map((_, index) => String(index).repeat(12));
-  const step = { type: "call", name: callName, value: { queue: `${name}-children`, refs, digests } };
-  const request = { receipt: parent.receipt, from: (await readSteps(node, name, parent)).next, step };
-  expect(await call("POST", `${queueUrl(node, name)}/messages/${parent.ref}/steps`, request)).toMatchObject({ stored: true });
+async function writeRedriven(family: Family): Promise<{ parent: string; redrivenChildRef: string }> {
+  const parent = await family.start("redriven", "delayed");
+  const [first, second, cancelled] = await receiveAtLeast(family.childrenUrl, 3);
+  await settle(family.childrenUrl, { reject: [first, second].map(({ receipt }) => ({ receipt, error: "hopeless" })) });
+  await family.children.job(cancelled.ref).cancel();
+  await family.runUntil(parent, "dead");
+  await family.redriveChild(first.ref, "first");
+  await family.parents.job(parent).retry();
+  await family.runUntil(parent, "dead");
+  await family.redriveChild(second.ref, "second");
+  expect(await family.callsOf(parent)).toMatchObject([{ name: "each (partial 0)" }, { name: "each" }, { name: "each (redriven 1)" }]);
+  return { parent, redrivenChildRef: second.ref };
 }
 
-/** Waits until the parent has the first `count` of `ENDS`. */
-async function expectEnds(node: FixtureNode, name: string, parent: Delivery, count: number): Promise<void> {
-  const readEnds = async (): Promise<object[]> => (await readSteps(node, name, parent)).steps.filter(({ type }) => type === "ended");
-  await eventually(`the parent has ${count} ends`, async () => (await readEnds()).length >= count, WAIT_MS_MAX);
-  expect(await readEnds()).toMatchObject(ENDS.slice(0, count));
+async function writeOpen(family: Family): Promise<{ parent: string; original: Delivery; ordinaryOutput: string }> {
+  const { childrenUrl } = family;
+  await family.children.send("original", { id: "shared", output: true });
+  const { ref, receipt } = await receiveOne(childrenUrl);
+  const parent = await family.start("open", "delayed");
+  const early = await receiveOne(childrenUrl);
+  const { stream } = await call<{ stream: string }>("PUT", `${childrenUrl}/messages/${early.ref}/output`);
+  await succeed(childrenUrl, early, "früh");
+  await eventually(
+    "the parent has one result",
+    async () => (await family.parents.job(parent).describe()).children?.succeeded === 1,
+    WAIT_MS_MAX,
+  );
+  return { parent, original: { ref, receipt }, ordinaryOutput: stream };
 }
 
-/** Workers hold the receipts of the two children that still run. */
-export const childJobs: Feature<Record<"parent" | "late" | "otherParent" | "onlyChild", Delivery>> = {
+export const childJobs: Feature<Held> = {
   async write(node, name) {
-    const url = queueUrl(node, name);
-    const childrenUrl = queueUrl(node, `${name}-children`);
-    for (const each of [url, childrenUrl]) await call("PUT", each, { leaseMs: LEASE_MS });
-    const parent = await startJob(url, "parent", []);
-    const dead = await startChild(childrenUrl, parent, "dead");
-    const cancelled = await startChild(childrenUrl, parent, "cancelled");
-    await storeCall(node, name, parent, "ended", [dead, cancelled]);
-    await snooze(url, parent.receipt);
-    await settle(childrenUrl, { reject: [{ receipt: dead.receipt, error: "hopeless" }] });
-    await expectEnds(node, name, parent, 1);
-    await call("DELETE", `${childrenUrl}/messages/${cancelled.ref}`);
+    const family = new Family(node, name, "write");
+    for (const queue of [family.parents, family.children])
+      await queue.create({ leaseMs: LEASE_MS, attemptsMax: 1, deduplicationMs: DAY_MS });
+    const { parent: redriven, redrivenChildRef } = await writeRedriven(family);
+    const { parent: open, original, ordinaryOutput } = await writeOpen(family);
+    const plain = await family.start("plain", "delayed");
+    const { ref: plainChildRef } = await receiveOne(family.childrenUrl);
 
-    const early = await startChild(childrenUrl, parent, "early");
-    const late = await startChild(childrenUrl, parent, "late");
-    for (const woken of await receiveAtLeast(url, 1)) {
-      await storeCall(node, name, woken, "open", [early, late]);
-      await snooze(url, woken.receipt);
-    }
-    await succeed(childrenUrl, early, "früh");
-    await expectEnds(node, name, parent, 3);
+    const interrupted = await family.start("interrupted", "dead");
+    expect(await family.callsOf(interrupted)).toMatchObject([
+      { name: "each (partial 0)", value: { digests: INTERRUPTED_DIGESTS, refs: [] } },
+      { name: "each (partial 2)", value: { digests: INTERRUPTED_DIGESTS, indexes: [0, 2] } },
+    ]);
+    const unlisted = await family.start("unlisted", "dead");
+    expect(await family.callsOf(unlisted)).toMatchObject([{ name: "each (partial 0)" }]);
+    await eventually("four children have arrived", async () => (await family.children.describe()).ready === 4, WAIT_MS_MAX);
+    await waitForDeadLetters(queueUrl(node, name), 3);
 
-    // The children's queue stores the parent of a redriven child, to keep that child's result.
-    await call("POST", `${childrenUrl}/redrive`);
-    for (const redriven of await receiveAtLeast(childrenUrl, 1)) await succeed(childrenUrl, redriven, "redriven");
-
-    const otherParent = await startJob(url, "other parent", []);
-    const onlyChild = await startChild(childrenUrl, otherParent, "only");
-    await storeCall(node, name, otherParent, "open", [onlyChild]);
-    await snooze(url, otherParent.receipt);
-    return { parent, late, otherParent, onlyChild };
+    const parents = { redriven, open, plain, interrupted, unlisted };
+    return { parents, original, plainChildRef, redrivenChildRef, ordinaryOutput };
   },
 
   async condense(node, name) {
     for (const queue of [name, `${name}-children`]) await snapshotQueue(node, queue);
   },
 
-  read(node, name, { parent, otherParent }) {
-    return Promise.all([parent, otherParent].map((each) => readSteps(node, name, each)));
+  read(node, name, { parents }) {
+    return Promise.all(Object.values(parents).map((ref) => call("GET", `${queueUrl(node, name)}/messages/${ref}/steps`)));
   },
 
-  async resume(node, name, { parent, late, otherParent, onlyChild }) {
-    const url = queueUrl(node, name);
-    const childrenUrl = queueUrl(node, `${name}-children`);
-    await call("DELETE", `${url}/messages/${otherParent.ref}`);
-    const isCancelled = async (): Promise<boolean> =>
-      (await call<{ outcome?: string }>("GET", `${childrenUrl}/messages/${onlyChild.ref}`)).outcome === "cancelled";
+  async resume(node, name, { parents, original, plainChildRef }) {
+    const family = new Family(node, name, "resume");
+    await family.parents.job(parents.plain).cancel();
+    const isCancelled = async (): Promise<boolean> => (await family.children.job(plainChildRef).describe()).outcome === "cancelled";
     await eventually("the child is cancelled with its parent", isCancelled, WAIT_MS_MAX);
 
-    await succeed(childrenUrl, late, "late");
-    expect(await receiveAtLeast(url, 1)).toMatchObject([{ ref: parent.ref }]);
-    await expectEnds(node, name, parent, 4);
+    await succeed(family.childrenUrl, original, "original");
+    await family.parents.redrive();
+    const ran: string[] = [];
+    const runChild = (child: QueueMessage<string>): string => {
+      ran.push(child.json());
+      return child.json();
+    };
+    const stop = new AbortController();
+    const refs = [parents.redriven, parents.open, parents.interrupted, parents.unlisted];
+    const [results] = await Promise.all([
+      Promise.all(refs.map((ref) => family.parents.job(ref).result())).finally(() => stop.abort()),
+      family.parents.work((message) => family.handle(message), { signal: stop.signal }),
+      family.children.work(runChild, { signal: stop.signal }),
+    ]);
+    expect(results).toEqual([
+      ["cancelled", "second", "first"],
+      ["original", "früh"],
+      ["own", "refused", "named"],
+      ["twin", "twin"],
+    ]);
+    expect(ran.sort()).toEqual(["named", "own", "refused", "twin", "twin"]);
+  },
+
+  async afterYears(node, name, { redrivenChildRef, ordinaryOutput }) {
+    // The outputs in the WAL start their TTL again when the node is recovered.
+    if (name.endsWith("-uploaded")) {
+      await eventually(
+        "an ordinary output has expired",
+        async () => (await statusOf("HEAD", node.pico + ordinaryOutput)) === 404,
+        WAIT_MS_MAX,
+      );
+    }
+    expect(await new Family(node, name, "resume").children.job(redrivenChildRef).result()).toBe("second");
   },
 };
