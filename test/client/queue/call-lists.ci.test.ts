@@ -108,6 +108,13 @@ describe("after a crash between the sends and the call", () => {
     expect(await scene.waitingChildren()).toHaveLength(2);
   });
 
+  test("another only child is refused", async () => {
+    await using scene = await CallScene.withParent();
+    await crash(scene, jobsOf("a"));
+    expect(await scene.deliver(calling(scene, jobsOf("b")))).toBe("dead");
+    expect(scene.errors).toEqual([expect.stringContaining("compute the list in a step")]);
+  });
+
   test("the worker warns if the children's ids have expired", async () => {
     await using scene = await CallScene.withParent({}, {}, { deduplicationMs: 0 });
     await crash(scene, jobsOf(..."ab"));

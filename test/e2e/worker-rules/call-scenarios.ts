@@ -71,18 +71,18 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
   {
     name: "call: the digest of a child with an id has only that id",
     handler: [callLists([childWith(1, { id: "ä", key: "k", unique: "u" })]), { do: "note the digests" }],
-    expected: { job: "succeeded", notes: "[done], each 4f155a5db061" },
+    expected: { job: "succeeded", notes: "[done], each (partial 0) 4f155a5db061, each 4f155a5db061" },
   },
   {
     name: "call: the digest of any other child has its key, its unique name and its JSON",
     handler: [callLists([childWith(ORDINARY_JSON, { key: "k", unique: "ü" })]), { do: "note the digests" }],
-    expected: { job: "succeeded", notes: "[done], each 70978bebad9f" },
+    expected: { job: "succeeded", notes: "[done], each (partial 0) 70978bebad9f, each 70978bebad9f" },
   },
   { name: "call: a plain call has no digest", handler: [BILL, { do: "note the digests" }], expected: { notes: "done, bill" } },
   {
-    name: "call: the default id of an only child has no digest",
-    handler: [callLists([{ value: [{ do: "note the id" }] }])],
-    expected: { job: "succeeded", notes: "PARENT each 0, [done]" },
+    name: "call: the default id of a plain call has no digest",
+    handler: [{ ...BILL, handler: [{ do: "note the id" }] }],
+    expected: { job: "succeeded", notes: "PARENT bill 0, done" },
   },
   { name: "call: too many children", handler: [callEach(10_001)], expected: refused("the limit is 10000") },
   { name: "call: a name that is too long", handler: [{ ...BILL, name: "😀".repeat(121) }], expected: refused("use at most 240") },

@@ -3,7 +3,7 @@
  * job, so none of these may change.
  *
  * - `resize` lists all children.
- * - `resize (partial 0)` comes before the first send, if there are several children. It has only their digests, which fix their ids.
+ * - `resize (partial 0)` comes before the first send of a list. It has only the digests of the children, which fix their ids.
  * - `resize (partial 17)` follows that if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
  * - `resize (redriven 1)` comes last, and lists the dead children that have been redriven.
  */
@@ -27,10 +27,10 @@ export function parseSuffix(recordName: string): { readonly name: string; readon
 
 /**
  * Each id ends in the number of earlier children with the same digest. With the child's index instead, a list that has changed since a
- * restore lost its records would have its new children dropped as duplicates of others. The id of an only child has no digest.
+ * restore lost its records would have its new children dropped as duplicates of others. A plain call has no digest.
  */
 export function defaultChildIds(parentRef: string, name: string, digests: readonly string[] | undefined): string[] {
-  if (digests === undefined || digests.length === 1) return [`${parentRef} ${name} 0`];
+  if (digests === undefined) return [`${parentRef} ${name} 0`];
   const countsByDigest = new Map<string, number>();
   return digests.map((digest) => {
     const rank = countsByDigest.get(digest) ?? 0;

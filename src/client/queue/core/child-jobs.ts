@@ -6,7 +6,7 @@ import type { JobOptions } from "./job-options.ts";
 export interface ChildOptions extends JobOptions {
   /**
    * The child is dropped if a job with this id was sent within the queue's `deduplicationMs`, and shares that job's end. The default is
-   * made from the parent's `firstRef`, the call's name and, among several children, a digest of this one. So a repeat is dropped.
+   * made from the parent's `firstRef`, the call's name and, in `callEach`, a digest of the child. So a repeat is dropped.
    * In later deliveries, `callEach` recognises a child that was given an id by that alone.
    */
   readonly id?: string;

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - No child is sent before the server has agreed to store a call for that queue, or without room for the record.
- * - The digests of several children are stored before any is sent. So a changed list is refused even after a crash.
+ * - The digests of a list are stored before any child is sent. So a changed list is refused even after a crash.
  * - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only
  *   the children that it finds there.
  * - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
@@ -225,8 +225,8 @@ export class ChildCalls {
     };
     if (!isWanted()) return;
     if (records.children.digestsOf(name) !== undefined) await this.#warnIfIdsHaveExpired(name, link);
-    else if (children.digests !== undefined && children.count > 1) await this.#storeDigests(call, link, children.digests);
-    const digests = records.children.digestsOf(name) ?? children.digests;
+    else if (children.digests !== undefined) await this.#storeDigests(call, link, children.digests);
+    const digests = records.children.digestsOf(name);
     const ordered = this.#inStoredOrder(name, children);
     const { refs, indexes, failure } = await sendChildren(link, ordered, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));

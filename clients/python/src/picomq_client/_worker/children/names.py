@@ -1,7 +1,7 @@
 """The names of a call's records, and the default ids of its children. They must equal those of the TypeScript client.
 
 - `resize` lists all children.
-- `resize (partial 0)` comes before the first send, if there are several children. It has only their digests, which fix their ids.
+- `resize (partial 0)` comes before the first send of a list. It has only the digests of the children, which fix their ids.
 - `resize (partial 17)` follows that if the sends were interrupted. It lists the 17 children that were sent, with their indexes.
 - `resize (redriven 1)` comes last, and lists the dead children that have been redriven.
 """
@@ -25,12 +25,12 @@ def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -
 
 
 def default_child_ids(parent_ref: str, name: str, digests: Sequence[str]) -> list[str]:
-    """Each id ends in the number of earlier children with the same digest. The id of an only child has no digest.
+    """Each id ends in the number of earlier children with the same digest. A plain call has no digest.
 
     With the child's index instead, a list that has changed since a restore lost its records would have its new children dropped as
     duplicates of others.
     """
-    if len(digests) <= 1:
+    if not digests:
         return [f"{parent_ref} {name} 0"]
     ids = []
     counts_by_digest: Counter[str] = Counter()

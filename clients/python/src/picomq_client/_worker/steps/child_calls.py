@@ -4,7 +4,7 @@ It runs on threads of its own, so that a caller that is cancelled cannot interru
 
 Invariants:
 - No child is sent before the server has agreed to store a call for that queue.
-- The digests of several children are stored before any is sent. So a changed list is refused even after a crash.
+- The digests of a list are stored before any child is sent. So a changed list is refused even after a crash.
 - Every child whose send has returned is listed in a record, even if the delivery halts or another send fails. The server cancels only the
   children that it finds there.
 - A job succeeds only after it has completed the sends that a crashed delivery may have begun. The duplicates lead to those children.
@@ -159,7 +159,7 @@ class ChildCalls:
         with self._lock:
             if not self._is_wanted(call) or not self._store_digests(call):
                 return
-            digests = self._records.children.digests_of(call.name) or call.children.digests
+            digests = self._records.children.digests_of(call.name)
             stored_indexes = self._stored_indexes_of(call)
             earlier_refs = dict(self._records.children.sent_refs_of(call.name))
         records = call.children.to_records(call.name, stored_indexes, digests)
@@ -180,7 +180,7 @@ class ChildCalls:
 
     def _store_digests(self, call: ChildCall) -> bool:
         """Returns whether the sends may begin."""
-        if call.children.count == 1 or self._records.children.digests_of(call.name):
+        if not call.children.digests or self._records.children.digests_of(call.name):
             return True
         if not self._store(call, with_suffix(call.name, "partial", 0), [], call.children.digests):
             return False
