@@ -166,6 +166,17 @@ export function withHold<Request, Result>(holds: OwnerCallsDeps["holds"], call: 
   };
 }
 
+/**
+ * Marks a call that changes nothing, so that a lost response is no unknown outcome, which would be logged and raise an alert. Responses are
+ * also lost in ordinary use, whenever the caller interrupts a wait.
+ */
+export function readOnly<Request, Result>(call: OwnerCall<Request, Result>): OwnerCall<Request, Result> {
+  return (streamId, request, signal, clientGone) =>
+    call(streamId, request, signal, clientGone).catch((error: unknown) => {
+      throw isPicoError(error, "unknown_outcome") ? unavailable("the response from another node was lost", { cause: error }) : error;
+    });
+}
+
 /** Defines one call. `method` identifies it between nodes, so it is permanent, as is the order of the values. */
 export type DefineOwnerMethod<Target> = <Result, Values extends readonly unknown[] = []>(
   method: string,

@@ -139,7 +139,7 @@ export function encodeNamedPage(name: string, { events, next, end }: OutputPage)
 }
 
 /**
- * Encodes a placeholder for a page that is too long for a first call (see `QueueJobs.readOutput`). Readers of one stream with the same
+ * Encodes a placeholder for a page that is too long for a first call (see `#readPage` in `service/job-service.ts`). Readers of one stream with the same
  * `from` and `version` would get the same page, so they can share the call that fetches it.
  */
 export function encodeLargePage(name: string, { next, end }: OutputPage): string {

@@ -8,14 +8,14 @@ import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/units.ts";
 import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "../auth/account.ts";
 import type { ClusterStreams, ClusterStreamsDeps } from "../cluster/cluster-streams.ts";
-import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, readOnly } from "../cluster/owner-calls.ts";
 import { streamsOf } from "../cluster/units.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
@@ -85,8 +85,8 @@ export class Search {
   readonly #scanAtOwner: OwnerCall<ScanRequest, Scan>;
 
   constructor(private readonly deps: SearchDeps) {
-    this.#scanAtOwner = defineOwnerCall(deps, "search", (entry, request: ScanRequest, signal) =>
-      deps.work.run("search", this.#scan(entry, request), signal),
+    this.#scanAtOwner = readOnly(
+      defineOwnerCall(deps, "search", (entry, request: ScanRequest, signal) => deps.work.run("search", this.#scan(entry, request), signal)),
     );
   }
 
@@ -133,7 +133,7 @@ export class Search {
       do {
         if (mustPause) return result(encodeCursor(state, hasFeature(metadata.view, "searchOmissions")));
         const part = { ...request, offset: state.offset, end: state.end, bytesMax, matchesMax: matchesMax - matches.length };
-        const scan = (await this.#scanAtOwner(streamId, part, signal).catch(rethrowAsRepeatable))?.result;
+        const scan = (await this.#scanAtOwner(streamId, part, signal))?.result;
         if (scan === undefined) break;
         state.offset = scan.next;
         state.end = scan.end;
@@ -268,9 +268,4 @@ function mayHaveHeaderFrame({ batch, extrasStart, keyLength, metaEnd }: RecordCu
 
 function hasFramedKey({ batch, keyStart, keyLength }: RecordCursor): boolean {
   return startsWithFrame(batch.bytes, keyStart, keyStart + keyLength);
-}
-
-/** A search changes nothing, so a lost response leaves no doubt about its outcome. */
-function rethrowAsRepeatable(error: unknown): never {
-  throw isPicoError(error, "unknown_outcome") ? unavailable("the response from another node was lost", { cause: error }) : error;
 }
