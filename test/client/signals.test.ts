@@ -131,7 +131,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
 /** These have tests of their own below. */
 const TESTED_SEPARATELY = ["PicoClient.work", "PicoQueue.work", "QueueMessage.report"];
 
-/** These end with their delivery's lease, which `queue/steps.test.ts` checks for the first three. */
+/** These end with their delivery's lease, which `queue/steps.ci.test.ts` checks for the first three. */
 const BOUND_TO_LEASE = ["QueueMessage.step", "QueueMessage.sleep", "QueueMessage.waitFor", "QueueMessage.call", "QueueMessage.callEach"];
 
 const NEVER_WAITING = [
