@@ -30,10 +30,13 @@ export async function describeDueStreams({ clock, clusterId }: CopyDeps, metadat
   const dueByMs = clock.nowMs() + DUE_WITHIN_MS;
   const isOfUser = (entry: StreamEntry): boolean =>
     !entry.isDeleted && sourceName(view, entry).startsWith("/") && !isOutputOfQueue(view, entry);
+  const expiresBy = (entry: StreamEntry, atMs: number): boolean => (view.unownedDeadlineMs(entry) ?? Number.POSITIVE_INFINITY) <= atMs;
   const namesOf = (entries: readonly StreamEntry[]): string => listNames(entries.map((entry) => sourceName(view, entry)));
 
-  const expiring = [...view.expiringStreams()].filter(
-    (entry) => isOfUser(entry) && (view.unownedDeadlineMs(entry) ?? Number.POSITIVE_INFINITY) <= dueByMs,
+  const expiring = [...view.expiringStreams()].filter((entry) => isOfUser(entry) && expiresBy(entry, dueByMs));
+  // An output's whole TTL may be shorter than `DUE_WITHIN_MS`. Only its queue knows whether the job has ended, so some of these may stay.
+  const overdueOutputs = [...view.expiringStreams()].filter(
+    (entry) => !entry.isDeleted && isOutputOfQueue(view, entry) && expiresBy(entry, clock.nowMs()),
   );
   const limited = [...view.streamIdsWithRetention()].flatMap((streamId) => {
     const entry = liveEntry(view, streamId);
@@ -56,6 +59,9 @@ export async function describeDueStreams({ clock, clusterId }: CopyDeps, metadat
   const warnings: string[] = [];
   if (aged.length > 0) warnings.push(`retention is about to remove records of ${namesOf(aged)}; ${REMEDY}`);
   if (expiring.length > 0) warnings.push(`expiry is about to delete ${namesOf(expiring)} with all records; ${REMEDY}`);
+  if (overdueOutputs.length > 0) {
+    warnings.push(`expiry is about to delete the results and output of up to ${formatCount(overdueOutputs.length, "job")}; ${REMEDY}`);
+  }
   if (uncheckedCount > 0) warnings.push(`retention may remove records of ${formatCount(uncheckedCount, "unchecked stream")}; ${REMEDY}`);
   return warnings;
 }

@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { PicoError } from "../../../../../src/lib/errors.ts";
 import { backupRoot, listImages } from "../../../../../src/node/ops/backup/archive-format.ts";
+import { outputName } from "../../../../../src/services/queues/output-streams.ts";
 import { filesIn, makeFilledSite } from "../../backup/site.ts";
 import { Application } from "./application.ts";
 import { CLUSTER_ID, World } from "./world.ts";
@@ -109,4 +110,22 @@ test("a restore names the streams and topics that retention or expiry is about t
   expect(await restore("early")).not.toContain("--pause-retention");
   world.clock.stall(2 * HOUR_MS);
   expect(await restore("late")).toMatch(/^0 .*remove records of \/aged, \/topic; .*--pause-retention.*delete \/expires with/s);
+});
+
+test("a restore counts the outputs of jobs that are past their TTL, but not those whose TTL is merely short", async () => {
+  await using world = await World.create();
+  const original = new Application(world.cluster("original"));
+  const node = await original.cluster.start();
+  await original.createStream(node, "/s");
+  await world.request(() => node.queues.create("s", {}));
+  const queueId = node.metadata.view.streamByName("queue s").streamId;
+  for (const [offset, ttlSeconds] of [300n, 3600n, 86_400n].entries()) {
+    await original.createStream(node, outputName("/s", queueId, { segmentId: 0, offset, timestampMs: 1 }), { ttlSeconds });
+  }
+  await world.request(() => node.stop());
+  await world.pico("backup", ...original.cluster.flags, "--to", ARCHIVE);
+  const restore = (name) => world.pico("restore", ...world.cluster(name).flags, "--from", ARCHIVE);
+  expect(await restore("early")).not.toContain("--pause-retention");
+  world.clock.stall(2 * HOUR_MS);
+  expect(await restore("late")).toMatch(/^0 .*delete the results and output of up to 2 jobs; .*--pause-retention/s);
 });
