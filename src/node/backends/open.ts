@@ -95,7 +95,7 @@ export async function openBackends(
     if (metadata.kind === "sqlite-file") {
       const { path } = metadata;
       await assertDatabaseNotMissing(
-        { absence: `there is no database at ${path}`, isMissing: () => isMissingOrEmpty(path) },
+        { absence: `there is no database at ${path}`, kind: metadata.kind, isMissing: () => isMissingOrEmpty(path) },
         existing,
         deps,
       );
@@ -105,7 +105,11 @@ export async function openBackends(
     opened.push(sql);
     if (!(sql instanceof SqliteStore)) {
       const isMissing = () => awaitDatabase("--meta-url", async () => (await sql.schemaVersion()) === null, deps);
-      await assertDatabaseNotMissing({ absence: `the database ${sql.description} is empty`, isMissing }, existing, deps);
+      await assertDatabaseNotMissing(
+        { absence: `the database ${sql.description} is empty`, kind: metadata.kind, isMissing },
+        existing,
+        deps,
+      );
     }
     // This must follow the checks above: the WAL may share a database that they ask the operator to restore.
     await prepareWal(stores.wal, deps);

@@ -176,13 +176,26 @@ function ownWalsNotIn({ metadata, nodeId }: ConsistencyCheckDeps, present: reado
   return own.filter(({ name }) => !present.some((other) => sameRegistration(other, name)));
 }
 
-function isElsewhere({ wal, databaseMovedFrom }: ConsistencyCheckDeps, entry: RegistrationEntry): boolean {
+function isElsewhere(
+  { wal, databaseMovedFrom }: Pick<ConsistencyCheckDeps, "wal" | "databaseMovedFrom">,
+  entry: RegistrationEntry,
+): boolean {
   return !hasWalLocation(followMove(entry, wal.description, databaseMovedFrom), wal);
 }
 
 /** Returns true if the registration recorded the current location of `wal` as its WAL location. */
 export function hasWalLocation({ wal: { kind, description } }: RegistrationEntry, wal: ListedWal): boolean {
   return kind === wal.kind && isSameWal(description, wal.description);
+}
+
+/**
+ * Whether a node with `wal` can recover another node's fenced registration at startup. A location other than the recorded one must contain
+ * part of that WAL. A copy of a bucket has its segments, and `pico restore --force` leaves a tombstone for a WAL that it gives up.
+ */
+export async function canRecoverFrom(wal: ListedWal, entry: RegistrationEntry, databaseMovedFrom: string | undefined): Promise<boolean> {
+  if (wal.kind === "local" || entry.wal.kind === "local") return false;
+  if (!isElsewhere({ wal, databaseMovedFrom }, entry)) return true;
+  return (await wal.registrations()).some((name) => sameRegistration(name, entry.name));
 }
 
 /**

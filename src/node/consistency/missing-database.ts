@@ -5,6 +5,7 @@
  */
 
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import type { Settings } from "../config/settings.ts";
 import { type RetryDeps, retryAtStartup } from "../retries/startup-retry.ts";
 import { CLUSTER_ARTIFACTS, type ClusterStores } from "./cluster-artifacts.ts";
 import { storeTakenRemedy } from "./first-marker.ts";
@@ -14,6 +15,7 @@ export interface ExistingStores extends ClusterStores {
   readonly isMirrored: boolean;
 }
 
+type DatabaseKind = Settings["metadata"]["kind"];
 type ArtifactKind = keyof typeof CLUSTER_ARTIFACTS;
 
 /** Existing cluster data that a new database would not know about. */
@@ -29,6 +31,7 @@ export interface ClusterArtifact {
 export interface ExpectedDatabase {
   /** The message to use if it is missing, for example `there is no database at data/meta.db`. */
   readonly absence: string;
+  readonly kind: DatabaseKind;
   readonly isMissing: () => Promise<boolean>;
 }
 
@@ -37,14 +40,14 @@ export interface ExpectedDatabase {
  * unreachable stores. Writes nothing.
  */
 export async function assertDatabaseNotMissing(database: ExpectedDatabase, stores: ExistingStores, deps: RetryDeps): Promise<void> {
-  const { absence, isMissing } = database;
+  const { isMissing } = database;
   if (!(await isMissing())) return;
   const warning = "there is no database yet and the store cannot be checked for existing data; retrying";
   await retryAtStartup(deps, { warning, isRetryable: (error) => isPicoError(error, "storage_failed") }, async () => {
     const artifact = await findArtifact(stores);
     // Another process may have created the database and its first objects in the meantime.
     if (artifact === null || !(await isMissing())) return;
-    throw new PicoError("corrupt", `${describeMissing(absence, artifact, stores.clusterId)}. Nothing was created or changed`, {
+    throw new PicoError("corrupt", `${describeMissing(database, artifact, stores.clusterId)}. Nothing was created or changed`, {
       where: "the database",
     });
   });
@@ -62,16 +65,23 @@ export async function findArtifact(stores: ExistingStores): Promise<ClusterArtif
   return null;
 }
 
-/** Formats the error message. `absence` says which database is missing or empty. */
-export function describeMissing(absence: string, { what, isRestorable, kind }: ClusterArtifact, clusterId: string): string {
+/** Formats the error message. */
+export function describeMissing(
+  database: Pick<ExpectedDatabase, "absence" | "kind">,
+  { what, isRestorable, kind }: ClusterArtifact,
+  clusterId: string,
+): string {
+  const { absence } = database;
   if (kind === "firstStart")
     return `${absence}, but ${what}, so a node with another database has used this store. ${storeTakenRemedy(clusterId)}`;
   if (kind === "restoreClaim") {
     const remedy = "Wait for that command, or run it again if it was interrupted; to start empty instead, choose other locations";
     return `${absence}, and ${what}, which marks an unfinished restore or backup. ${remedy}`;
   }
-  const remedy = isRestorable
-    ? "stop the old node if it is still running, and rebuild the database by running pico restore with the same flags"
-    : "put the database back, or restore a backup";
+  const rebuild =
+    database.kind === "postgres"
+      ? "stop all nodes, and rebuild the database as a SQLite file by running pico restore with --meta-url sqlite:PATH and without --wal meta (docs/operate/recovery/lost-database.md has the way back to Postgres)"
+      : "stop the old node if it is still running, and rebuild the database by running pico restore with the same flags";
+  const remedy = isRestorable ? rebuild : "put the database back, or restore a backup";
   return `${absence}, but ${what}, which a new database would not know about. If that data belongs to this node, ${remedy}; otherwise choose other locations with --data-dir, --meta-url, --storage or --cluster-id`;
 }

@@ -1,13 +1,9 @@
 /**
  * Wires up both sides of a takeover: this node fences failed peers and takes over their WALs, and guards against peers doing the
  * same to it. A WAL on a local disk or in memory is never taken over.
- *
- * Known limit: a registration that names another bucket, as after a restore from a renamed copy, is skipped without a log line; its
- * streams return 503 until that node starts.
  */
 
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
-import { followMove } from "../../domain/identity/wal-identity.ts";
 import { OWNERSHIP_CHECK_VALID_MS } from "../../domain/limits.ts";
 import { warmCache } from "../../engine/recovery/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverPeer } from "../../engine/recovery/peer-recovery.ts";
@@ -18,13 +14,13 @@ import { isTransientError } from "../../lib/transient-error.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { ExitWatch } from "../../services/ownership/exit-watch.ts";
 import { Failover } from "../../services/ownership/failover.ts";
-import { canTakeOver } from "../../services/ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../services/ownership/owner-liveness.ts";
 import { OwnershipCheck } from "../../services/ownership/ownership-check.ts";
 import { withProgressTimeout } from "../../services/ownership/recovery-attempt.ts";
 import { isStepDown } from "../../services/ownership/step-down/store-watch.ts";
 import { OPEN_GATE, type OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
+import { canRecoverFrom } from "../consistency/consistency-check.ts";
 import type { NodeContext } from "./components.ts";
 import { sendFenceNotice } from "./fence-notice.ts";
 import { canBeTakenOver, type NodeDeps } from "./options.ts";
@@ -144,18 +140,17 @@ async function recoverFenced(
  * know that a stream had moved to one of them, and serving that stream first would assign the same offsets again.
  *
  * Rejects on a transient failure, unless the operator accepts missing data. A WAL that cannot be recovered at all is left to
- * failover and does not block startup.
+ * failover, which logs it, and does not block startup.
  */
 export async function recoverAllFenced(deps: TakeoverDeps, self: RegistrationName): Promise<void> {
-  const { metadata, settings } = deps;
-  const own = metadata.view.registration(self);
+  const { metadata, settings, wal } = deps;
   const others = [...metadata.view.unendedRegistrations()].filter(({ name }) => !sameRegistration(name, self));
-  if (own === null || settings.isWalPrivate === true || others.some(({ state }) => state === "live")) return;
+  if (settings.isWalPrivate === true || others.some(({ state }) => state === "live")) return;
   for (const { name } of others) {
     // A node that started in the meantime may have ended it.
     const victim = metadata.view.registration(name);
     if (victim?.state !== "fenced") continue;
-    if (canTakeOver(own, followMove(victim, own.wal.description, settings.databaseMovedFrom))) await recoverBeforeServing(deps, name, self);
+    if (await canRecoverFrom(wal, victim, settings.databaseMovedFrom)) await recoverBeforeServing(deps, name, self);
   }
 }
 

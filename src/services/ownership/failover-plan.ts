@@ -68,7 +68,7 @@ export interface FailoverPlan {
   readonly recover: readonly PlannedRecovery[];
   /** Replacement recoveries to abandon because the original node was merely slow. Running both would slow both down. */
   readonly leave: readonly RegistrationName[];
-  /** Silent nodes whose WAL this node cannot reach. Their streams are unavailable until they return. */
+  /** Silent nodes whose WAL this node cannot reach, and fenced ones that no node can recover. Their streams are unavailable until they return. */
   readonly stranded: readonly RegistrationEntry[];
   /** A live node that will soon be fenced if it stays silent or cut off from the store, and that this node would be first to recover. */
   readonly suspect: RegistrationEntry | null;
@@ -95,6 +95,8 @@ export function planFailover(input: FailoverInput): FailoverPlan {
       else plan.stranded.push(entry);
     } else if (knowledge.running(name) !== null) {
       if (shouldYield(entry, input)) plan.leave.push(name);
+    } else if (!registrations.some((other) => canSucceed(other, entry))) {
+      plan.stranded.push(entry);
     } else if (running < RECOVERIES_MAX && isOurTurn(entry, input)) {
       plan.recover.push({ victim: name, isReplacement: knowledge.recovery(name) !== null && !isStuck(name, input) });
       running += 1;
@@ -117,6 +119,12 @@ function firstSuspect(input: FailoverInput): RegistrationEntry | null {
 /** Whether `taker` can reach and take over the WAL. A local WAL belongs only to the holder of its lock, regardless of heartbeats. */
 export function canTakeOver(taker: RegistrationEntry, { wal }: RegistrationEntry): boolean {
   return wal.kind !== "local" && wal.kind === taker.wal.kind && isSameWal(wal.description, taker.wal.description);
+}
+
+/** Whether `other` is live and can recover the victim, by a takeover or as the next run of the same node. */
+export function canSucceed(other: RegistrationEntry, victim: RegistrationEntry): boolean {
+  if (other.state !== "live" || sameRegistration(other.name, victim.name)) return false;
+  return other.name.nodeId === victim.name.nodeId || canTakeOver(other, victim);
 }
 
 /** Candidates take turns by rank. Each starts once no node has reported the recovery for long enough. */

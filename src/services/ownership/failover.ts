@@ -181,7 +181,7 @@ export class Failover {
       log.warn("cannot take over the WAL of a silent node; its streams are unavailable until it returns", {
         registration,
         wal: wal.description,
-        remedy: `start a node with --node-id ${name.nodeId} and that WAL`,
+        remedy: `start a node with --node-id ${name.nodeId} and that WAL; if the WAL is lost, start that node once with --accept-missing`,
       });
     }
     for (const [registration, { name }] of before) {

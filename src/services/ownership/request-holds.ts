@@ -8,13 +8,13 @@
  * - An unreachable owner has sent no heartbeat since. If it has, the fault is in the network, and no node will fence it.
  */
 
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { canTakeOver } from "./failover-plan.ts";
+import { canSucceed } from "./failover-plan.ts";
 import { OwnerDownError } from "./owner-down.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 
@@ -137,9 +137,7 @@ export class RequestHolds {
     const { metadata, liveness } = this.deps;
     if (metadata.registration === null || !liveness.isServing(metadata.registration)) return false;
     for (const other of metadata.view.unendedRegistrations()) {
-      if (other.state !== "live" || sameRegistration(other.name, owner.name)) continue;
-      const canRecover = other.name.nodeId === owner.name.nodeId || canTakeOver(other, owner);
-      if (canRecover && liveness.silentForMs(other.name) < OWNER_SILENCE_MS) return true;
+      if (canSucceed(other, owner) && liveness.silentForMs(other.name) < OWNER_SILENCE_MS) return true;
     }
     return false;
   }

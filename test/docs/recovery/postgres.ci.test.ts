@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { freePort } from "../../../scripts/free-port.ts";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { eventually } from "../../support/eventually.ts";
+import { describeOnMinio } from "../../support/minio.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { readPage } from "./support/blocks.ts";
 import { DATA_DIRECTORY, Machine } from "./support/machine.ts";
@@ -140,7 +141,7 @@ describeOnPostgres("on Postgres", (postgres) => {
   test(
     "the mirror has the stream that a rolled-back database lacks",
     () =>
-      rehearseSections("lost-database.md", ["If Postgres is lost"], async (runbook, machine) => {
+      rehearseSections("lost-database.md", ["If Postgres was rolled back"], async (runbook, machine) => {
         const server = postgres();
         await machine.usePostgres(server);
         machine.environment.PICO_MIRROR = "on";
@@ -154,8 +155,47 @@ describeOnPostgres("on Postgres", (postgres) => {
         await whileHalted(server, machine, replaceData(server, "/mnt/older"));
         expect(await node.exited).toBe(1);
 
-        await runbook.follow("If Postgres is lost");
+        await runbook.follow("If Postgres was rolled back");
       }),
     RUNBOOK_MS_MAX,
   );
+
+  describeOnMinio("and a bucket", (minio) => {
+    test(
+      "a node on SQLite serves another node's stream after Postgres is lost, and the cluster returns to Postgres",
+      () =>
+        rehearseSections("lost-database.md", ["If Postgres is lost", "Return to Postgres"], async (runbook, machine) => {
+          const { environment } = machine;
+          await machine.usePostgres(postgres());
+          await machine.useBucket(minio(), "lost-postgres");
+          Object.assign(environment, { PICO_STORAGE: "s3://picomq/pico", PICO_MIRROR: "on" });
+          await machine.startNode("--node-id 2");
+          await machine.append("/orders", "order 0");
+          // The stop uploads the record, and the start mirrors that.
+          await machine.node.stop();
+          await machine.startNode("--node-id 2");
+          await machine.append("/orders", "only in Postgres");
+          await machine.node.stop("SIGKILL");
+
+          await machine.usePostgres(postgres());
+          machine.alias("postgres://pico@db/picomq", `${environment.PICO_META_URL}`);
+          machine.alias("PICO_WAL=meta", `PICO_WAL=${environment.PICO_WAL}`);
+          expect(await machine.run("pico serve")).toContain("pico restore with --meta-url sqlite:PATH");
+          await runbook.followNext("If Postgres is lost");
+
+          // Each block has a shell of its own.
+          delete environment.PICO_WAL;
+          environment.PICO_META_URL = `sqlite:${DATA_DIRECTORY}/meta.db`;
+          expect(await machine.run("pico doctor --wal s3://picomq/other")).toMatch(/^warn +stored data +the streams of node 2/m);
+          expect(await machine.run("pico doctor")).toMatch(/^ok +stored data/m);
+          await runbook.follow("If Postgres is lost");
+          await machine.append("/orders", "order 1");
+          await machine.node.stop();
+
+          await runbook.follow("Return to Postgres");
+          expect(await machine.succeed("pico read /orders")).toBe("0\torder 0\n1\torder 1\n");
+        }),
+      RUNBOOK_MS_MAX,
+    );
+  });
 });

@@ -118,7 +118,11 @@ async function check(path: string, store: MemoryObjectStore, stopping = new Abor
   const stores = { store, wal: new MemoryWal(), clusterId: "picomq", isMirrored: true };
   const deps = { clock: new HastyClock(), random: systemRandom, log: silentLog, stopping };
   return codeOf(() =>
-    assertDatabaseNotMissing({ absence: `there is no database at ${path}`, isMissing: () => isMissingOrEmpty(path) }, stores, deps),
+    assertDatabaseNotMissing(
+      { absence: `there is no database at ${path}`, kind: "sqlite-file", isMissing: () => isMissingOrEmpty(path) },
+      stores,
+      deps,
+    ),
   );
 }
 

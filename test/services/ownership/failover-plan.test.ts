@@ -139,8 +139,17 @@ describe("fencing", () => {
       const nodes = [entry(1, "live", mine), entry(2, "live", theirs)];
       expect(plan(1, nodes, { stalledMs: { 2: 999_999 } })).toEqual({ ...NOTHING, stranded: [2] });
       expect(plan(1, nodes, { stalledMs: { 2: 1 } })).toEqual(NOTHING);
-      expect(plan(1, [entry(1, "live", mine), entry(2, "fenced", theirs)], { fencedAgo: { 2: 999_999 } })).toEqual(NOTHING);
+      const withFenced = [entry(1, "live", mine), entry(2, "fenced", theirs)];
+      expect(plan(1, withFenced, { fencedAgo: { 2: 999_999 } })).toEqual({ ...NOTHING, stranded: [2] });
     }
+  });
+
+  test("does not report a fenced node as stranded if its next run or a third node can recover it", () => {
+    const local: WalLocation = { kind: "local", description: "disk" };
+    const fenced = entry(2, "fenced", local);
+    const nextRun = { ...entry(2, "live", local), name: { nodeId: 2, nodeEpoch: fenced.name.nodeEpoch + 1 } };
+    expect(plan(1, [entry(1, "live", local), fenced, nextRun], {})).toEqual(NOTHING);
+    expect(plan(1, [entry(1, "live", local), entry(2, "fenced", SHARED), entry(3, "live", SHARED)], {})).toEqual(NOTHING);
   });
 });
 

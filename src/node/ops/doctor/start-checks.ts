@@ -12,8 +12,10 @@ import { awaitHeartbeatStall } from "../../../metadata/membership/predecessor-mo
 import { LogMirror } from "../../../metadata/mirror/log-mirror.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { canSucceed } from "../../../services/ownership/failover-plan.ts";
 import type { Settings } from "../../config/settings.ts";
-import { findStoreObstacles, startRefusal } from "../../consistency/consistency-check.ts";
+import { canRecoverFrom, findStoreObstacles, type ListedWal, startRefusal } from "../../consistency/consistency-check.ts";
 import { REHEARSAL_NOTE } from "../../consistency/copy-warnings.ts";
 import { isMissingObjectsError } from "../../consistency/missing-objects.ts";
 import { describeAccepted } from "../../consistency/obstacles.ts";
@@ -94,11 +96,27 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
     return { level: "warn", what, detail, unchecked: "what --accept-missing gives up" };
   }
   if (obstacles.length > 0) throw startRefusal(obstacles);
+  const stranded = await checkFencedNodes(view, wal, settings);
+  if (stranded !== null) return stranded;
 
   const detail = "the database, the object store and the WAL belong together";
   const finding: Finding = { level: "ok", what, detail: isRehearsal(view) ? `${detail}; ${REHEARSAL_NOTE}` : detail };
   const hasWalToRecover = !isRunning && [...view.unendedRegistrations()].some(({ name }) => name.nodeId === nodeId);
   return hasWalToRecover ? { ...finding, unchecked: "the WAL segments that a start would recover" } : finding;
+}
+
+/** Warns of the first fenced node that neither a live node nor a start of this one would recover. */
+async function checkFencedNodes(view: View, wal: ListedWal, settings: Settings): Promise<Finding | null> {
+  const registrations = [...view.unendedRegistrations()];
+  for (const entry of registrations) {
+    const { nodeId } = entry.name;
+    if (entry.state !== "fenced" || nodeId === settings.nodeId) continue;
+    if (registrations.some((other) => canSucceed(other, entry))) continue;
+    if (await canRecoverFrom(wal, entry, settings.databaseMovedFrom)) continue;
+    const problem = `the streams of node ${nodeId} are unavailable, because no node can take over its WAL in ${entry.wal.description}`;
+    return { level: "warn", what, detail: `${problem}; start a node with --node-id ${nodeId} and that WAL` };
+  }
+  return null;
 }
 
 function describeError(error: unknown): Finding {

@@ -26,7 +26,7 @@ export async function checkMissingDatabase(
     const artifact = await findArtifact({ store, wal: await openWalReadOnly(settings, clock, opened), clusterId, isMirrored });
     // A first start that ended before it registered leaves an empty database and its markers.
     if (artifact === null || (isFileThere && artifact.kind === "firstStart")) return null;
-    const problem = `pico serve would refuse to start: ${describeMissing(absence, artifact, clusterId)}`;
+    const problem = `pico serve would refuse to start: ${describeMissing({ absence, kind: settings.metadata.kind }, artifact, clusterId)}`;
     return { level: "fail", what: "database", detail: isFileThere ? `${problem}. Move the empty database away first` : problem };
   } catch (error) {
     return {

@@ -34,9 +34,11 @@ class Host {
   database = new MemoryDatabase(this.clock);
   /** The WAL kind that started nodes register. */
   walKind: WalStore["kind"] = "object";
+  /** How much time passes during a start. The recovery of another node needs some. */
+  startMs = 0;
   #seed = 0;
 
-  async start(database = this.database): Promise<NodeCore> {
+  async start(database = this.database, nodeId = 1): Promise<NodeCore> {
     const core = await settled(
       NodeCore.open({
         clock: this.clock,
@@ -45,11 +47,13 @@ class Host {
         sql: new MemorySqlStore(database),
         store: this.store,
         wal: Object.assign(new ObjectWal(this.store, "c"), { kind: this.walKind }),
-        settings: SETTINGS,
+        settings: { ...SETTINGS, nodeId },
         incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       }),
     );
-    await settled(core.start(NO_ADDRESSES));
+    const starting = core.start(NO_ADDRESSES);
+    if (this.startMs > 0) await this.clock.advance(this.startMs);
+    await settled(starting);
     return core;
   }
 
@@ -539,4 +543,56 @@ test("accepts a bucket with a different name if it contains the WAL's segments",
   const second = await host.start();
   expect(await bodies(second, "/a")).toEqual(["1"]);
   second.abandon();
+});
+
+/** Nodes 2 and 3 each create a stream that is named after them, and crash with its record in their WAL. */
+async function crashTwoNodes(walKind: WalStore["kind"]): Promise<Host> {
+  const host = new Host();
+  host.walKind = walKind;
+  const nodes: NodeCore[] = [];
+  for (const nodeId of [2, 3]) {
+    const node = await host.start(host.database, nodeId);
+    await settled(node.streams.create({ ...create, name: `/${nodeId}`, records: [record("old")] }));
+    nodes.push(node);
+  }
+  await host.clock.advance(5000);
+  for (const node of nodes) node.abandon();
+  host.walKind = "object";
+  host.startMs = 30_000;
+  return host;
+}
+
+async function expectOneNodeToServeAll(host: Host, kept: readonly string[]): Promise<void> {
+  const node = await host.start();
+  expect(Array.from(node.metadata.view.unendedRegistrations(), ({ name }) => name.nodeId)).toEqual([1]);
+  for (const name of ["/2", "/3"]) {
+    await append(node, name, "new");
+    expect(await bodies(node, name)).toEqual([...kept, "new"]);
+  }
+  node.abandon();
+}
+
+test("one node serves the streams of all nodes after --force has given up their WALs in Postgres", async () => {
+  const host = await crashTwoNodes("postgres");
+  await host.store.inner.delete(await host.store.keys("c/wal/"));
+  expect(await codeOf(() => host.restore())).toBe("corrupt");
+  await host.restore(true);
+  await expectOneNodeToServeAll(host, []);
+});
+
+test.each(["the same", "another"])("one node recovers the records of all nodes from a bucket with %s name", async (name) => {
+  const host = await crashTwoNodes("object");
+  if (name === "another") Object.assign(host.store, { description: "copy:" });
+  expect((await host.restore()).problems).toEqual([]);
+  await expectOneNodeToServeAll(host, ["old"]);
+});
+
+test("a node does not give up the WALs of other nodes if it starts with a location that lacks them", async () => {
+  const host = await crashTwoNodes("object");
+  await host.restore();
+  Object.assign(host.store, { description: "other:" });
+  await host.store.inner.delete(await host.store.keys("c/wal/"));
+  const node = await host.start();
+  expect([2, 3].map((nodeId) => node.metadata.view.currentRegistration(nodeId)?.state)).toEqual(["fenced", "fenced"]);
+  node.abandon();
 });
