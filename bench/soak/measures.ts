@@ -16,7 +16,7 @@ export const MEASURES = {
   databaseBytes: "Size of the Postgres tables, MiB",
   hiddenStreams: "Hidden streams",
   visibleStreams: "Other streams",
-  archiveBytes: "Archive of backups, MiB",
+  archiveBytes: "Backups without the table, MiB",
   tableMetadata: "Metadata files of the table",
 } as const;
 

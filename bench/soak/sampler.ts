@@ -37,7 +37,7 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
   const stored = await listObjects(site.minio, STORE_PREFIX);
   const objects = stored.filter((object) => !isOfTable(object) && !isFenceNotice(object));
   const tableFiles = stored.filter(isOfTable);
-  const archive = (await listObjects(site.minio, ARCHIVE_PREFIX)).filter((object) => !isOfTable(object));
+  const archive = await listObjects(site.minio, ARCHIVE_PREFIX);
   return {
     minute,
     values: {
@@ -49,11 +49,14 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
       databaseBytes: mebibytesOf(tables),
       hiddenStreams: metrics.value("pico_streams") - plainStreamCount,
       visibleStreams: plainStreamCount,
-      archiveBytes: mebibytesOf(archive),
+      // The archive has one copy of the table, under other keys. Copies of files that the table has dropped would still count.
+      archiveBytes: Math.max(0, mebibytesOf(archive) - mebibytesOf(tableFiles)),
       tableMetadata: tableFiles.filter(({ key }) => !key.endsWith(".parquet")).length,
     },
     details: {
       "peak memory, MiB": memoryBytesOf(pid, "VmHWM") / MIB,
+      "log cache, MiB": metrics.value('pico_cache_bytes{cache="log"}') / MIB,
+      "block cache, MiB": metrics.value('pico_cache_bytes{cache="block"}') / MIB,
       "memory of the clients and ledgers, MiB": memoryBytesOf(process.pid, "VmRSS") / MIB,
       "CPU seconds": cpuSecondsOf(pid),
       "outputs of jobs": jobOutputCount,
