@@ -120,11 +120,11 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const { streamCount, recordsPerStream, recordBytes } = plan;
   const [victim, successor] = [cluster.node(VICTIM), cluster.node(SUCCESSOR)];
   // A GC hold pauses the balancer, which would otherwise fill the other node's share first and later move the bystander's streams.
-  await postAdmin(successor, "/admin/gc", { holdSeconds: 3600 });
+  await successor.postAdmin("/admin/gc", { holdSeconds: 3600 });
   await forEachStream(streamCount, victim.ports.pico, (connection, stream) => write(connection, stream, plan));
   console.log(`written: ${streamCount} streams`);
   const bystander = values.alone ? null : await Bystander.start(cluster.node(OTHER).ports.pico);
-  await postAdmin(successor, "/admin/gc", { release: true });
+  await successor.postAdmin("/admin/gc", { release: true });
   const restingMs = performance.now();
   // Read small streams whole, but only the last record of large ones, or the test would measure bandwidth.
   const from = recordBytes < LARGE_RECORD_BYTES ? 0 : recordsPerStream - 1;
@@ -143,7 +143,7 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
     if (rejectedMs !== null) lastRejectionMs = Math.max(lastRejectionMs, rejectedMs - killedMs);
     times.push(performance.now() - killedMs);
     // Give the successor slots, so that it keeps the recovered streams. The balancer moves nothing for a few seconds after a loss.
-    if (isFirstRecovered) await postAdmin(successor, `/admin/nodes/${SUCCESSOR}`, { slots: SLOTS_MAX });
+    if (isFirstRecovered) await successor.postAdmin(`/admin/nodes/${SUCCESSOR}`, { slots: SLOTS_MAX });
   });
   const lossTimes = bystander?.takeTimes() ?? [];
   await forEachStream(streamCount, successor.ports.pico, (connection, stream) => readUntilThere(connection, stream, 0, plan));
@@ -161,15 +161,6 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const excusedMs = values.alone ? 0 : readersMs;
   const late = times.filter((ms, at) => ms - (excusedMs * at) / streamCount > READABLE_MS_MAX).length;
   return { late: late === 0 ? [] : [`${late} of ${streamCount} streams became readable too late`], rejected: rejected.slice(0, 5) };
-}
-
-async function postAdmin({ ports }: TestNode, path: string, body: object): Promise<void> {
-  const response = await fetch(`http://127.0.0.1:${ports.admin}${path}`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(body),
-  });
-  if (!response.ok) throw new Error(`POST ${path}: ${response.status} ${await response.text()}`);
 }
 
 /** Runs `work` for each stream in order, over many connections to one node. */

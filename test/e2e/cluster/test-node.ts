@@ -102,6 +102,15 @@ export class TestNode {
     return response;
   }
 
+  async postAdmin(path: string, body: object): Promise<void> {
+    const response = await fetch(`http://127.0.0.1:${this.ports.admin}${path}`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify(body),
+    });
+    if (!response.ok) throw new Error(`POST ${path}: ${response.status} ${await response.text()}`);
+  }
+
   async readDurableStream(path: string): Promise<HttpResponse> {
     const response = await this.#durableStreams.request({ method: "GET", path });
     if (response === null) throw new Error(`no response to GET ${path}`);

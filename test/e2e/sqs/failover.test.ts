@@ -49,7 +49,8 @@ describeOnPostgres("SQS on a cluster", (postgres) => {
       await using balancer = await startBalancer(addresses);
       const [first = "", ...others] = addresses.map((address) => `http://${address}`);
       const [second = "", third = ""] = route === "other nodes" ? others : [balancer.url, balancer.url];
-      // The node that creates a queue owns it.
+      // The node that creates a queue owns it. A GC hold keeps it there, because it also pauses balancing.
+      await cluster.node(2).postAdmin("/admin/gc", { holdSeconds: 3600 });
       for (const name of ["python", "javascript"]) await new RawSqsClient(first).createQueue(name, { VisibilityTimeout: "5" });
       const python = [join(await installPython(), "python"), join(PYTHON_SOURCES, "main.py")];
       await using boto = new Program([...python, "load", "python"], { url: second });
