@@ -25,7 +25,6 @@ import { BYSTANDER_STREAMS, Bystander } from "./bystander.ts";
 import { describeTimes } from "./describe-times.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { PostgresCluster } from "./postgres-cluster.ts";
-import type { TestNode } from "./test-node.ts";
 
 const READABLE_MS_MAX = 10_000;
 /** The live node with the lowest id, which recovers the victim. */
