@@ -101,6 +101,7 @@ export async function startMinio(directory: string | null = null, drives = 1): P
     cwd: folder,
     env: {
       PATH: process.env.PATH ?? "",
+      GOGC: process.env.GOGC,
       HOME: folder,
       MINIO_ROOT_USER: MINIO_CREDENTIALS.accessKeyId,
       MINIO_ROOT_PASSWORD: MINIO_CREDENTIALS.secretAccessKey,

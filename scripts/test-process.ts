@@ -43,6 +43,8 @@ const TUNED_ENVIRONMENT = {
   BUN_JSC_numberOfGCMarkers: "1",
   BUN_JSC_largeHeapSize: String(128 * 1024 * 1024),
 };
+/** MinIO, promtool and the type checker are written in Go. With more room for garbage, they need less CPU time. */
+const GO_ENVIRONMENT = { GOGC: "400" };
 
 export interface StepOptions {
   /** The executable that tests run in place of the sources, or null. */
@@ -80,6 +82,7 @@ export async function runStep(step: Step, { executable, allowsSkips, signal }: S
     const child = Bun.spawn([...priority, ...commandOf(step, reportPath)], {
       cwd: ROOT,
       env: {
+        ...GO_ENVIRONMENT,
         ...(step.isTuned === true ? TUNED_ENVIRONMENT : {}),
         ...(executable === null ? {} : { PICO_TEST_PROGRAM: executable }),
         ...process.env,

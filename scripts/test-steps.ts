@@ -111,8 +111,6 @@ const processes: Stage = [
   tuned(program("client in Chromium", "test/client/run-browser.ts", [], 74, 12)),
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
-  // Two checks of each document, and its classes of scenarios.
-  tuned(program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 6)),
   tuned(program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 8, 8)),
   secondTierTests("executable and its archive", ["test/e2e/binary", "test/e2e/release"], 1, 3),
 ];
@@ -186,6 +184,8 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       ),
     ],
     [program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)],
+    // Two checks of each document, and its classes of scenarios.
+    [program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 6)],
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
     [longTierTests("backups from a directory to a cluster and back", ["test/e2e/cluster/backup"], 1, 15)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
