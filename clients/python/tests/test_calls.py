@@ -425,10 +425,10 @@ def test_a_list_from_a_step_keeps_its_numbers_and_the_order_of_its_members(queue
     assert parent.result(0) == 4
 
 
-def test_a_plain_call_is_recognised_by_its_name(queue, parent, children):
+def test_a_plain_call_is_recognised_by_its_id(queue, parent, children):
     deliver(queue, lambda job: job.call("bill", children, 1, id="a"))
     run_children(parent, children)
-    deliver(queue, lambda job: job.call_async("bill", children, 2, id="b"))
+    deliver(queue, lambda job: job.call_async("bill", children, 2, id="a"))
     assert parent.result(0) == 1
 
 
@@ -489,7 +489,14 @@ def test_after_a_crash_children_in_another_order_run_once(queue, parent, childre
     assert "twice" not in caplog.text
 
 
-@pytest.mark.parametrize(("values", "problem"), [(["b", "c"], "began to send 3"), (["b2", "a2", "a2"], "at index 0")])
+@pytest.mark.parametrize(
+    ("values", "problem"),
+    [
+        (["b"], "has 1 child, but an earlier delivery began to send 3"),
+        (["b2", "a2", "a2"], "at index 0"),
+        (["a1", NewJob("b", id="b"), "a1"], "at index 1"),
+    ],
+)
 def test_after_a_crash_another_list_is_refused(queue, parent, children, crashed, values, problem):
     deliver(queue, lambda job: job.call_each("each", children, values))
     assert problem in parent.describe().error

@@ -41,7 +41,9 @@ describe("a list that has changed since the children were sent", () => {
   ])("is refused if it has shifted, and a redrive with %s recovers the job", async (_, name, values) => {
     await using scene = await CallScene.withParent();
     expect(await replay(scene, jobsOf(..."ab"), jobsOf(..."bc"))).toBe("dead");
-    expect((await scene.job.describe()).error).toMatch(/index 1.*in a step.*stable id.*earlier list.*rename the call/);
+    expect((await scene.job.describe()).error).toMatch(
+      /index 1.*--children.*earlier list.*rename the call.*future jobs.*in a step.*stable id/,
+    );
     await scene.job.retry();
     const handler = (message) => message.callEach(name, scene.children, jobsOf(...values));
     if ((await scene.deliver(handler)) === "delayed") {
@@ -49,6 +51,12 @@ describe("a list that has changed since the children were sent", () => {
       await scene.deliver(handler);
     }
     expect(await resultsOf(scene)).toEqual(values);
+  });
+
+  test("is refused if it has shrunk", async () => {
+    await using scene = await CallScene.withParent();
+    await replay(scene, jobsOf(..."ab"), jobsOf("b"));
+    expect((await scene.job.describe()).error).toMatch(/has 1 child,.*rename any step/);
   });
 
   test("sends the missing child after a send has failed", async () => {
@@ -61,11 +69,11 @@ describe("a list that has changed since the children were sent", () => {
   });
 });
 
-test("a plain call is recognised by its name, whatever its value and its id", async () => {
+test("a plain call is recognised by its id, whatever its value", async () => {
   await using scene = await CallScene.withParent();
   await scene.deliver((message) => message.call("bill", scene.children, 1, { id: "a" }));
   await scene.runChildren();
-  await scene.deliver((message) => message.call("bill", scene.children, 2, { id: "b" }));
+  await scene.deliver((message) => message.call("bill", scene.children, 2, { id: "a" }));
   expect([await scene.job.result(), scene.errors]).toEqual([1, []]);
 });
 
@@ -106,6 +114,13 @@ describe("after a crash between the sends and the call", () => {
     expect(await scene.deliver(calling(scene, jobsOf(...later)))).toBe("dead");
     expect(scene.errors).toEqual([expect.stringContaining("compute the list in a step")]);
     expect(await scene.waitingChildren()).toHaveLength(2);
+  });
+
+  test("added ids are refused, because the children would run twice", async () => {
+    await using scene = await CallScene.withParent();
+    await crash(scene, jobsOf("a"));
+    expect(await scene.deliver(calling(scene, jobsWithIds("a")))).toBe("dead");
+    expect(await scene.waitingChildren()).toHaveLength(1);
   });
 
   test("another only child is refused", async () => {

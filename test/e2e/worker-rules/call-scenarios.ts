@@ -21,6 +21,24 @@ const CHANGED_LISTS: Readonly<Record<string, Action>> = {
   "one child in place of another": callLists([childWith("a"), childWith("b")], [childWith("a"), childWith("a")]),
 };
 
+const billOne = (data: string, options: { id?: string } = {}): Action => ({ ...BILL, handler: childWith(data).value, ...options });
+const listNamed = (name: string, ...children: Child[]): Action => ({ do: "call each", name, lists: [children] });
+const billEach = (data: string, options: { id?: string } = {}): Action => listNamed("bill", childWith(data, options));
+const changing = (before: Action, after: Action): Action[] => [{ do: "change", before, after }, { do: "snooze once" }];
+const OTHER_CHILDREN: Readonly<Record<string, Action[]>> = {
+  "a plain call with another id": changing(billOne("a", { id: "a" }), billOne("b", { id: "b" })),
+  "a list with another id than the plain call": changing(billOne("a", { id: "a" }), billEach("b", { id: "b" })),
+  "a plain call with another value than the list": changing(billEach("a"), billOne("b")),
+  "an added id with another value than the list": changing(billEach("a"), billOne("b", { id: "b" })),
+};
+const SAME_CHILDREN: Readonly<Record<string, Action[]>> = {
+  "a plain call gets another value": changing(billOne("a"), billOne("b")),
+  "a plain call gets an id": changing(billOne("a1"), billOne("a2", { id: "a" })),
+  "a plain call loses its id": changing(billOne("a", { id: "a" }), billOne("a")),
+  "a list gets ids": changing(billEach("a"), billEach("a", { id: "a" })),
+  "a list becomes a plain call": changing(billEach("a"), billOne("a")),
+};
+
 export const CALL_SCENARIOS: readonly Scenario[] = [
   {
     name: "call: the default ids have the parent's reference, the digest, the name and the number among equal children",
@@ -68,6 +86,45 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
       expected: { job: "dead", error: "compute the list in a step, or give each child a stable id" },
     }),
   ),
+  ...Object.entries(OTHER_CHILDREN).map(
+    ([change, handler]): Scenario => ({
+      name: `call: ${change} is a mistake`,
+      handler,
+      expected: { job: "dead", error: "an earlier delivery began to send" },
+    }),
+  ),
+  ...Object.entries(SAME_CHILDREN).map(
+    ([change, handler]): Scenario => ({
+      name: `call: a parent keeps its child if ${change}`,
+      handler,
+      expected: { job: "succeeded", effects: 1, reported: "" },
+    }),
+  ),
+  {
+    name: "call: one id for two values",
+    handler: [callLists([childWith("a", { id: "x" }), childWith("b", { id: "x" })])],
+    expected: refused("to different children"),
+  },
+  {
+    name: "call: one id for two keys",
+    handler: [callLists([childWith("a", { id: "x", key: "a" }), childWith("a", { id: "x", key: "b" })])],
+    expected: refused("to different children"),
+  },
+  {
+    name: "call: one id for different children of two calls",
+    handler: [billOne("charge", { id: "x" }), { do: "snooze once" }, listNamed("refund", childWith("refund", { id: "x" }))],
+    expected: { job: "dead", effects: 1, error: "to different children" },
+  },
+  {
+    name: "call: equal children may share an id",
+    handler: [billOne("a", { id: "x" }), callLists(Array(2).fill(childWith("a", { id: "x" })))],
+    expected: { job: "succeeded", effects: 1, reported: "" },
+  },
+  {
+    name: "call: a plain call with an id has a digest, and only one record",
+    handler: [{ ...BILL, id: "ä" }, { do: "note the digests" }],
+    expected: { notes: "done, bill 4f155a5db061" },
+  },
   {
     name: "call: the digest of a child with an id has only that id",
     handler: [callLists([childWith(1, { id: "ä", key: "k", unique: "u" })]), { do: "note the digests" }],
@@ -78,7 +135,7 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
     handler: [callLists([childWith(ORDINARY_JSON, { key: "k", unique: "ü" })]), { do: "note the digests" }],
     expected: { job: "succeeded", notes: "[done], each (partial 0) 70978bebad9f, each 70978bebad9f" },
   },
-  { name: "call: a plain call has no digest", handler: [BILL, { do: "note the digests" }], expected: { notes: "done, bill" } },
+  { name: "call: any other plain call has no digest", handler: [BILL, { do: "note the digests" }], expected: { notes: "done, bill" } },
   {
     name: "call: the default id of a plain call has no digest",
     handler: [{ ...BILL, handler: [{ do: "note the id" }] }],

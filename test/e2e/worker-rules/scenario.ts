@@ -45,7 +45,16 @@ export type Action =
   /** Sends another job, whose body is its handler. */
   | { readonly do: "send"; readonly to: "urgent" | "own"; readonly handler: readonly Action[] }
   /** Calls a child, by default in the job's own queue, and notes its result. */
-  | { readonly do: "call"; readonly name: string; readonly handler: readonly Action[]; readonly key?: string; readonly queue?: string }
+  | {
+      readonly do: "call";
+      readonly name: string;
+      readonly handler: readonly Action[];
+      readonly id?: string;
+      readonly key?: string;
+      readonly queue?: string;
+    }
+  /** Performs `before` in the first delivery, and `after` in all others. */
+  | { readonly do: "change"; readonly before: Action; readonly after: Action }
   /** Notes each child's result or reason. The first list is for the first delivery, and the last for all others. */
   | { readonly do: "call each"; readonly name: string; readonly lists: readonly (readonly Child[])[] }
   /** Notes a child's id, with PARENT in place of its parent's reference. */

@@ -134,7 +134,9 @@ class ScenarioWorker:
                 (self.urgent if action["to"] == "urgent" else self.queue).send(action["handler"])
             case "call":
                 queue = self.client.queue(action.get("queue", self.queue.name))
-                self.notes.append(job.call(action["name"], queue, action["handler"], key=action.get("key")))
+                self.notes.append(job.call(action["name"], queue, action["handler"], key=action.get("key"), id=action.get("id")))
+            case "change":
+                self.perform_all(job, [action["before" if self.deliveries == 1 else "after"]])
             case "call each":
                 children = action["lists"][0 if self.deliveries == 1 else -1]
                 ends = job.call_each(action["name"], self.queue, [NewJob(**child) for child in children])

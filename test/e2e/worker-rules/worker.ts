@@ -117,8 +117,11 @@ class ScenarioWorker {
         return (action.to === "urgent" ? this.#urgent : this.#queue).send(action.handler);
       case "call": {
         const queue = this.#client.queue(action.queue ?? this.#queue.name);
-        return this.#notes.push(await job.call<string>(action.name, queue, action.handler, { key: action.key ?? null }));
+        const options = { key: action.key ?? null, ...(action.id === undefined ? {} : { id: action.id }) };
+        return this.#notes.push(await job.call<string>(action.name, queue, action.handler, options));
       }
+      case "change":
+        return this.#performAll(job, [this.#deliveries === 1 ? action.before : action.after]);
       case "call each": {
         const children = action.lists.at(this.#deliveries === 1 ? 0 : -1) ?? [];
         const ends = await job.callEach(action.name, this.#queue, children);

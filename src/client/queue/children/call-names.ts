@@ -27,7 +27,8 @@ export function parseSuffix(recordName: string): { readonly name: string; readon
 
 /**
  * Each id ends in the number of earlier children with the same digest. With the child's index instead, a list that has changed since a
- * restore lost its records would have its new children dropped as duplicates of others. A plain call has no digest.
+ * restore lost its records would have its new children dropped as duplicates of others. A plain call that needs a default id has
+ * no digest.
  */
 export function defaultChildIds(parentRef: string, name: string, digests: readonly string[] | undefined): string[] {
   if (digests === undefined) return [`${parentRef} ${name} 0`];

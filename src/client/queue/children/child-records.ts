@@ -13,16 +13,14 @@ import { hasHeader } from "../core/parent-jobs.ts";
 import type { CallMethod } from "../core/step-methods.ts";
 import { JOB_OPTION_NAMES, toMessageRecord } from "../sending/send-options.ts";
 import { defaultChildIds, mistakeInCall } from "./call-names.ts";
-import { digestOf } from "./child-digests.ts";
+import { type ChildIdentities, digestOf } from "./child-digests.ts";
 import type { ChildLink } from "./child-link.ts";
 
 const OPTION_NAMES = ["value", ...JOB_OPTION_NAMES.filter((option) => option !== "output")];
 
-export interface EncodedChildren {
+export interface EncodedChildren extends ChildIdentities {
   /** Their values are bytes. */
   readonly jobs: readonly ChildJob[];
-  /** Undefined for `call`. Its name alone identifies its child, as that of a step identifies its work. */
-  readonly digests: readonly string[] | undefined;
 }
 
 export interface Caller {
@@ -46,7 +44,15 @@ export function encodeChildren(method: CallMethod, name: string, given: readonly
     checkOptionNames("a child", job, OPTION_NAMES);
     return { ...job, value: binaryOf(job.value, "the message") ?? encodeJson(job.value) };
   });
-  return { jobs, digests: method === "call" ? undefined : mapChildren(name, jobs, digestOf) };
+  const ids = jobs.map(({ id }) => id);
+  const contentDigests = mapChildren(name, jobs, ({ id, ...content }) => digestOf(content));
+  // A child with an id of its own is recognised by that alone.
+  const digests = mapChildren(name, contentDigests, (contentDigest, index) => {
+    const id = ids[index];
+    return id === undefined ? contentDigest : digestOf({ id });
+  });
+  const isNameEnough = method === "call" && ids[0] === undefined;
+  return { method, jobs, ids, contentDigests, digests: isNameEnough ? undefined : digests };
 }
 
 export function toChildRecords(

@@ -14,10 +14,11 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
 import { checkCallName, withSuffix } from "../children/call-names.ts";
-import { changedList, pairChildren } from "../children/child-digests.ts";
+import { type ChildIdentities, changedChildren, pairChildren } from "../children/child-digests.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";
 import { checkChildList, encodeChildren, toChildRecords } from "../children/child-records.ts";
 import { findIdWindowMs, findRedriven, sendChildren } from "../children/child-requests.ts";
+import { GivenIds } from "../children/given-ids.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorWithoutStack } from "../core/error-text.ts";
@@ -38,9 +39,8 @@ const UPGRADE_SNOOZE_MS = 5000;
 const CHECKED_QUEUES_MAX = 1000;
 
 /** The children of a call, in the order of this delivery's list. */
-interface NewChildren {
+interface NewChildren extends ChildIdentities {
   readonly count: number;
-  readonly digests: readonly string[] | undefined;
   /** Empty if the call is stored already. */
   readonly records: readonly NewRecord[];
 }
@@ -70,6 +70,7 @@ export interface CallHost {
 export class ChildCalls {
   /** The sends in progress, each with the storing of its record. */
   readonly #sendings = new Set<Promise<void>>();
+  readonly #givenIds = new GivenIds();
 
   constructor(
     private readonly deps: ChildCallsDeps,
@@ -89,7 +90,8 @@ export class ChildCalls {
       const caller = { name, parent: this.host.delivery.message, parentQueue: routes.queue, nowMs: clock.nowMs() };
       const encoded = encodeChildren(method, name, jobs);
       const records = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, encoded) : [];
-      const children = { count: jobs.length, digests: encoded.digests, records };
+      const { ids, digests, contentDigests } = encoded;
+      const children = { method, count: jobs.length, ids, digests, contentDigests, records };
       return (call) => (children.count === 0 ? this.#runEmpty(call) : this.#run(call, link, children));
     } catch (error) {
       return () => Promise.reject(error);
@@ -115,8 +117,10 @@ export class ChildCalls {
     const { name } = call;
     // A list that cannot be paired is refused before the job sleeps again.
     this.#storedIndexesOf(name, children);
-    if (records.find("call", name) === undefined) await this.#start(call, link, children);
-    else await this.#addRoundIfRedriven(call, link);
+    const mistakeInIds = this.#givenIds.add(name, link.routes.queue, children);
+    if (records.find("call", name) !== undefined) await this.#addRoundIfRedriven(call, link);
+    else if (mistakeInIds !== null) throw mistakeInIds;
+    else await this.#start(call, link, children);
     for (;;) {
       const start = records.find("call", name);
       const place = records.children.placeOf(name);
@@ -138,11 +142,14 @@ export class ChildCalls {
   }
 
   /** Returns the index that each child has in the call's records. Throws if those are of another list. */
-  #storedIndexesOf(name: string, { count, digests }: NewChildren): readonly number[] {
-    this.#requireSameCount(name, count);
-    const stored = this.host.records.children.digestsOf(name);
-    if (stored === undefined || digests === undefined) return Array.from({ length: count }, (_, index) => index);
-    return pairChildren(name, stored, digests);
+  #storedIndexesOf(name: string, children: NewChildren): readonly number[] {
+    const { records } = this.host;
+    this.#requireSameCount(name, children.count);
+    const stored = records.children.digestsOf(name);
+    // While a deployment adds an id to a plain call, the old code may get a job whose record has a digest.
+    const isComparable = children.digests !== undefined || records.find("call", withSuffix(name, "partial", 0)) !== undefined;
+    if (stored === undefined || !isComparable) return Array.from({ length: children.count }, (_, index) => index);
+    return pairChildren(name, stored, children, { areSent: records.find("call", name) !== undefined });
   }
 
   /** The handler matches results to its list by index, so with another list it would take one child's result for another's. */
@@ -154,7 +161,8 @@ export class ChildCalls {
     const listed = records.children.refsOf(name) ?? records.children.digestsOf(name);
     const earlierCount = listed?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
     if (earlierCount === count) return;
-    throw changedList(name, `has ${count} children, but an earlier delivery began to send ${earlierCount}; compute the list in a step`);
+    const problem = `has ${count} ${count === 1 ? "child" : "children"}, but an earlier delivery began to send ${earlierCount}`;
+    throw changedChildren(name, problem, "compute the list in a step");
   }
 
   async #start(call: StepCall, link: ChildLink, children: NewChildren): Promise<void> {
@@ -225,8 +233,8 @@ export class ChildCalls {
     };
     if (!isWanted()) return;
     if (records.children.digestsOf(name) !== undefined) await this.#warnIfIdsHaveExpired(name, link);
-    else if (children.digests !== undefined) await this.#storeDigests(call, link, children.digests);
-    const digests = records.children.digestsOf(name);
+    else if (children.method === "callEach" && children.digests !== undefined) await this.#storeDigests(call, link, children.digests);
+    const digests = records.children.digestsOf(name) ?? children.digests;
     const ordered = this.#inStoredOrder(name, children);
     const { refs, indexes, failure } = await sendChildren(link, ordered, records.children.sentRefsOf(name), isWanted);
     const store = (step: NewStep) => permanentIfRefused(name, log.store({ ...step, seen: call.seen, outer: call.outerName }));

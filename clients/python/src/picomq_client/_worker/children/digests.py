@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict, deque
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from ..._errors import PermanentError
 from ..._new_jobs import NewJob
@@ -13,10 +14,26 @@ from .names import mistake_in_call
 DIGEST_CHARACTERS = 12
 
 
-def digest_of(job: NewJob, body: bytes) -> str:
-    """A child with an id of its own is recognised by that alone. Headers and delays often differ between deliveries, and never count."""
-    if job.id is not None:
-        return _hash([None, job.id, None], b"")
+@dataclass(frozen=True)
+class ChildIdentities:
+    """What tells the children of a call apart, in the order of this delivery's list."""
+
+    is_list: bool
+    #: The ids that the handler has given.
+    ids_by_index: dict[int, str]
+    #: Empty for a `call` without an id. Its name alone identifies its child, as that of a step identifies its work.
+    digests: list[str]
+    #: The digests that the children would have without their ids.
+    content_digests: list[str]
+
+
+def digest_of_id(child_id: str) -> str:
+    """A child with an id of its own is recognised by that alone."""
+    return _hash([None, child_id, None], b"")
+
+
+def digest_of_content(job: NewJob, body: bytes) -> str:
+    """Headers and delays often differ between deliveries, and never count."""
     return _hash([job.key, None, job.unique], body)
 
 
@@ -26,24 +43,37 @@ def _hash(names: Sequence[object], body: bytes) -> str:
     return hashlib.sha256(b"".join([lengths, *parts, body])).hexdigest()[:DIGEST_CHARACTERS]
 
 
-def pair_children(name: str, stored: Sequence[str], current: Sequence[str]) -> list[int]:
-    """Returns the index in `stored` of each child in `current`. Equal children keep their order, as in their default ids.
+def pair_children(name: str, stored: Sequence[str], children: ChildIdentities, *, are_sent: bool) -> list[int]:
+    """Returns the index in `stored` of each child. Equal children keep their order, as in their default ids.
 
     Raises `PermanentError` if a child has no match, because nothing tells a fresh time in its value from other work.
+    Once all children are sent, one that has since been given an id still matches. Before that, the new id could make it run twice.
     """
     free_indexes: defaultdict[str, deque[int]] = defaultdict(deque)
     for index, digest in enumerate(stored):
         free_indexes[digest].append(index)
     indexes = []
-    for position, digest in enumerate(current):
-        if not free_indexes[digest]:
+    for position, digest in enumerate(children.digests or children.content_digests):
+        free = free_indexes[digest]
+        if not free and are_sent:
+            free = free_indexes[children.content_digests[position]]
+        if not free and not children.is_list:
+            prevention = "compute the child's id in a step, and in a loop, name each call after its item"
+            raise changed_children(name, "has another child than the one which an earlier delivery began to send", prevention)
+        if not free:
             problem = f"has a child at index {position} that is not in the list which an earlier delivery began to send"
-            raise changed_list(name, f"{problem}; compute the list in a step, or give each child a stable id that is unique in its queue")
-        indexes.append(free_indexes[digest].popleft())
+            raise changed_children(name, problem, "compute the list in a step, or give each child a stable id that is unique in its queue")
+        indexes.append(free.popleft())
     return indexes
 
 
-def changed_list(name: str, problem: str) -> PermanentError:
-    """Correcting the handler helps only new jobs, because this one keeps its stored list."""
-    recovery = "Before you redrive this job, restore its earlier list, or rename the call, which sends all children again"
-    return mistake_in_call(name, f"{problem}. {recovery}")
+def changed_children(name: str, problem: str, prevention: str) -> PermanentError:
+    """The prevention comes last, because it does not help this job. A step that is added now would store the changed list."""
+    sentences = [
+        problem,
+        "This job's children may have run already; pico queue steps --children shows them",
+        "Before you redrive this job, restore its earlier list or id, and rename any step that has stored the changed one",
+        "Or rename the call, which sends all children again",
+        f"To protect future jobs, {prevention}",
+    ]
+    return mistake_in_call(name, ". ".join(sentences))

@@ -25,7 +25,7 @@ def with_suffix(name: str, suffix: Literal["partial", "redriven"], count: int) -
 
 
 def default_child_ids(parent_ref: str, name: str, digests: Sequence[str]) -> list[str]:
-    """Each id ends in the number of earlier children with the same digest. A plain call has no digest.
+    """Each id ends in the number of earlier children with the same digest. A plain call that needs a default id has no digest.
 
     With the child's index instead, a list that has changed since a restore lost its records would have its new children dropped as
     duplicates of others.

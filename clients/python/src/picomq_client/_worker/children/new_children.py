@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from ..._new_jobs import NewJob, job_body, job_headers, with_options
 from ..._new_records import checked_items, encode_record, header_list
 from ..._queue.base import QueueBase
-from .digests import digest_of
+from .digests import ChildIdentities, digest_of_content, digest_of_id
 from .names import check_call_name, default_child_ids, mistake_in_call
 
 CHILDREN_MAX = 10_000
@@ -37,14 +37,12 @@ class NewChild:
 
 
 @dataclass(frozen=True)
-class NewChildren:
+class NewChildren(ChildIdentities):
     queue: QueueBase
     count: int
     #: Empty if the call is stored already.
     unsent: list[NewChild]
     parent_ref: str
-    #: Empty for `call`. Its name alone identifies its child, as that of a step identifies its work.
-    digests: list[str]
 
     def to_records(self, name: str, stored_indexes: Sequence[int], stored_digests: Sequence[str]) -> list[bytes]:
         """Returns the records in the order, and with the default ids, that the stored digests give them."""
@@ -67,16 +65,22 @@ def encode_children(
         raise mistake_in_call(name, f"{problem}; {remedy}")
     listed = _checked_list(name, values, options)
     unsent = []
+    ids_by_index = {}
     digests = []
+    content_digests = []
     for index, (job, body) in enumerate(listed):
         try:
-            if is_list:
-                digests.append(digest_of(job, body))
+            content_digests.append(digest_of_content(job, body))
+            if job.id is not None:
+                ids_by_index[index] = str(job.id)
+                digests.append(digest_of_id(job.id))
+            elif is_list:
+                digests.append(content_digests[index])
             if not is_stored:
                 unsent.append(_checked_child(parent, queue, job, body))
         except (TypeError, ValueError) as error:
             raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
-    return NewChildren(queue, len(listed), unsent, parent.first_ref, digests)
+    return NewChildren(is_list, ids_by_index, digests, content_digests, queue, len(listed), unsent, parent.first_ref)
 
 
 def _checked_list(name: str, values: Iterable[object], options: NewJob) -> list[tuple[NewJob, bytes]]:

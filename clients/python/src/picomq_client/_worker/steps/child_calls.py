@@ -22,8 +22,9 @@ from typing import Literal
 from ..._concurrency.threads import start_in_thread
 from ..._errors import JobError, PermanentError, PicoError, Snooze
 from ..._json import Document, encode_json
-from ..children.digests import changed_list, pair_children
+from ..children.digests import changed_children, pair_children
 from ..children.final_deaths import track_finality
+from ..children.given_ids import GivenIds
 from ..children.names import with_suffix
 from ..children.requests import find_id_window, find_redriven, send_children
 from ..leases import Lease
@@ -54,6 +55,7 @@ class ChildCalls:
         self.busy_names: set[str] = set()
         self._checked_queues = routes.checked_queues
         self._errors_by_name: dict[str, list[JobError]] = {}
+        self._given_ids = GivenIds()
         self._lease = lease
         self._log = log
         self._records = log.records
@@ -67,15 +69,18 @@ class ChildCalls:
             self._stored_indexes_of(call)
         except PermanentError as mistake:
             return mistake
-        return None
+        mistake_in_ids = self._given_ids.add(call.name, call.children)
+        return mistake_in_ids if self._records.find("call", call.name) is None else None
 
     def _stored_indexes_of(self, call: ChildCall) -> Sequence[int]:
         """Returns the index that each child has in the call's records. Raises if those are of another list."""
         self._require_same_count(call)
         stored = self._records.children.digests_of(call.name)
-        if not stored or not call.children.digests or stored == call.children.digests:
+        # While a deployment adds an id to a plain call, the old code may get a job whose record has a digest.
+        is_comparable = bool(call.children.digests) or self._records.find("call", with_suffix(call.name, "partial", 0)) is not None
+        if not stored or not is_comparable or stored == call.children.digests:
             return range(call.children.count)
-        return pair_children(call.name, stored, call.children.digests)
+        return pair_children(call.name, stored, call.children, are_sent=self._records.find("call", call.name) is not None)
 
     def _require_same_count(self, call: ChildCall) -> None:
         """The handler matches results to its list by index, so with another list it would take one child's result for another's."""
@@ -88,8 +93,8 @@ class ChildCalls:
         else:
             earlier_count = max(count, max(self._records.children.sent_refs_of(call.name), default=-1) + 1)
         if earlier_count != count:
-            problem = f"has {count} children, but an earlier delivery began to send {earlier_count}"
-            raise changed_list(call.name, f"{problem}; compute the list in a step")
+            problem = f"has {count} {'child' if count == 1 else 'children'}, but an earlier delivery began to send {earlier_count}"
+            raise changed_children(call.name, problem, "compute the list in a step")
 
     def results_of(self, call: ChildCall) -> list[object]:
         ends = self._records.children.ends_of(call.name)
@@ -159,7 +164,7 @@ class ChildCalls:
         with self._lock:
             if not self._is_wanted(call) or not self._store_digests(call):
                 return
-            digests = self._records.children.digests_of(call.name)
+            digests = self._records.children.digests_of(call.name) or call.children.digests
             stored_indexes = self._stored_indexes_of(call)
             earlier_refs = dict(self._records.children.sent_refs_of(call.name))
         records = call.children.to_records(call.name, stored_indexes, digests)
@@ -180,7 +185,7 @@ class ChildCalls:
 
     def _store_digests(self, call: ChildCall) -> bool:
         """Returns whether the sends may begin."""
-        if not call.children.digests or self._records.children.digests_of(call.name):
+        if not call.children.is_list or self._records.children.digests_of(call.name):
             return True
         if not self._store(call, with_suffix(call.name, "partial", 0), [], call.children.digests):
             return False
