@@ -11,6 +11,7 @@ import urllib3
 from picomq_client import CallStep, ChildCounts, Client, JobError, NewJob, PicoError
 from picomq_client._worker.handling import Handling
 from picomq_client._worker.routes import Routes
+from picomq_client._worker.steps.turns import LOOP_ROUNDS
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 #: Each needs a request of its own.
@@ -100,6 +101,51 @@ def test_redriving_the_child_and_then_the_parent_goes_on(queue, parent, children
     run_children(parent, children)
     deliver(queue, handler)
     assert parent.result(WAIT_SECONDS_MAX) == 7
+
+
+@pytest.fixture
+def dead_child(queue, parent, children, monkeypatch):
+    monkeypatch.setattr("picomq_client._worker.steps.order.FIRST_SKIP_QUIET_SECONDS", 0.01)
+    deliver(queue, lambda job: job.call("bill", children, 7))
+    run_children(parent, children, fail)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_redrives_work_without_a_warning_after_a_step_is_added_above_the_call(queue, parent, children, dead_child, is_async):
+    async def bill_async(job):
+        return await job.call_async("bill", children, await job.step_async("amount", asyncio.sleep, 0, 7))
+
+    errors = []
+    handler = bill_async if is_async else lambda job: job.call("bill", children, job.step("amount", int, 7))
+    for child_handler in (fail, lambda job: job.json()):
+        children.redrive()
+        deliver(queue, handler, on_error=lambda error, _: errors.append(error))
+        assert errors == []
+        run_children(parent, children, child_handler)
+    deliver(queue, handler)
+    assert parent.result(0) == 7
+
+
+def test_a_death_that_a_step_has_awaited_is_final_even_if_a_replay_reaches_the_call_late(queue, parent, children, dead_child):
+    async def handler(job):
+        billing = asyncio.create_task(job.call_async("bill", children, 7))
+        await job.step_async("refund", refund, billing)
+        await billing
+
+    async def refund(billing):
+        await asyncio.wait([billing])
+
+    async def with_slow_branch(job):
+        await job.step_async("refund", refund, None)
+        for _ in range(2 * LOOP_ROUNDS):
+            await asyncio.sleep(0)
+        await job.call_async("bill", children, 7)
+
+    deliver(queue, handler)
+    children.redrive()
+    deliver(queue, with_slow_branch)
+    assert call_names(parent) == ["bill"]
+    assert "a new job repeats" in parent.describe().error
 
 
 def test_a_dead_child_wins_its_race_although_the_worker_first_looks_for_a_redrive(queue, parent, children):

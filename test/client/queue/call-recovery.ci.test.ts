@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { encodeChildren, toChildRecords } from "../../../src/client/queue/children/child-records.ts";
+import { letPromisesSettle } from "../../../src/client/queue/steps/step-order.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene, jobsOf, refusal } from "./call-scene.ts";
 import { DAY_MS, fail } from "./step-scene.ts";
@@ -73,11 +74,48 @@ describe("redriving the children, and then the parents", () => {
     await scene.runChildren(fail);
     for (let round = 1; round <= 2; round++) {
       expect(await scene.deliver(handler)).toBe("dead");
-      expect((await scene.job.describe()).error).toMatch(/its death is final.*send a new job.*no luck/);
+      expect((await scene.job.describe()).error).toMatch(/its death is final.*a new job repeats.*no luck/);
       await scene.children.redrive();
       await scene.queue.redrive();
     }
     expect(scene.ran).toEqual([expect.stringMatching(/^no luck/), scene.ran[0]]);
+  });
+
+  test("works repeatedly, and without a warning, after a step has been added above the call", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    await scene.deliver((message) => message.call("bill", scene.children, 7));
+    await scene.runChildren(fail);
+    const handler = async (message) => message.call("bill", scene.children, await message.step("amount", () => 7));
+    await scene.children.redrive();
+    expect(await scene.deliver(handler)).toBe("delayed");
+    await scene.runChildren(fail);
+    await scene.children.redrive();
+    expect(await scene.deliver(handler)).toBe("delayed");
+    await scene.runChildren();
+    await scene.deliver(handler);
+    expect([await scene.job.result(), scene.errors]).toEqual([7, []]);
+  });
+
+  test("changes nothing after a step has awaited the death, even if a replay reaches the call after that step", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const bill = (message) => message.call("bill", scene.children, 7);
+    await scene.deliver(bill);
+    await scene.runChildren(fail);
+    await scene.deliver(async (message) => {
+      const billing = bill(message);
+      await message.step("refund", () => billing.catch(() => {}));
+      return billing;
+    });
+    await scene.children.redrive();
+    await scene.queue.redrive();
+    const withSlowBranch = async (message) => {
+      await message.step("refund", fail);
+      await letPromisesSettle();
+      await letPromisesSettle();
+      return bill(message);
+    };
+    expect(await scene.deliver(withSlowBranch)).toBe("dead");
+    expect((await scene.job.describe()).error).toContain("its death is final");
   });
 
   test("a parent hears that its child has succeeded, even if the result is gone", async () => {

@@ -39,5 +39,7 @@ export function describeChildOf(error: JobError): string {
   if (error.child === undefined) return "";
   const child = `child ${error.child.ref} in queue ${error.child.queue}`;
   if (finalityChecks.get(error)?.() !== true) return child;
-  return `${child} (its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, so send a new job)`;
+  const remedy =
+    "a redrive cannot undo it, and a new job repeats the steps and children that have succeeded, so send one only for the rest";
+  return `${child} (its death is final, because this job has since stored a step, wait or call; ${remedy})`;
 }

@@ -125,7 +125,7 @@ export class ChildCalls {
       const start = records.find("call", name);
       const place = records.children.placeOf(name);
       if (start !== undefined && place !== null && records.children.hasEnded(name)) {
-        const isFinal = (): boolean => records.mayDependOn(place);
+        const isFinal = (): boolean => records.mayDependOn(call);
         const ends = records.children.endsOf(name).map(({ ref, end }) => toSettled(end, { queue: link.routes.queue, ref }, isFinal));
         return { start, place, value: this.#storedIndexesOf(name, children).map((index) => ends[index]) };
       }
@@ -278,12 +278,11 @@ export class ChildCalls {
   async #addRoundIfRedriven(call: StepCall, link: ChildLink): Promise<void> {
     const { host } = this;
     const { children } = host.records;
-    const place = children.placeOf(call.name);
-    if (place === null || !children.hasEnded(call.name) || host.records.mayDependOn(place)) return;
+    if (!children.hasEnded(call.name) || host.records.mayDependOn(call)) return;
     const roundName = children.nextRoundName(call.name);
     const deadRefs = children.endsOf(call.name).flatMap(({ ref, end }) => (end.type === "dead" ? ref : []));
     const refs = await findRedriven(link, deadRefs, () => host.requireRunning());
-    if (refs.length === 0 || host.records.mayDependOn(place)) return;
+    if (refs.length === 0 || host.records.mayDependOn(call)) return;
     host.requireRunning();
     if (host.reserveRoom(call)) await host.store(call, this.#recordOf(roundName, link, refs));
   }

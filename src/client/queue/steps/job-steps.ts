@@ -87,6 +87,8 @@ export class JobSteps implements StepMethods {
   readonly #failures = new Map<string, unknown>();
   /** The steps whose functions have returned in this delivery. */
   readonly #finishedNames = new Set<string>();
+  /** For each skipped call that may have been a fallback, its step. If the call comes after all, that step was only added above it. */
+  readonly #stepsBySkippedFallback = new Map<string, string>();
   /** The calls of children that have no result. One that a halt has ended stays here, so that no later result overtakes it. */
   readonly #undecidedCalls = new Set<StepCall>();
   /** Created on first use. */
@@ -97,6 +99,8 @@ export class JobSteps implements StepMethods {
   #isSucceeding = false;
   /** Whether two calls were ever open side by side. If not, there is no race that a skip could change, so it needs no warning. */
   #hadConcurrentCalls = false;
+  /** Whether the handler has reached a skipped call after work of its own. */
+  #hadLateCall = false;
   #hasWarnedOfSkip = false;
   #hasWarnedOfFallback = false;
   #shortWaitCount = 0;
@@ -200,6 +204,7 @@ export class JobSteps implements StepMethods {
     this.#isSucceeding = this.#hasHandlerReturned && this.delivery.halt === null;
     if (this.#hasHandlerReturned) this.#warnIfAsleep();
     if (this.#isSucceeding) this.#warnOfUnawaitedCall();
+    for (const [fallbackName, name] of this.#stepsBySkippedFallback) this.#warnOfFallback(name, fallbackName);
     this.#quiet.cancel();
     if (this.#calls.size === 0) return;
     this.#noteActivity();
@@ -245,8 +250,13 @@ export class JobSteps implements StepMethods {
     this.#noteActivity();
     try {
       this.#admit(call);
-      if (followsOwnWork && this.#order.wasSkipped(call.name)) this.delivery.warn(lateCallWarning(call.name));
+      if (followsOwnWork && this.#order.wasSkipped(call.name)) {
+        this.#hadLateCall = true;
+        this.delivery.warn(lateCallWarning(call.name));
+      }
+      if (!this.#hadLateCall) call.precedingPlace = call.seen - 1;
       this.#order.noteCall(call.name);
+      this.#stepsBySkippedFallback.delete(call.name);
       this.#loading ??= permanentIfRefused(call.name, this.#log.read());
       await this.#loading;
       const result = await findOrStore();
@@ -444,7 +454,7 @@ export class JobSteps implements StepMethods {
     this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => {
       // A step that has only just run may have been renamed. After concurrent calls, the skip has its own warning.
       const missing = this.#hadConcurrentCalls ? null : this.#order.missingFallback;
-      if (missing !== null && !this.#finishedNames.has(missing.name)) this.#warnOfFallback(missing.name, missing.fallbackName);
+      if (missing !== null && !this.#finishedNames.has(missing.name)) this.#stepsBySkippedFallback.set(missing.fallbackName, missing.name);
       this.#order.skip({ isStepRunning: this.#reservations.size > 0 });
       const { skippedNames } = this.#order;
       if (skippedNames.length === 0 || !this.#hadConcurrentCalls || this.#hasWarnedOfSkip) return;

@@ -27,6 +27,8 @@ export class StepCall {
   isCutShort = false;
   /** True for `call` and `callEach`, which neither a signal nor the time ends. */
   hasChildren = false;
+  /** The place of the latest result before this call. Null if a slow branch may have made the call after results that once followed it. */
+  precedingPlace: number | null = null;
   /** True while its children are being sent. */
   isSending = false;
   /** True once the result is known. `StepOrder` may still hold it back. */

@@ -88,10 +88,11 @@ export class StepRecords {
     const known = { ...record, index };
     if (kind === undefined || this.find(kind, record.name) !== undefined) return;
     this.#first.set(`${kind} ${record.name}`, known);
-    const usedPlace = kind === "value" ? index - 1 : seenBy(known) - 1;
-    if (kind !== "end") this.#lastUsedPlace = Math.max(this.#lastUsedPlace, usedPlace);
+    const suffix = kind === "call" ? parseSuffix(record.name)?.suffix : undefined;
+    // A round only continues a call, whose own record says what it depends on.
+    if (kind !== "end" && suffix !== "redriven") this.#lastUsedPlace = Math.max(this.#lastUsedPlace, seenBy(known) - 1);
     // The handler makes no call under such a name, so a replay must not expect one.
-    if (kind === "call" && parseSuffix(record.name) !== null) return;
+    if (suffix !== undefined) return;
     if (kind !== "end") this.#calls.push(known);
     if (kind !== "end" && known.seen === undefined) this.#lastUnmarkedIndex = known.index;
     const isWaitOver = this.find("start", record.name) !== undefined && this.find("end", record.name) !== undefined;
@@ -100,11 +101,18 @@ export class StepRecords {
   }
 
   /**
-   * Whether a record may depend on the result at this place. That is so for a wait that was called after the handler got the result, and
-   * for any later value of a step, whose function may have awaited it.
+   * Whether a record may depend on the result of this call of children. That is so for any call that was made after the handler got the
+   * result, and for a later value of a step, whose function may have awaited it.
+   *
+   * The exception is the step at `precedingPlace`, whose value has led to this call, so a deployment has added it above. That does not
+   * follow if the call was first made within a step.
    */
-  mayDependOn(place: number): boolean {
-    return this.#lastUsedPlace >= place;
+  mayDependOn({ name, precedingPlace }: { readonly name: string; readonly precedingPlace: number | null }): boolean {
+    const place = this.children.placeOf(name);
+    if (place === null) return false;
+    if (this.#lastUsedPlace >= place) return true;
+    const addedPlace = this.find("call", name)?.outer === undefined ? precedingPlace : null;
+    return this.#calls.some(({ type, index }) => type === "step" && index > place && index !== addedPlace);
   }
 
   /** Returns the name of a sleep or a wait that has ended after this place. */

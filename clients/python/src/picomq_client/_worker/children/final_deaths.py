@@ -10,7 +10,10 @@ from weakref import WeakKeyDictionary
 
 from ..._errors import JobError
 
-FINAL_NOTE = "its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, so send a new job"
+FINAL_NOTE = (
+    "its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, and a new job repeats the steps "
+    "and children that have succeeded, so send one only for the rest"
+)
 
 _checks: WeakKeyDictionary[JobError, Callable[[], bool]] = WeakKeyDictionary()
 

@@ -59,6 +59,8 @@ class Call:
         self.is_cut_short = False
         #: What `Order.seen` was when the call was made.
         self.seen = 0
+        #: The place of the latest result before this call. None if a slow branch may have made it after results that once followed it.
+        self.preceding_place: int | None = None
         #: It may have lost a race: the handler has got a wait's result since the call, or any result since its function ended.
         self.is_overtaken = False
         #: A step that began while this one ran, and not because of any result. It may be the fallback after a timer of the handler's own.

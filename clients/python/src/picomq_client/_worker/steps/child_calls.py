@@ -102,7 +102,7 @@ class ChildCalls:
         self._errors_by_name[call.name] = [result for result in results if isinstance(result, JobError)]
         for error in self._errors_by_name[call.name]:
             if error.reason == "dead":
-                track_finality(error, partial(self._records.may_depend_on, call.place))
+                track_finality(error, partial(self._records.may_depend_on, call.name, call.preceding_place))
         return results
 
     def warn_of_held_waits(self, parked: Sequence[Call]) -> None:
@@ -119,17 +119,17 @@ class ChildCalls:
     def start_sending(self, call: ChildCall) -> None:
         self._start(call, lambda: self._send(call))
 
-    def start_search(self, call: ChildCall, place: int) -> bool:
-        """Looks for redriven children of a call that has ended at this place. Returns False if there can be none to wait for."""
+    def start_search(self, call: ChildCall) -> bool:
+        """Looks for redriven children of a call that has ended. Returns False if there can be none to wait for."""
         dead_refs = [ref for ref, end in self._records.children.ends_of(call.name) if end["type"] == "dead"]
-        if not dead_refs or self._records.may_depend_on(place):
+        if not dead_refs or self._records.may_depend_on(call.name, call.preceding_place):
             return False
         round_name = self._records.children.next_round_name(call.name)
 
         def search() -> None:
             refs = find_redriven(call.children.queue, dead_refs, lambda: self._is_still_wanted(call))
             with self._lock:
-                if refs and self._is_wanted(call) and not self._records.may_depend_on(place):
+                if refs and self._is_wanted(call) and not self._records.may_depend_on(call.name, call.preceding_place):
                     self._store(call, round_name, refs)
 
         self._start(call, search)

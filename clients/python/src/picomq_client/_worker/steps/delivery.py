@@ -91,6 +91,8 @@ class Delivery:
         self._raised: dict[str, BaseException] = {}
         #: Whether a task, or a thread other than the handler's own, has used the job.
         self._has_branches = False
+        #: Whether the handler has reached a skipped call after work of its own.
+        self._had_late_call = False
         #: Whether the worker has told the handler to stop, at a timeout or through `cancel_coroutines`.
         self._is_interrupted = False
         #: Whether the handler has returned before any halt.
@@ -122,16 +124,19 @@ class Delivery:
             for ancestor in call.ancestors:
                 ancestor.inner_names.append(call.name)
             if follows_own_work and self._order.was_skipped(call.name):
+                self._had_late_call = True
                 self._warnings.late_call(call.name)
             if len(self._calls) > len(call.ancestors):
                 self._warnings.note_concurrent_calls()
             call.seen = self._order.seen
+            call.preceding_place = None if self._had_late_call else call.seen - 1
             # The threads of a pool reach their steps one after another, even if they have started together.
             if follows_own_work and (call.loop is not None or call.caller is self._deps.handler_thread):
                 self._warnings.note_possible_fallback(call, self._calls.that_are("running"))
             # No record may show that a task which this caller has just created comes first, to take a signal without a start.
             call.yields_to_new_tasks = self._records.early_signal_count > 0
             self._order.note_call(call.name)
+            self._warnings.note_reached(call.name)
             if call.type == "call":
                 self._undecided_calls.add(call)
             self._look_up(call)
@@ -500,7 +505,7 @@ class Delivery:
             self._children.start_sending(call)
 
     def _hold_unless_redriven(self, call: ChildCall, start: Document, place: int) -> None:
-        if call.is_new and self._has_room() and self._children.start_search(call, place):
+        if call.is_new and self._has_room() and self._children.start_search(call):
             call.is_new = False
             self._calls.move(call, "calling")
             return

@@ -38,6 +38,7 @@ class Records:
         self.limited_count = 0
         self._count = 0
         self._last_used_place = -1
+        self._step_places: list[int] = []
         #: The first record of each kind and name, which is the one that counts.
         self._first: dict[tuple[Kind, str], Document] = {}
         self._last_unmarked_index = -1
@@ -64,13 +65,17 @@ class Records:
         if kind == "end" and self.find("start", name) is None:
             self.early_signal_count += 1
         self._first[kind, name] = {**record, "index": index}
-        if kind != "end":
-            used_place = index - 1 if kind == "value" else record.get("seen", index + 1) - 1
-            self._last_used_place = max(self._last_used_place, used_place)
+        parts = WITH_SUFFIX.fullmatch(name) if kind == "call" else None
+        # A round only continues a call, whose own record says what it depends on.
+        is_round = parts is not None and parts["suffix"] == "redriven"
+        if kind != "end" and not is_round:
+            self._last_used_place = max(self._last_used_place, record.get("seen", index + 1) - 1)
+        if kind == "value":
+            self._step_places.append(index)
         if kind == "call":
             self.children.add_call(name, record["value"])
             # The handler makes no call under such a name, so a replay must not expect one.
-            if WITH_SUFFIX.fullmatch(name):
+            if parts is not None:
                 return
         if kind != "end":
             self.calls.append(RecordedCall(name, record.get("seen", index + 1), record.get("outer")))
@@ -79,13 +84,18 @@ class Records:
         if kind == "value" or (("start", name) in self._first and ("end", name) in self._first):
             self.last_place = index
 
-    def may_depend_on(self, place: int) -> bool:
-        """Whether a record may depend on the result at this place.
+    def may_depend_on(self, name: str, preceding_place: int | None) -> bool:
+        """Whether a record may depend on the result of this call of children.
 
-        That is so for a wait that was called after the handler got the result, and for any later value of a step, whose function may have
-        awaited it.
+        That is so for any call that was made after the handler got the result, and for a later value of a step, whose function may have
+        awaited it. The exception is the step at `preceding_place`, whose value has led to this call, so a deployment has added it above.
+        That does not follow if the call was first made within a step.
         """
-        return self._last_used_place >= place
+        place = self.children.place_of(name)
+        if place is None:
+            return False
+        added_place = preceding_place if self._first["call", name].get("outer") is None else None
+        return self._last_used_place >= place or any(other > place and other != added_place for other in self._step_places)
 
     def wait_ended_after(self, place: int) -> str | None:
         """Returns the name of a sleep or a wait that has ended after this place."""

@@ -28,6 +28,8 @@ class Warnings:
         self._has_warned_of_fallback = False
         #: The steps whose functions have returned in this delivery.
         self._finished_names: set[str] = set()
+        #: For each skipped call that may have been a fallback, its step.
+        self._steps_by_skipped_fallback: dict[str, str] = {}
 
     def failed_step(self, name: str) -> None:
         remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
@@ -72,7 +74,11 @@ class Warnings:
     def skipped_fallback(self, name: str, fallback_name: str) -> None:
         """A step that has only just run may have been renamed. After concurrent calls, `skipped_calls` gives the warning."""
         if name not in self._finished_names and not self._had_concurrent_calls:
-            self._ran_with_fallback(name, fallback_name)
+            self._steps_by_skipped_fallback[fallback_name] = name
+
+    def note_reached(self, name: str) -> None:
+        """A skipped call that comes after all was no fallback. The step was only added above it."""
+        self._steps_by_skipped_fallback.pop(name, None)
 
     def _ran_with_fallback(self, name: str, fallback_name: str) -> None:
         if self._has_warned_of_fallback:
@@ -93,6 +99,8 @@ class Warnings:
             self._interrupted_work()
 
     def note_handler_end(self) -> None:
+        for fallback_name, name in self._steps_by_skipped_fallback.items():
+            self._ran_with_fallback(name, fallback_name)
         if self._had_branches and self._has_slept_for(CLEANUP_SECONDS):
             self._interrupted_work()
 
