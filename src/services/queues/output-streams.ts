@@ -14,7 +14,7 @@ export type Removal = JobOutcome | "lost" | "moved" | "withdrawn" | "deleted" | 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded:
     "the job succeeded, but without a result: it was sent without the option output, its worker did not store one, or its output has " +
-    "expired. Do not send it again",
+    "expired (if the queue keeps finished jobs, look there). Do not send it again",
   cancelled: "the job was cancelled",
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",
