@@ -167,8 +167,8 @@ export function withHold<Request, Result>(holds: OwnerCallsDeps["holds"], call: 
 }
 
 /**
- * Marks a call that changes nothing, so that a lost response is no unknown outcome, which would be logged and raise an alert. Responses are
- * also lost in ordinary use, whenever the caller interrupts a wait.
+ * Marks a call that changes nothing. If its response is lost, it fails with `unavailable` instead of `unknown_outcome`, which would be
+ * logged as an error. Responses are also lost in ordinary use, whenever the caller interrupts a wait.
  */
 export function readOnly<Request, Result>(call: OwnerCall<Request, Result>): OwnerCall<Request, Result> {
   return (streamId, request, signal, clientGone) =>

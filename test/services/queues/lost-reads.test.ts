@@ -19,7 +19,7 @@ test("if the coordinator's response is lost, a read is unavailable, and only a c
   expect(await errorOf("DELETE", job)).toBe("unknown_outcome");
 });
 
-test("a wait for a result whose client has left is no error, although the coordinator is on another node", async () => {
+test("a wait for a result whose client has left does not fail, although the coordinator is on another node", async () => {
   await using cluster = new PayloadCluster();
   const atOwner = await JobRequests.create(cluster);
   const ref = await atOwner.post({ output: true });
