@@ -127,9 +127,9 @@ def start_iterators(worker, queue, count, total):
     return jobs
 
 
-def end_jobs_in_every_way(queue, failure="fail"):
+def end_jobs_in_every_way(queue):
     with pytest.raises(JobError, match="division by zero"):
-        result(send(queue, failure))
+        result(send(queue, "fail"))
 
     send(queue, "sleep")
     wait_until(lambda: queue.describe().delayed == 1)
@@ -213,14 +213,14 @@ def test_20_slots_share_a_pool_of_two_connections(db, queue, start_command, kind
 def test_a_job_returns_its_connection_to_the_pool_however_it_ends(queue, start_command, kind):
     start_command("scenarios", kind, 4, settings=pool_of(1))
     pid = result(send(queue, "succeed"))["pid"]
-    end_jobs_in_every_way(queue, failure="fail outside an iterator")
+    end_jobs_in_every_way(queue)
     assert result(send(queue, "succeed"))["pid"] == pid
 
-    # Django closes the cursor of an abandoned aiterator on another thread. If the pool gets the connection back just then, it replaces
-    # it. Either way, the next job gets a connection only if this one has returned its own.
-    with pytest.raises(JobError, match="division by zero"):
-        result(send(queue, "fail"))
-    assert "pid" in result(send(queue, "succeed"))
+
+def test_a_connection_is_not_closed_while_the_event_loop_closes_its_cursor(queue, start_command):
+    start_command("scenarios", "async", 4, settings=pool_of(1))
+    pid = result(send(queue, "close a cursor slowly"))["pid"]
+    assert result(send(queue, "succeed"))["pid"] == pid
 
 
 @pytest.mark.parametrize(("kind", "settings"), [("plain", {}), ("async", PERSISTENT), ("decorated", {})])

@@ -5,6 +5,7 @@ import contextlib
 import functools
 import gc
 import os
+import time
 
 from asgiref.sync import async_to_sync, sync_to_async
 from django import db
@@ -30,7 +31,7 @@ def describe_connection():
 def handle_plain(job):
     description = describe_connection()
     match job.json():
-        case "fail" | "fail outside an iterator":
+        case "fail":
             query("SELECT 1 / 0")
         case "sleep":
             job.sleep("nap", 3600)
@@ -48,8 +49,8 @@ async def handle_async(job):
         case "fail":
             async for _ in Order.objects.aiterator(chunk_size=1):
                 await sync_to_async(query)("SELECT 1 / 0")
-        case "fail outside an iterator":
-            await sync_to_async(query)("SELECT 1 / 0")
+        case "close a cursor slowly":
+            await close_cursor_slowly()
         case "sleep":
             await job.sleep_async("nap", 3600)
         case "wait for the lock":
@@ -79,6 +80,15 @@ def handle_decorated(job):
 @functools.wraps(handle_async)
 def handle_made_plain(job):
     return async_to_sync(handle_async)(job)
+
+
+async def close_cursor_slowly():
+    """Django closes the cursor of an abandoned aiterator on the event loop's thread, once the handler has ended. A slow query takes the
+    place of that statement, and the job's own thread becomes free in the middle of it."""
+    connection = await sync_to_async(lambda: db.connection.connection)()
+    with contextlib.suppress(asyncio.TimeoutError):
+        await asyncio.wait_for(asyncio.shield(sync_to_async(time.sleep)(0.3)), 0.01)
+    asyncio.get_running_loop().call_later(0.1, connection.execute, "SELECT pg_sleep(0.5)")
 
 
 async def query_until_refused():
