@@ -123,6 +123,16 @@ describe("after a crash between the sends and the call", () => {
     expect(await scene.waitingChildren()).toHaveLength(1);
   });
 
+  test("an only child runs once if its list has become a plain call", async () => {
+    await using scene = await CallScene.withParent();
+    await crash(scene, jobsOf("a"));
+    const handler = (message) => message.call("each", scene.children, "a");
+    await scene.deliver(handler);
+    await scene.runChildren((child) => scene.does(child.json())());
+    await scene.deliver(handler);
+    expect([scene.ran, await scene.job.result()]).toEqual([["a"], "a"]);
+  });
+
   test("another only child is refused", async () => {
     await using scene = await CallScene.withParent();
     await crash(scene, jobsOf("a"));

@@ -73,7 +73,7 @@ export function changedChildren(name: string, problem: string, prevention: strin
   const sentences = [
     problem,
     "This job's children may have run already; pico queue steps --children shows them",
-    "Before you redrive this job, restore its earlier list or id, and rename any step that has stored the changed one",
+    "For this job only, restore its earlier list or id, and rename any step that has stored the changed one; then redrive it",
     "Or rename the call, which sends all children again",
     `To protect future jobs, ${prevention}`,
   ];

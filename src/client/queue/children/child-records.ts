@@ -71,6 +71,14 @@ export function toChildRecords(
   });
 }
 
+export function withId(record: NewRecord, id: string): NewRecord {
+  const value = utf8Encoder.encode(id);
+  return {
+    ...record,
+    headers: record.headers.map((header) => (header.name === MESSAGE_HEADERS.messageId ? { ...header, value } : header)),
+  };
+}
+
 /** Throws a `PermanentError` if any child is invalid, so that none is sent. */
 function mapChildren<Job, Result>(name: string, jobs: readonly Job[], convert: (job: Job, index: number) => Result): Result[] {
   return Array.from(jobs, (job, index) => {

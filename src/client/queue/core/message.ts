@@ -127,7 +127,8 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /**
    * In `work`, sends a child job to `queue`, sleeps until that has ended, and returns its result. Every later delivery gets the same one.
    * `name` must be unique among the job's steps, waits and calls, and have at most 240 characters. If this job ends first, the child is
-   * cancelled, so a timeout is a `Promise.race` with `sleep`. If the child's `id` changes between deliveries, the job becomes a dead letter.
+   * cancelled, so a timeout is a `Promise.race` with `sleep`. If the child's `id` changes once the call is stored, the job becomes a dead
+   * letter.
    *
    * Throws the `JobError` that `job.result()` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
    * the next attempt waits for the child again if that has been redriven.

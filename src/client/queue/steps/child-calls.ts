@@ -13,10 +13,10 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
-import { checkCallName, withSuffix } from "../children/call-names.ts";
+import { checkCallName, defaultChildIds, withSuffix } from "../children/call-names.ts";
 import { type ChildIdentities, changedChildren, pairChildren } from "../children/child-digests.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";
-import { checkChildList, encodeChildren, toChildRecords } from "../children/child-records.ts";
+import { checkChildList, encodeChildren, toChildRecords, withId } from "../children/child-records.ts";
 import { findIdWindowMs, findRedriven, sendChildren } from "../children/child-requests.ts";
 import { GivenIds } from "../children/given-ids.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
@@ -270,6 +270,11 @@ export class ChildCalls {
 
   #inStoredOrder(name: string, children: NewChildren): NewRecord[] {
     const storedIndexes = this.#storedIndexesOf(name, children);
+    if (children.digests === undefined) {
+      // Earlier code may have begun this plain call as a list of one child, whose default id includes its digest.
+      const [id = ""] = defaultChildIds(this.host.delivery.message.firstRef, name, this.host.records.children.digestsOf(name));
+      return children.records.map((record) => withId(record, id));
+    }
     const ordered = [...children.records];
     for (const [position, record] of children.records.entries()) ordered[storedIndexes[position] ?? position] = record;
     return ordered;

@@ -185,7 +185,7 @@ class Job(Record[Body_co]):
             name: Unique among the job's steps, waits and calls, with at most 240 characters.
             queue: A queue whose client has the same URL as the worker's.
             id: The default is made from `first_ref` and the name, so that a repeated send is dropped. Your own must be the same in
-                every delivery, or the job becomes a dead letter.
+                every delivery. If it changes once the call is stored, the job becomes a dead letter.
 
         Raises:
             JobError: As `JobHandle.result` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
