@@ -8,7 +8,7 @@
  * - `--streams`: the number of streams, each with two small records. @default 20000
  * - `--mib`: write this many MiB to 500 streams instead, without uploading them.
  * - `--database-ms`: the latency added to each database response. @default 0
- * - `--alone`: omit the concurrent appends, which use much of a small machine's CPU, and do not adjust the times.
+ * - `--alone`: omit the concurrent appends, which use much of a small machine's CPU.
  *
  * Almost nothing is uploaded before the kill, unless there are very many WAL segments. Reading this many streams takes time in
  * itself, so the same readers also run before the kill, and their time to reach a stream is subtracted from its result.
@@ -157,8 +157,7 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
       `appends to another node took ${describeTimes(restingTimes)} before the kill, ${describeTimes(lossTimes)} until all was readable`,
     );
   for (const line of recoveryLines(successor.process.logTail())) console.log(line);
-  const excusedMs = values.alone ? 0 : readersMs;
-  const late = times.filter((ms, at) => ms - (excusedMs * at) / streamCount > READABLE_MS_MAX).length;
+  const late = times.filter((ms, at) => ms - (readersMs * at) / streamCount > READABLE_MS_MAX).length;
   return { late: late === 0 ? [] : [`${late} of ${streamCount} streams became readable too late`], rejected: rejected.slice(0, 5) };
 }
 
