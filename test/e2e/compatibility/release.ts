@@ -59,6 +59,28 @@ export const RELEASES = [
     isDirectoryBackupRestored: true,
     hasClusterBackup: true,
   },
+  {
+    name: "0.7.0",
+    commit: "b9b962a2",
+    adds: [
+      "childJobs",
+      "finalExports",
+      "finishedJobs",
+      "formerColumns",
+      "formerGroupNames",
+      "holds",
+      "interruptedJobs",
+      "outputTtl",
+      "senders",
+      "stepMarks",
+      "stoppedChats",
+      "thinning",
+      "waitingEndings",
+    ],
+    directoryBackupOmits: [],
+    isDirectoryBackupRestored: true,
+    hasClusterBackup: true,
+  },
 ] as const satisfies readonly Release[];
 
 const FIRST_RELEASE = RELEASES[0].commit;
