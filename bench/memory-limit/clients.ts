@@ -1,10 +1,15 @@
 /** The clients of the loads. They retry what a busy node rejects, and throw on any other failure. */
+import { randomBytes } from "node:crypto";
 import { connect } from "node:net";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
 import { MIB } from "../../src/lib/units.ts";
+import { produceAll } from "../../test/api/kafka/data/requests.ts";
+import { buildBatch } from "../../test/api/kafka/support/batches.ts";
+import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import type { SiteNode } from "./site.ts";
 
 const RETRY_MS = 200;
+const KAFKA_REQUESTS_IN_FLIGHT = 4;
 
 /** The bytes that a node has acknowledged, by stream. */
 export class Written extends Map<string, number> {
@@ -92,6 +97,32 @@ async function request(url: string, init: RequestInit = {}, endMs = Number.POSIT
     await Bun.sleep(RETRY_MS);
   }
   return null;
+}
+
+export interface KafkaProducers {
+  readonly topic: string;
+  readonly producerCount: number;
+  readonly partitionCount: number;
+}
+
+/** For each sequence, each producer sends one record of 100 bytes to each partition. Returns the end of the longest partition. */
+export async function produceEverywhere(node: SiteNode, producers: KafkaProducers, sequences: readonly number[]): Promise<number> {
+  const { topic, producerCount, partitionCount } = producers;
+  using client = await RawKafkaClient.connect(Number(node.kafkaAddress.split(":")[1]));
+  const producerIds = Array.from({ length: producerCount }, (_, at) => BigInt(at + 1));
+  let endOffset = 0;
+  for (const baseSequence of sequences) {
+    await mapConcurrently(producerIds, KAFKA_REQUESTS_IN_FLIGHT, async (producerId) => {
+      const record = { key: null, headers: [], body: randomBytes(100) };
+      const records = buildBatch([record], { producer: { producerId, producerEpoch: 0, baseSequence } });
+      const partitionData = Array.from({ length: partitionCount }, (_, index) => ({ index, records }));
+      for (const result of await produceAll(client, { acks: -1, timeoutMs: 30_000, topicData: [{ name: topic, partitionData }] })) {
+        if (typeof result === "string") throw new Error(`producer ${producerId} got ${result} for sequence ${baseSequence}`);
+        endOffset = Math.max(endOffset, result + 1);
+      }
+    });
+  }
+  return endOffset;
 }
 
 /** Runs kcat with librdkafka's defaults, and returns the number of lines that it prints. */

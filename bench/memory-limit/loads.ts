@@ -5,18 +5,19 @@ import { budgetsFor } from "../../src/domain/memory/memory-budgets.ts";
 import { KIB, MIB } from "../../src/lib/units.ts";
 import { clickEvents } from "../bucket/events.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
-import { append, call, kcat, readBack, stallDownloads, streamNames, type Written } from "./clients.ts";
+import { append, call, kcat, produceEverywhere, readBack, stallDownloads, streamNames, type Written } from "./clients.ts";
 import type { Site, SiteNode } from "./site.ts";
 
 const CLIENTS = 8;
 const FLOOD_CLIENTS = 128;
 const STALL_MS = 10_000;
 const BULK = { streams: streamNames("bulk", CLIENTS), body: randomBytes(MIB), clients: CLIENTS };
+const PRODUCERS = { topic: "events", producerCount: 324, partitionCount: 1000 };
 const JOB_COUNT = 1_200_000;
 const JOBS_PER_REQUEST = 1000;
 const COLUMNS = "event_type:string,timestamp:timestamp,user_id:long,page:string,device.os:string";
 
-export const LOADS = { stall, "large-records": largeRecords, kafka, jobs, payloads, merge, table, restart, failover, backup };
+export const LOADS = { stall, "large-records": largeRecords, kafka, producers, jobs, payloads, merge, table, restart, failover, backup };
 
 /** Clients write 200 MiB and read it back. Then the store stalls, while many more of them write. */
 async function stall(site: Site): Promise<void> {
@@ -43,6 +44,16 @@ async function kafka(site: Site): Promise<void> {
   await produce(site, node, "events", lines, 3);
   const counts = await Promise.all([1, 2, 3, 4].map(() => kcat(node, ["-C", "-t", "events", "-e", "-f", "\n"])));
   if (counts.some((count) => count !== lines.length * 3)) throw new Error(`the consumers got ${counts.join(", ")} records`);
+}
+
+/** 324 idempotent Kafka producers each send five batches to each of 1,000 partitions. After a crash, they repeat the last, and send another. */
+async function producers(site: Site): Promise<void> {
+  const node = await site.startNode("limited");
+  await site.run("ample", ["create", "/events", "--partitions", String(PRODUCERS.partitionCount), "--endpoint", node.url]);
+  await produceEverywhere(node, PRODUCERS, [0, 1, 2, 3, 4]);
+  await node.crash();
+  const endOffset = await produceEverywhere(await site.startNode("limited"), PRODUCERS, [4, 5]);
+  if (endOffset !== 6 * PRODUCERS.producerCount) throw new Error(`a partition has ${endOffset} records instead of six from each producer`);
 }
 
 /** 1.2 million jobs with ids are sent, and 20 workers then take them, a thousand at a time. */

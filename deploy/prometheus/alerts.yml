@@ -97,6 +97,16 @@ groups:
           remedy: Appends are rejected when it is full. If uploads fail, check the bucket and the database; otherwise add a node.
           runbook: docs/operate/recovery/alerts.md#picobacklog
 
+      - alert: PicoManyProducers
+        expr: pico_producers_bytes{job="picomq"} / pico_producers_limit_bytes{job="picomq"} >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its memory for remembered producers."
+          remedy: At the limit it rejects new producers. Give the node more memory, add nodes, or use fewer producers that live longer.
+          runbook: docs/operate/recovery/alerts.md#picomanyproducers
+
       - alert: PicoCertificateExpiring
         expr: pico_tls_certificate_expiry_timestamp_seconds{job="picomq"} - time() < 7 * 86400
         for: 15m

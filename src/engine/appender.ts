@@ -10,7 +10,7 @@ import type { Clock } from "../lib/clock.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
-import type { Backlog } from "./log-cache/backlog.ts";
+import { type Backlog, largeStateBytes } from "./log-cache/backlog.ts";
 import type { CachedSegment } from "./log-cache/cached-segment.ts";
 import type { LogCache } from "./log-cache/log-cache.ts";
 import { type EntryCompletion, PendingAppends } from "./log-cache/pending-appends.ts";
@@ -83,7 +83,10 @@ export class Appender {
       for (const { head, end, batchStart } of encoded) {
         cache.addEntry(uploads.interval, log, tail, head, batchStart === null ? null : at + batchStart, at + end);
       }
-      backlog.add(cached.entryBytes - entryBytes, cached.costBytes - costBytes);
+      const [first] = encoded;
+      const stateBytes = needsBase && first !== undefined ? largeStateBytes(first.batchStart ?? first.end) : 0;
+      if (stateBytes > 0) backlog.addState(cached, stateBytes, tail.producerBytes);
+      backlog.add(cached.entryBytes - entryBytes - stateBytes, cached.costBytes - costBytes - stateBytes);
     } catch (error) {
       // The WAL has an entry that the cache lacks, so the next entry would reuse its offsets. Stop writing.
       const message = `an entry of stream ${log.streamId} does not follow its cached entries: ${messageOf(error)}`;

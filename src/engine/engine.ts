@@ -157,7 +157,7 @@ export class Engine {
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
     this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
     this.sizes = new StreamSizes(metadata, this.cache, sizeReaders);
-    this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes);
+    this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes, budgets.producersBytesMax);
     // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));
     this.trimmer = new WalTrimmer({ clock, log, metadata, wal, guard: deleteGuard, isCleaner, onFatal });

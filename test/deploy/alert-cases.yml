@@ -212,6 +212,18 @@ tests:
           - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
 
+  - name: the alert on producers goes by each node's own limit
+    interval: 1m
+    input_series:
+      - { series: 'pico_producers_bytes{job="picomq", instance="small"}', values: 60x10 }
+      - { series: 'pico_producers_limit_bytes{job="picomq", instance="small"}', values: 64x10 }
+      - { series: 'pico_producers_bytes{job="picomq", instance="large"}', values: 60x10 }
+      - { series: 'pico_producers_limit_bytes{job="picomq", instance="large"}', values: 128x10 }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicoManyProducers", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{ labels: '{instance="small"}', value: 1 }]
+
   - name: the alert on sleepers comes before the stall, and goes by the limit of the queue's node
     interval: 1m
     input_series:

@@ -111,6 +111,7 @@ export class TestNode {
       ids: this.ids,
       isOwn,
       gate: options.gate ?? OPEN_GATE,
+      budgets: options.settings?.budgets,
       askForConsent: options.askForConsent,
     });
   }

@@ -11,8 +11,9 @@ import { BACKLOG_BYTES_DEFAULT, OBJECT_BYTES_TARGET, PAYLOAD_TRANSFERS_MAX, REQU
 /** The least memory in which those loads have been shown to fit. Less memory gets the same budgets, and a warning. */
 export const MEMORY_BYTES_MIN = 256 * MIB;
 const SMALL_MEMORY_BYTES = 512 * MIB;
-/** From here on, more memory changes nothing. It is below 2 GiB, because a machine of that size reports a little less. */
+/** From here on, more memory changes nothing in the table. It is below 2 GiB, because a machine of that size reports a little less. */
 export const AMPLE_MEMORY_BYTES = 1792 * MIB;
+const PRODUCERS_SHARE_MAX = 1 / 4;
 
 /** A budget at `MEMORY_BYTES_MIN`, `SMALL_MEMORY_BYTES` and `AMPLE_MEMORY_BYTES`. In between, it grows in a straight line. */
 interface Sizes {
@@ -85,6 +86,8 @@ const SIZES = {
   compactionKeys: count(125_000, 300_000, 1_250_000),
   /** Above this many open streams, opening one drops others that are briefly idle. */
   sessions: count(10_000, 20_000, 50_000),
+  /** Above this much for the producers of open streams, the streams that are briefly idle are dropped. */
+  producerCacheBytes: mebibytes(48, 96, 336),
   /** A takeover reads this much of a WAL at a time, and keeps as much again for the replay. */
   takeoverBytes: mebibytes(8, 16, 64),
   /** The part of a recovered WAL that is uploaded together, on top of the node's own backlog. */
@@ -118,11 +121,14 @@ const SIZES = {
 export interface MemoryBudgets extends Readonly<Record<keyof typeof SIZES, number>> {
   /** The memory that the budgets are for, or null if it is ample. */
   readonly scarceBytes: number | null;
+  /** At this much for the producers of open streams, new ones are rejected. It keeps growing with the memory, so that there is a remedy. */
+  readonly producersBytesMax: number;
 }
 
 export function budgetsFor(memoryBytes: number): MemoryBudgets {
   const entries = Object.entries(SIZES).map(([name, sizes]) => [name, sizeAt(sizes, memoryBytes)]);
-  return { ...Object.fromEntries(entries), scarceBytes: memoryBytes < AMPLE_MEMORY_BYTES ? memoryBytes : null };
+  const producersBytesMax = Math.floor(Math.max(memoryBytes, MEMORY_BYTES_MIN) * PRODUCERS_SHARE_MAX);
+  return { ...Object.fromEntries(entries), producersBytesMax, scarceBytes: memoryBytes < AMPLE_MEMORY_BYTES ? memoryBytes : null };
 }
 
 /** The budgets of a process with 2 GiB or more. */

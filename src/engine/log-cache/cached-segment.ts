@@ -15,6 +15,8 @@ export class CachedSegment {
   end = SEGMENT_HEADER_BYTES;
   /** Memory that it takes in the cache. */
   costBytes = 0;
+  /** The part of that which repeats large tail states, and does not count towards the limit of the backlog. */
+  stateBytes = 0;
 
   constructor(
     readonly wal: RegistrationName,

@@ -10,6 +10,7 @@
 
 import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../domain/limits.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
+import { PackedTable, type ReadonlyPackedTable, type ValueFormat } from "./packed-table.ts";
 
 /** Kafka's clients have at most this many batches in flight per partition. */
 const REMEMBERED_BATCHES_MAX = 5;
@@ -36,16 +37,18 @@ export interface KafkaProducer {
 }
 
 /** Keyed by producer id, least recently used first. */
-export type KafkaProducers = ReadonlyMap<bigint, KafkaProducer>;
+export type KafkaProducers = ReadonlyPackedTable<KafkaProducer>;
 
-export const NO_KAFKA_PRODUCERS: KafkaProducers = new Map();
+const PRODUCER_FORMAT: ValueFormat<KafkaProducer> = { encode: encodeProducer, decode: decodeProducer };
+
+export const NO_KAFKA_PRODUCERS: KafkaProducers = new PackedTable(PRODUCER_FORMAT);
 
 /**
- * Notes a batch that ends at `nextOffset`. A new producer is never refused: it evicts those that are idle or over the limit, except for
+ * Notes a batch that ends at `nextOffset`. A new producer evicts those that are idle or over the limit, except for
  * those with an `open` transaction.
  */
 export function noteKafkaBatch(
-  producers: Map<bigint, KafkaProducer>,
+  producers: PackedTable<KafkaProducer>,
   stamp: KafkaStamp,
   nextOffset: number,
   nowMs: number,
@@ -53,18 +56,24 @@ export function noteKafkaBatch(
 ): void {
   const { producerId, producerEpoch, baseSequence, recordCount } = stamp;
   const known = producers.get(producerId);
-  if (known === undefined) evict(producers, nowMs, new Set(open.map((transaction) => transaction.producerId)));
+  if (known === undefined) {
+    const spared = new Set(open.map((transaction) => transaction.producerId));
+    producers.deleteOldest(({ lastUsedMs }, count) => isEvictedByNewProducer(nowMs - lastUsedMs, count), spared);
+  }
   const batches = known?.producerEpoch === producerEpoch ? known.batches.slice(1 - REMEMBERED_BATCHES_MAX) : [];
   batches.push({ baseSequence, recordCount, baseOffset: nextOffset - recordCount });
-  producers.delete(producerId);
   producers.set(producerId, { producerEpoch, lastUsedMs: nowMs, batches });
 }
 
-function evict(producers: Map<bigint, KafkaProducer>, nowMs: number, spared: ReadonlySet<bigint>): void {
-  for (const [producerId, { lastUsedMs }] of producers) {
-    if (producers.size < KAFKA_PRODUCERS_MAX && nowMs - lastUsedMs < KAFKA_PRODUCER_IDLE_MS) return;
-    if (!spared.has(producerId)) producers.delete(producerId);
-  }
+/** Whether a new producer evicts the least recently used one, in a stream that has `count` of them. */
+export function isEvictedByNewProducer(idleMs: number, count: number): boolean {
+  return count >= KAFKA_PRODUCERS_MAX || idleMs >= KAFKA_PRODUCER_IDLE_MS;
+}
+
+/** Whether a new producer would take the place of another. */
+export function hasExpiredKafkaProducer(producers: KafkaProducers, nowMs: number): boolean {
+  for (const [, oldest] of producers.entries()) return isEvictedByNewProducer(nowMs - oldest.lastUsedMs, producers.size);
+  return false;
 }
 
 export function encodeKafkaStamp(out: ByteWriter, stamp: KafkaStamp): void {
@@ -78,30 +87,28 @@ export function decodeKafkaStamp(reader: ByteReader): KafkaStamp {
   return { producerId: reader.bigU64(), producerEpoch: reader.varint(), baseSequence: reader.varint(), recordCount: reader.varint() };
 }
 
-export function encodeKafkaProducers(out: ByteWriter, producers: KafkaProducers): void {
-  out.varint(producers.size);
-  for (const [producerId, { producerEpoch, lastUsedMs, batches }] of producers) {
-    out.bigU64(producerId);
-    out.varint(producerEpoch);
-    out.varint(lastUsedMs);
-    out.varint(batches.length);
-    for (const { baseSequence, recordCount, baseOffset } of batches) {
-      out.varint(baseSequence);
-      out.varint(recordCount);
-      out.varint(baseOffset);
-    }
+export function decodeKafkaProducers(reader: ByteReader): KafkaProducers {
+  return PackedTable.decode(PRODUCER_FORMAT, reader);
+}
+
+function encodeProducer(out: ByteWriter, { producerEpoch, lastUsedMs, batches }: KafkaProducer): void {
+  out.varint(producerEpoch);
+  out.varint(lastUsedMs);
+  out.varint(batches.length);
+  for (const { baseSequence, recordCount, baseOffset } of batches) {
+    out.varint(baseSequence);
+    out.varint(recordCount);
+    out.varint(baseOffset);
   }
 }
 
-/** The counts are untrusted, but each item consumes bytes, so the loops end when the input does. */
-export function decodeKafkaProducers(reader: ByteReader): KafkaProducers {
-  const producers = new Map<bigint, KafkaProducer>();
-  for (let left = reader.varint(); left > 0; left--) {
-    const batches: WrittenBatch[] = [];
-    producers.set(reader.bigU64(), { producerEpoch: reader.varint(), lastUsedMs: reader.varint(), batches });
-    for (let count = reader.varint(); count > 0; count--) {
-      batches.push({ baseSequence: reader.varint(), recordCount: reader.varint(), baseOffset: reader.varint() });
-    }
+/** The count is untrusted, but each batch consumes bytes, so the loop ends when the input does. */
+function decodeProducer(reader: ByteReader): KafkaProducer {
+  const producerEpoch = reader.varint();
+  const lastUsedMs = reader.varint();
+  const batches: WrittenBatch[] = [];
+  for (let count = reader.varint(); count > 0; count--) {
+    batches.push({ baseSequence: reader.varint(), recordCount: reader.varint(), baseOffset: reader.varint() });
   }
-  return producers;
+  return { producerEpoch, lastUsedMs, batches };
 }

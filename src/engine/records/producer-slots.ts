@@ -24,6 +24,10 @@ export interface ProducerTable {
   readonly usedSlots: number;
 }
 
+export function isLastingId(producerId: string): boolean {
+  return producerId.startsWith(LASTING_ID_PREFIX);
+}
+
 /** Counts the slots that these producers use, out of `PRODUCERS_MAX`. A long id uses several. */
 export function producerSlots(producerIds: Iterable<string>): number {
   let slots = 0;
@@ -72,7 +76,7 @@ function chooseVictim(producers: ReadonlyMap<string, ProducerState>, evicted: Re
       longestIdle = producerId;
       longestIdleMs = idleMs;
     }
-    if (idleMs <= highestMsPerRequest || producerId.startsWith(LASTING_ID_PREFIX)) continue;
+    if (idleMs <= highestMsPerRequest || isLastingId(producerId)) continue;
     const msPerRequest = idleMs / (Number(lastSeq) + 1);
     if (msPerRequest > highestMsPerRequest) {
       leastUsed = producerId;

@@ -7,12 +7,15 @@
  *   `corrupt`.
  * - States passed in or returned are never mutated. Each producer map is copied at most once between two `state` calls.
  */
+import { PRODUCER_IDLE_MS } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { DisplacedSenders } from "./displaced-senders.ts";
 import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
-import { evictionsFor, isFull, producerSlots } from "./producer-slots.ts";
+import type { PackedTable } from "./packed-table.ts";
+import { evictionsFor, isFull, isLastingId, producerSlots } from "./producer-slots.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 import { withDisplacedSenders, withKafkaState, withTransactions } from "./tail-state-format.ts";
+import { NO_FINISHED_TRANSACTIONS } from "./transaction-format.ts";
 import {
   applyTransactionChange,
   type FinishedTransaction,
@@ -25,6 +28,11 @@ import {
   unlessEmpty,
   withGaps,
 } from "./transactions.ts";
+
+/** The approximate memory for each slot of an HTTP producer, and for each displaced sender. */
+export const PRODUCER_MEMORY_BYTES = 350;
+/** Kafka's producers are in the stream's own table, in the log cache, and in the state that an upload is storing. */
+const PACKED_TABLE_COPIES = 3;
 
 /** The fields of an entry that change a tail state. A decoded `WalEntry` satisfies it. */
 export interface TailChange {
@@ -62,11 +70,11 @@ export class TailFold {
   #maxCreateTimeMs: number;
   #kafkaProducers: KafkaProducers;
   /** Copy-on-write, like `#ownProducers`. */
-  #ownKafkaProducers: Map<bigint, KafkaProducer> | null = null;
+  #ownKafkaProducers: PackedTable<KafkaProducer> | null = null;
   #transactions: TransactionState | undefined;
   #finished: FinishedTransactions | undefined;
   /** Copy-on-write, like `#ownProducers`. */
-  #ownFinished: Map<bigint, FinishedTransaction> | null = null;
+  #ownFinished: PackedTable<FinishedTransaction> | null = null;
 
   constructor(base: TailState) {
     this.#changeNumber = base.changeNumber;
@@ -152,9 +160,15 @@ export class TailFold {
     return this.#producers;
   }
 
-  /** A measure of memory: the slots in use out of `PRODUCERS_MAX`, and one for each Kafka producer and displaced sender. */
+  /** The slots in use out of `PRODUCERS_MAX`, and one for each Kafka producer and displaced sender. */
   get producerSlots(): number {
     return this.#producerSlots + this.#kafkaProducers.size + (this.#displaced?.size ?? 0);
+  }
+
+  /** Estimates the memory that the producers take while the stream is being written to. */
+  get producerBytes(): number {
+    const packedBytes = this.#kafkaProducers.sizeBytes + (this.#finished?.sizeBytes ?? 0);
+    return (this.#producerSlots + (this.#displaced?.size ?? 0)) * PRODUCER_MEMORY_BYTES + packedBytes * PACKED_TABLE_COPIES;
   }
 
   get isFullOfProducers(): boolean {
@@ -164,6 +178,22 @@ export class TailFold {
   /** Whether the producer can be tracked at `nowMs`, if necessary by evicting others. If not, the stream's owner rejects the append. */
   hasProducerCapacity(producerId: string, nowMs: number): boolean {
     return this.#evictionsFor(producerId, nowMs) !== null;
+  }
+
+  /**
+   * Forgets the producers that write to a topic's partitions by key and have been idle for `PRODUCER_IDLE_MS`, and returns their number.
+   * Their sequences have gaps anyway, so they can continue if they return. Other producers could not.
+   *
+   * No entry records this, so a replay of the WAL may keep them. That is safe, because it then recognizes more retries.
+   */
+  forgetIdleProducers(nowMs: number): number {
+    const idle: string[] = [];
+    for (const [producerId, { lastUsedMs, partitionCount = 1 }] of this.#producers) {
+      if (partitionCount > 1 && nowMs - lastUsedMs >= PRODUCER_IDLE_MS && !isLastingId(producerId)) idle.push(producerId);
+    }
+    for (const producerId of idle) this.#writableProducers().delete(producerId);
+    this.#producerSlots -= producerSlots(idle);
+    return idle.length;
   }
 
   /** Throws `corrupt` unless the change directly follows the previous one. */
@@ -191,7 +221,7 @@ export class TailFold {
     if (this.#displaced?.size === 0) this.#displaced = null;
     if (change.transaction !== undefined) this.#applyTransaction(change.transaction, change);
     if (change.kafkaStamp === undefined) return;
-    this.#ownKafkaProducers ??= new Map(this.#kafkaProducers);
+    this.#ownKafkaProducers ??= this.#kafkaProducers.copy();
     this.#kafkaProducers = this.#ownKafkaProducers;
     noteKafkaBatch(this.#ownKafkaProducers, change.kafkaStamp, change.nextOffset, change.timestampMs, this.#transactions?.open);
   }
@@ -226,7 +256,7 @@ export class TailFold {
     if (changed === null) throw notConsecutive(change.streamId, `change ${change.changeNumber} belongs to no open transaction`);
     this.#transactions = unlessEmpty(changed);
     if (transaction.kind !== "end") return;
-    this.#ownFinished ??= new Map(this.#finished);
+    this.#ownFinished ??= (this.#finished ?? NO_FINISHED_TRANSACTIONS).copy();
     this.#finished = this.#ownFinished;
     noteFinished(this.#ownFinished, transaction.marker, change.timestampMs);
   }
@@ -244,15 +274,20 @@ export class TailFold {
         return;
       }
     }
-    this.#ownProducers ??= new Map(this.#producers);
-    this.#producers = this.#ownProducers;
+    const producers = this.#writableProducers();
     if (holder === undefined) {
       // The owner accepted this append, so track the producer even if the owner counted slots differently. Never evict early.
       const evicted = this.#evictionsFor(stamp.producerId, timestampMs) ?? [];
-      for (const producerId of evicted) this.#ownProducers.delete(producerId);
+      for (const producerId of evicted) producers.delete(producerId);
       this.#producerSlots += producerSlots([stamp.producerId]) - producerSlots(evicted);
     }
-    this.#ownProducers.set(stamp.producerId, state);
+    producers.set(stamp.producerId, state);
+  }
+
+  #writableProducers(): Map<string, ProducerState> {
+    this.#ownProducers ??= new Map(this.#producers);
+    this.#producers = this.#ownProducers;
+    return this.#ownProducers;
   }
 
   #stateAfter(stamp: ProducerStamp, { senderRecordCount: recordCount, nextOffset, timestampMs }: TailChange): ProducerState {

@@ -20,10 +20,10 @@
 
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { decodeKafkaProducers, encodeKafkaProducers, NO_KAFKA_PRODUCERS } from "./kafka-producers.ts";
+import { decodeKafkaProducers, NO_KAFKA_PRODUCERS } from "./kafka-producers.ts";
 import { decodeProducerState, encodeProducerState, hasRouting } from "./producer-format.ts";
 import type { DisplacedSender, ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
-import { decodeFinished, decodeTransactionState, encodeFinished, encodeTransactionState } from "./transaction-format.ts";
+import { decodeFinished, decodeTransactionState, encodeTransactionState, NO_FINISHED_TRANSACTIONS } from "./transaction-format.ts";
 import { type FinishedTransactions, NO_TRANSACTIONS, type TransactionState, unlessEmpty } from "./transactions.ts";
 
 const TAIL_STATE_VERSION_MAX = 5;
@@ -49,7 +49,7 @@ export function emptyTailState(nextOffset = 0): TailState {
 }
 
 export function encodeTailState(out: ByteWriter, state: TailState): void {
-  const { streamSeq, closedBy } = state;
+  const { streamSeq, closedBy, kafkaProducers = NO_KAFKA_PRODUCERS, finishedTransactions = NO_FINISHED_TRANSACTIONS } = state;
   const version = lowestVersionOf(state);
   out.u8(version);
   out.varint(state.changeNumber);
@@ -65,10 +65,10 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
   }
   if (version < 3) return;
   out.varint(state.maxCreateTimeMs ?? state.lastTimestampMs);
-  encodeKafkaProducers(out, state.kafkaProducers ?? NO_KAFKA_PRODUCERS);
+  kafkaProducers.encode(out);
   if (version < 4) return;
   encodeTransactionState(out, state.transactions ?? NO_TRANSACTIONS);
-  encodeFinished(out, state.finishedTransactions ?? new Map());
+  finishedTransactions.encode(out);
   if (version >= 5) encodeDisplacedSenders(out, state, version);
 }
 

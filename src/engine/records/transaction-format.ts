@@ -16,6 +16,7 @@
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { type OffsetRanges, RangeList } from "./offset-ranges.ts";
+import { PackedTable, type ValueFormat } from "./packed-table.ts";
 import type { FinishedTransaction, FinishedTransactions, OpenTransaction, TransactionChange, TransactionState } from "./transactions.ts";
 
 const OPEN = 1;
@@ -99,21 +100,19 @@ export function decodeTransactionState(reader: ByteReader): TransactionState {
   return { open, aborted, pagedOffset };
 }
 
-export function encodeFinished(out: ByteWriter, finished: FinishedTransactions): void {
-  out.varint(finished.size);
-  for (const [producerId, { producerEpoch, transactionNumber, endedMs }] of finished) {
-    encodeIdentity(out, { producerId, producerEpoch, transactionNumber });
+const FINISHED_FORMAT: ValueFormat<FinishedTransaction> = {
+  encode(out, { producerEpoch, transactionNumber, endedMs }) {
+    out.varint(producerEpoch);
+    out.varint(transactionNumber);
     out.varint(endedMs);
-  }
-}
+  },
+  decode: (reader) => ({ producerEpoch: reader.varint(), transactionNumber: reader.varint(), endedMs: reader.varint() }),
+};
+
+export const NO_FINISHED_TRANSACTIONS: FinishedTransactions = new PackedTable(FINISHED_FORMAT);
 
 export function decodeFinished(reader: ByteReader): FinishedTransactions {
-  const finished = new Map<bigint, FinishedTransaction>();
-  for (let left = reader.varint(); left > 0; left--) {
-    const { producerId, producerEpoch, transactionNumber } = decodeIdentity(reader);
-    finished.set(producerId, { producerEpoch, transactionNumber, endedMs: reader.varint() });
-  }
-  return finished;
+  return PackedTable.decode(FINISHED_FORMAT, reader);
 }
 
 function encodeIdentity(out: ByteWriter, { producerId, producerEpoch, transactionNumber }: Identity): void {

@@ -7,9 +7,9 @@
  * - A state is final below its stable offset: every later one says the same about those offsets.
  * - A producer has at most one open transaction, with a higher number than its last finished one.
  */
-import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../domain/limits.ts";
-import type { KafkaStamp } from "./kafka-producers.ts";
+import { isEvictedByNewProducer, type KafkaStamp } from "./kafka-producers.ts";
 import { mergeRanges, type OffsetRanges, RangeList, rangesFrom } from "./offset-ranges.ts";
+import type { PackedTable, ReadonlyPackedTable } from "./packed-table.ts";
 
 /** Ends a transaction in one stream. It takes no offset. */
 export interface TransactionMarker {
@@ -57,7 +57,7 @@ export interface FinishedTransaction {
 }
 
 /** Keyed by producer id, oldest first. */
-export type FinishedTransactions = ReadonlyMap<bigint, FinishedTransaction>;
+export type FinishedTransactions = ReadonlyPackedTable<FinishedTransaction>;
 
 export const NO_TRANSACTIONS: TransactionState = { open: [], aborted: [], pagedOffset: 0 };
 
@@ -126,14 +126,10 @@ function without(state: TransactionState, ended: OpenTransaction, isCommit: bool
 }
 
 /** Makes room as `noteKafkaBatch` does. */
-export function noteFinished(finished: Map<bigint, FinishedTransaction>, marker: TransactionMarker, nowMs: number): void {
+export function noteFinished(finished: PackedTable<FinishedTransaction>, marker: TransactionMarker, nowMs: number): void {
   const { producerId, transactionNumber } = marker;
-  const producerEpoch = Math.max(marker.producerEpoch, finished.get(producerId)?.producerEpoch ?? 0);
-  if (!finished.delete(producerId)) {
-    for (const [oldestId, { endedMs }] of finished) {
-      if (finished.size < KAFKA_PRODUCERS_MAX && nowMs - endedMs < KAFKA_PRODUCER_IDLE_MS) break;
-      finished.delete(oldestId);
-    }
-  }
+  const previous = finished.get(producerId);
+  const producerEpoch = Math.max(marker.producerEpoch, previous?.producerEpoch ?? 0);
+  if (previous === undefined) finished.deleteOldest(({ endedMs }, count) => isEvictedByNewProducer(nowMs - endedMs, count));
   finished.set(producerId, { producerEpoch, transactionNumber, endedMs: nowMs });
 }

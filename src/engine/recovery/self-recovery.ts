@@ -11,6 +11,7 @@
  */
 
 import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { assert } from "../../lib/assert.ts";
 import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
@@ -187,8 +188,9 @@ export class SelfRecovery {
   }
 
   /** True if the WAL is larger than any backlog that a node using this database could have left. */
-  #exceedsBacklog({ cacheCostBytes }: TakenWal): boolean {
-    return cacheCostBytes > this.#deps.backlogBytesMax * (1 + BACKLOG_RESERVE_SHARE);
+  #exceedsBacklog({ cacheCostBytes, stateBytes }: TakenWal): boolean {
+    const { backlogBytesMax, budgets = AMPLE_BUDGETS } = this.#deps;
+    return cacheCostBytes - Math.min(stateBytes, budgets.producersBytesMax) > backlogBytesMax * (1 + BACKLOG_RESERVE_SHARE);
   }
 
   /** Logs the holes above `position`, and returns the bridge across them if there are any. */

@@ -29,6 +29,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { largeStateBytesIn } from "../log-cache/backlog.ts";
 import { cacheCostBytes } from "../log-cache/log-cache.ts";
 import { stopping } from "../objects/put.ts";
 import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "../wal/limits.ts";
@@ -93,6 +94,8 @@ export interface TakenWal {
   readonly isFenced: boolean;
   /** Log cache memory needed for all segments but the largest, which is left out because a backlog can exceed its limit by one entry. */
   readonly cacheCostBytes: number;
+  /** The large tail states in all segments, which the backlog of their node has left out. */
+  readonly stateBytes: number;
   /**
    * Yields the segments above `position` up to `lastNumber` in order, prefetching a few. Throws `corrupt` if one differs
    * from what the scan read, and `storage_failed` if the store keeps failing.
@@ -152,6 +155,7 @@ interface ScannedSegment {
   readonly mark: number;
   readonly sizeBytes: number;
   readonly cacheCostBytes: number;
+  readonly stateBytes: number;
 }
 
 /** `corruption` says why the stored bytes are not an intact segment. */
@@ -297,6 +301,7 @@ class WalScan {
         mark,
         sizeBytes: bytes.length,
         cacheCostBytes: cacheCostBytes(segment.body),
+        stateBytes: largeStateBytesIn(segment.body),
       });
       this.#cache(number, bytes);
       return null;
@@ -390,12 +395,21 @@ class WalScan {
   result(lastNumber: number, isFenced: boolean): TakenWal {
     let sum = 0;
     let largest = 0;
+    let stateBytes = 0;
     for (const [number, found] of this.#found) {
       if (number > lastNumber || "corruption" in found) continue;
       sum += found.cacheCostBytes;
+      stateBytes += found.stateBytes;
       largest = Math.max(largest, found.cacheCostBytes);
     }
-    return { holes: this.#holes, lastNumber, isFenced, cacheCostBytes: sum - largest, segments: () => this.#replay(lastNumber) };
+    return {
+      holes: this.#holes,
+      lastNumber,
+      isFenced,
+      cacheCostBytes: sum - largest,
+      stateBytes,
+      segments: () => this.#replay(lastNumber),
+    };
   }
 
   async *#replay(lastNumber: number): AsyncGenerator<ReplayedSegment> {

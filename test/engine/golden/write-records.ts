@@ -6,6 +6,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { decodeFooter } from "../../../src/engine/objects/format.ts";
+import { NO_KAFKA_PRODUCERS } from "../../../src/engine/records/kafka-producers.ts";
 import { PackedBatch, WrappedBatch } from "../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
@@ -80,12 +81,13 @@ export const GOLDEN_STREAMS: readonly StreamInput[] = [
 
 /** One keyless record with the create time -1, and one with a key, 2 ms later. */
 const CREATE_TIMED = new PackedBatch(2, Uint8Array.of(0, 2, 0, 0, 0, 0, 2, 4, 2, 0x6b, 0), Uint8Array.of(0x61, 0x62), false, { firstMs: -1, maxMs: 1 });
+const KAFKA_PRODUCERS = NO_KAFKA_PRODUCERS.copy();
+KAFKA_PRODUCERS.set(2n ** 63n - 1n, { producerEpoch: 3, lastUsedMs: 7, batches: [{ baseSequence: 2 ** 31 - 1, recordCount: 2, baseOffset: 290 }, { baseSequence: 1, recordCount: 8, baseOffset: 292 }] });
 export const GOLDEN_KAFKA_TAIL: TailState = {
   ...OPEN_TAIL,
   maxCreateTimeMs: GOLDEN_TIMESTAMP_MS + 5,
-  kafkaProducers: new Map([
-    [2n ** 63n - 1n, { producerEpoch: 3, lastUsedMs: 7, batches: [{ baseSequence: 2 ** 31 - 1, recordCount: 2, baseOffset: 290 }, { baseSequence: 1, recordCount: 8, baseOffset: 292 }] }],
-  ]),
+  // Like a decoded table, a copy has no spare capacity.
+  kafkaProducers: KAFKA_PRODUCERS.copy(),
 };
 const KAFKA_HEAD = { ...BARE_HEAD, timestampMs: GOLDEN_TIMESTAMP_MS };
 /** A Kafka batch, and an HTTP append that is older than an earlier create time. */

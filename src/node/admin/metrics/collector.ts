@@ -156,6 +156,7 @@ function coreStats(core: NodeCore): CoreStats {
   return {
     streamCount: metadata.view.streamCount,
     openCount: streams.sessionCount,
+    producers: streams.producerStats,
     waiterCount: streams.waiterCount,
     heldCount: core.holds.count,
     watchedCount: streams.watchedCount,

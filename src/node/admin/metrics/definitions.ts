@@ -130,6 +130,17 @@ const STREAMS: readonly MetricDefinition[] = [
     ({ streamCount }) => streamCount,
   ),
   coreGauge("pico_open_streams", "Streams in use on this node", ({ openCount }) => openCount),
+  coreGauge(
+    "pico_producers",
+    "Producers that the streams in use remember, counted once for each stream or partition",
+    ({ producers }) => producers.count,
+  ),
+  coreGauge("pico_producers_bytes", "Estimated memory of the remembered producers", ({ producers }) => producers.bytes),
+  coreGauge(
+    "pico_producers_limit_bytes",
+    "Memory of the remembered producers at which new ones are rejected",
+    ({ producers }) => producers.bytesMax,
+  ),
   coreGauge("pico_expiring_streams", "Streams whose expiry deadlines this node tracks", ({ watchedCount }) => watchedCount),
   coreGauge("pico_retention_streams", "Streams with retention that this node trims", ({ retention }) => retention.watchedCount),
   coreCounter("pico_retention_checks_total", "Checks of a stream against its retention", ({ retention }) => retention.checkCount),

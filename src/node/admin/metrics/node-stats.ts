@@ -22,6 +22,7 @@ import type { SweepStats } from "../../../services/payloads/sweeper.ts";
 import type { CleanerStats } from "../../../services/streams/cleaning/cleaner.ts";
 import type { ThinningStats } from "../../../services/streams/cleaning/thinner.ts";
 import type { RetentionStats } from "../../../services/streams/retention/trimmer.ts";
+import type { ProducerStats } from "../../../services/streams/sessions/producer-memory.ts";
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { SubscriptionStats } from "../../../services/subscriptions/subscriptions.ts";
 import type { ReshapeStats } from "../../../services/topics/service/segment-worker.ts";
@@ -45,6 +46,7 @@ export interface CoreStats {
   readonly streamCount: number;
   /** Streams in use on this node. */
   readonly openCount: number;
+  readonly producers: ProducerStats;
   /** Live reads waiting for a record. */
   readonly waiterCount: number;
   /** Requests that wait for a failover. */

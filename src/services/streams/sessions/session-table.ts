@@ -31,16 +31,12 @@ import { isRetiredName } from "../../../metadata/state/final-export.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { gone, notFound } from "../stream-service.ts";
+import { hasManyProducers, type ProducerMemory } from "./producer-memory.ts";
 import { type SessionEvents, StreamSession } from "./session.ts";
 
 /** A session is dropped after this long without requests, once its last entry is uploaded. */
 export const SESSION_IDLE_MS = 60_000;
-/**
- * The budget of producer slots for all sessions that have many producers. Slots are counted as for `PRODUCERS_MAX` and take
- * about 350 bytes each. Over budget, such a session is dropped as soon as it is briefly idle.
- */
-export const SESSION_PRODUCERS_MAX = 1_000_000;
-const SESSION_PRODUCERS_MANY = 100;
+/** While there are too many sessions or producers, a session is dropped after this long. */
 export const SESSION_IDLE_MS_MIN = 1000;
 /** The approximate memory of a session without producers. */
 export const SESSION_BYTES = 500;
@@ -66,8 +62,6 @@ export interface SessionTableEvents extends SessionEvents {
 export class SessionTable {
   readonly #byName = new Map<string, StreamSession>();
   readonly #byId = new Map<number, StreamSession>();
-  /** The sessions that had many producers at the last sweep. */
-  readonly #large = new Set<StreamSession>();
   /** Streams that are being acquired or loaded. Concurrent requests share one promise. */
   readonly #opening = new Map<number, Promise<void>>();
   /** Streams without a session that a pending command may remove from this node. */
@@ -83,6 +77,7 @@ export class SessionTable {
     private readonly takesStreams: (registration: RegistrationName) => boolean,
     private readonly gate: OwnershipGate,
     private readonly events: SessionTableEvents,
+    private readonly producers: ProducerMemory,
     private readonly sessionsMax = SESSIONS_MAX,
   ) {}
 
@@ -282,15 +277,13 @@ export class SessionTable {
     const log = this.engine.openLog(entry.streamId, tailState);
     // A log that is still cached may have skipped ahead to the offset of a fork that has since been deleted.
     const tail = log.durableOffset > tailState.nextOffset ? { ...tailState, nextOffset: log.durableOffset } : tailState;
-    const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, this.events);
+    const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, this.events, this.producers);
     session.lastUsedMs = this.clock.monotonicMs();
     this.#byName.set(entry.name, session);
     this.#byId.set(entry.streamId, session);
     this.events.opened(session);
-    if (session.tail.producerSlots >= SESSION_PRODUCERS_MANY) {
-      this.#large.add(session);
-      this.#evictLargeSessions();
-    }
+    this.producers.update(session);
+    if (hasManyProducers(session)) this.#freeProducerMemory();
     return session;
   }
 
@@ -322,9 +315,9 @@ export class SessionTable {
     this.#cursor = null;
     for (const session of this.#byId.values()) {
       session.releasePage();
-      if (!this.#dropIfIdle(session, SESSION_IDLE_MS) && session.tail.producerSlots >= SESSION_PRODUCERS_MANY) this.#large.add(session);
+      if (!this.#dropIfIdle(session, SESSION_IDLE_MS)) this.producers.update(session);
     }
-    this.#evictLargeSessions();
+    this.#freeProducerMemory();
   }
 
   /**
@@ -341,18 +334,16 @@ export class SessionTable {
   }
 
   #isEvictable(session: StreamSession): boolean {
-    if (session.tail.producerSlots >= SESSION_PRODUCERS_MANY || !this.#isIdle(session, SESSION_IDLE_MS_MIN)) return false;
+    if (hasManyProducers(session) || !this.#isIdle(session, SESSION_IDLE_MS_MIN)) return false;
     // Without a session, lists take `closed` from the metadata, which learns of a close only with the upload.
     return session.tail.isClosed ? this.canDrop(session) : session.isSettled;
   }
 
-  /** Drops idle sessions that have many producers until the total is within `SESSION_PRODUCERS_MAX`. */
-  #evictLargeSessions(): void {
-    let slots = 0;
-    for (const { tail } of this.#large) slots += tail.producerSlots;
-    for (const session of this.#large) {
-      if (slots <= SESSION_PRODUCERS_MAX) return;
-      if (this.#dropIfIdle(session, SESSION_IDLE_MS_MIN)) slots -= session.tail.producerSlots;
+  /** Drops briefly idle sessions that have producers, until the rest are within their budget. */
+  #freeProducerMemory(): void {
+    for (const session of this.producers.sessions()) {
+      if (!this.producers.isOverBudget) return;
+      this.#dropIfIdle(session, SESSION_IDLE_MS_MIN);
     }
   }
 
@@ -376,7 +367,7 @@ export class SessionTable {
   #forget(session: StreamSession): void {
     if (this.#byName.get(session.entry.name) === session) this.#byName.delete(session.entry.name);
     this.#byId.delete(session.streamId);
-    this.#large.delete(session);
+    this.producers.remove(session);
     session.releasePage();
     session.log.isHeld = false;
     this.engine.releaseLog(session.log);

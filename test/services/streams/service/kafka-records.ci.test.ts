@@ -1,7 +1,7 @@
 /** Create times and Kafka's producers, through the WAL, uploads, trims and forks. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
-import { type KafkaProducer, noteKafkaBatch } from "../../../../src/engine/records/kafka-producers.ts";
+import { NO_KAFKA_PRODUCERS, noteKafkaBatch } from "../../../../src/engine/records/kafka-producers.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { buildBatch, decodeNow, textRecord } from "../../../api/kafka/support/batches.ts";
@@ -103,7 +103,7 @@ test("a retry is recognised after a crash, and after an upload", async () => {
 });
 
 test("a new producer evicts those idle for a day, and at the limit the longest idle", () => {
-  const producers = new Map<bigint, KafkaProducer>();
+  const producers = NO_KAFKA_PRODUCERS.copy();
   const note = (id: number, nowMs: number) =>
     noteKafkaBatch(producers, { producerId: BigInt(id), producerEpoch: 0, baseSequence: 0, recordCount: 1 }, 1, nowMs);
   for (let id = 0; id < KAFKA_PRODUCERS_MAX; id++) note(id, 0);

@@ -1,7 +1,10 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import type { RegistrationName } from "../../../../src/domain/identity/registration.ts";
 import { PRODUCERS_MAX, PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
-import { TailFold } from "../../../../src/engine/records/tail-fold.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
+import { collectedLog } from "../../../support/node-logs.ts";
+import { PRODUCER_MEMORY_BYTES, TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import type { TailState } from "../../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
@@ -13,7 +16,6 @@ import {
   initialTailState,
   SESSION_IDLE_MS,
   SESSION_IDLE_MS_MIN,
-  SESSION_PRODUCERS_MAX,
   SessionTable,
 } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";
@@ -75,6 +77,7 @@ class TableFixture {
           return this.onExpire(session);
         },
       },
+      new ProducerMemory(clock, collectedLog, AMPLE_BUDGETS),
       FIXTURE_SESSIONS_MAX,
     );
     const { metadata } = node;
@@ -702,7 +705,7 @@ describe("a stream's initial tail state", () => {
 });
 
 describe("sessions with many producers", () => {
-  const fitting = SESSION_PRODUCERS_MAX / PRODUCERS_MAX;
+  const fitting = Math.floor(AMPLE_BUDGETS.producerCacheBytes / (PRODUCERS_MAX * PRODUCER_MEMORY_BYTES));
 
   /** Creates `count` streams named `/0` and up, each at the producer limit, and opens `/small`, which has no producers. */
   async function filled(count: number) {
