@@ -3,10 +3,11 @@ import { PicoClient } from "../../src/client/index.ts";
 import { sendAll } from "../lib/bulk.ts";
 import { fetchJson } from "../lib/local-cluster.ts";
 import { append, createStream, forEachParallel } from "../lib/stream-client.ts";
+import { claim, finish } from "../lib/wakes.ts";
 import { jsonRequest } from "../topics/requests.ts";
 import type { AgedNode } from "./node.ts";
-import { claim, finish, subscriptionUrl } from "./worker.ts";
 
+export const SUBSCRIPTION = "indexer";
 export const TOPIC = "/orders";
 export const QUEUE = "emails";
 export const MESSAGE = "x".repeat(100);
@@ -16,6 +17,10 @@ export interface Leftovers {
   readonly streams: number;
   readonly groups: number;
   readonly deadLetters: number;
+}
+
+export function subscriptionUrl({ durableStreams }: AgedNode): string {
+  return `${durableStreams}/__ds/subscriptions/${SUBSCRIPTION}`;
 }
 
 export function groupName(index: number): string {
@@ -42,10 +47,11 @@ export async function leavePendingWake({ pico }: AgedNode, chat: string): Promis
 async function addChats(node: AgedNode, count: number): Promise<void> {
   await createStream({ url: node.pico, protocol: "pico" }, "/wakes", "application/json");
   const config = { type: "pull-wake", pattern: "chat/*", wake_stream: "wakes", lease_ttl_ms: 600_000 };
-  await fetchJson(subscriptionUrl(node), jsonRequest("PUT", config));
+  const url = subscriptionUrl(node);
+  await fetchJson(url, jsonRequest("PUT", config));
   const headers = `Host: localhost\r\nContent-Type: text/plain\r\nContent-Length: ${MESSAGE.length}`;
   await sendAll(Number(new URL(node.durableStreams).port), count, (at) => `PUT /chat/${at} HTTP/1.1\r\n${headers}\r\n\r\n${MESSAGE}`);
-  for (let acknowledged = 0; acknowledged < count; ) acknowledged += await finish(node, await claim(node));
+  for (let acknowledged = 0; acknowledged < count; ) acknowledged += await finish(url, await claim(url));
 }
 
 /** Each group has one committed offset and no members, like that of a console consumer that has exited. */

@@ -4,9 +4,8 @@ import type { RequestBody } from "../../src/api/kafka/wire/frames.ts";
 import type { Sparse } from "../../src/api/kafka/wire/schema.ts";
 import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import { RawSqsClient } from "../../test/api/sqs/support/raw-client.ts";
-import { QUEUE } from "./fill.ts";
+import { QUEUE, SUBSCRIPTION } from "./fill.ts";
 import type { AgedNode, Outcome } from "./node.ts";
-import { SUBSCRIPTION } from "./worker.ts";
 
 /** Makes one request, and returns the size of the response. */
 type List = (node: AgedNode) => Promise<number>;

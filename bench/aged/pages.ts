@@ -1,8 +1,7 @@
 /** Opens the dashboard's pages in Chromium, so that the requests are the ones that the pages really make. */
 import type { Browser, Request } from "playwright-core";
-import { groupName, QUEUE, TOPIC } from "./fill.ts";
+import { groupName, QUEUE, SUBSCRIPTION, TOPIC } from "./fill.ts";
 import type { AgedNode, Outcome } from "./node.ts";
-import { SUBSCRIPTION } from "./worker.ts";
 
 /** A page has loaded once it has made no new request for this long. Its polls repeat earlier requests. */
 const QUIET_MS = 700;

@@ -17,11 +17,11 @@ import { CHROMIUM_PATH, launchChromium } from "../../test/support/chromium.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { renderTable } from "../lib/report.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
-import { fill, type Leftovers, leavePendingWake, MESSAGE } from "./fill.ts";
+import { claim, finish } from "../lib/wakes.ts";
+import { fill, type Leftovers, leavePendingWake, MESSAGE, subscriptionUrl } from "./fill.ts";
 import { listsOf } from "./lists.ts";
 import { type AgedNode, type Cost, measure, measureStart, type Outcome, startNode, waitForRest } from "./node.ts";
 import { pagesOf } from "./pages.ts";
-import { claim, finish } from "./worker.ts";
 
 const AGED: Leftovers = { streams: 100_000, groups: 20_000, deadLetters: 50_000 };
 const NEW: Leftovers = { streams: 10, groups: 10, deadLetters: 10 };
@@ -125,9 +125,9 @@ async function measureStartAndWakes(node: AgedNode, end: string): Promise<Row[]>
 
 async function timeWake(node: AgedNode): Promise<number> {
   const startedMs = performance.now();
-  const wake = await claim(node);
+  const wake = await claim(subscriptionUrl(node));
   const ms = performance.now() - startedMs;
-  await finish(node, wake);
+  await finish(subscriptionUrl(node), wake);
   return ms;
 }
 

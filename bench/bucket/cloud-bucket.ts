@@ -34,8 +34,8 @@ export class CloudBucket implements AsyncDisposable {
     private readonly endpoint: string,
   ) {}
 
-  /** `mibPerSecond` is the rate of each request. */
-  static async start(mibPerSecond = MIB_PER_SECOND): Promise<CloudBucket> {
+  /** `mibPerSecond` is the rate of each request. With "instant", no request is delayed at all. */
+  static async start(mibPerSecond: number | "instant" = MIB_PER_SECOND): Promise<CloudBucket> {
     const child = Bun.spawn([process.execPath, import.meta.path, String(mibPerSecond)], {
       stdin: "ignore",
       stdout: "pipe",
@@ -163,6 +163,7 @@ class BucketServer {
 }
 
 function delay(baseMs: number, bytes = 0): Promise<void> {
+  if (process.argv[2] === "instant") return Promise.resolve();
   const draw = Math.random();
   const factor = draw < 0.5 ? 1 : draw < 0.98 ? 0.5 + draw : 4;
   return Bun.sleep(baseMs * factor + (1000 * bytes) / (Number(process.argv[2] ?? MIB_PER_SECOND) * 2 ** 20));

@@ -7,8 +7,8 @@ export class NodeMetrics {
     this.#values = values;
   }
 
-  static async read(adminUrl: string): Promise<NodeMetrics> {
-    const response = await fetch(`${adminUrl}/metrics`);
+  static async read(adminUrl: string, token?: string): Promise<NodeMetrics> {
+    const response = await fetch(`${adminUrl}/metrics`, { headers: token === undefined ? {} : { authorization: `Bearer ${token}` } });
     if (!response.ok) throw new Error(`${adminUrl}/metrics: ${response.status} ${await response.text()}`);
     const values = new Map<string, number>();
     for (const line of (await response.text()).split("\n")) {
@@ -23,6 +23,11 @@ export class NodeMetrics {
     const value = this.#values.get(name);
     if (value === undefined) throw new Error(`the node has no metric ${name}`);
     return value;
+  }
+
+  /** The sum over all labels. It is zero if the metric has no series yet. */
+  total(name: string): number {
+    return this.#values.entries().reduce((total, [series, value]) => (series.startsWith(`${name}{`) ? total + value : total), 0);
   }
 
   /** Returns the node's object store requests and bytes so far, by operation. */

@@ -1,8 +1,6 @@
-/** A worker of the subscription that follows every chat. */
+/** The requests of a subscription's worker. */
 import { jsonRequest } from "../topics/requests.ts";
-import type { AgedNode } from "./node.ts";
 
-export const SUBSCRIPTION = "indexer";
 const WAKE_WAIT_MS_MAX = 300_000;
 const RETRY_MS = 5;
 
@@ -13,15 +11,11 @@ export interface Wake {
   readonly streams: readonly { readonly path: string; readonly tail_offset: string; readonly has_pending: boolean }[];
 }
 
-export function subscriptionUrl({ durableStreams }: AgedNode): string {
-  return `${durableStreams}/__ds/subscriptions/${SUBSCRIPTION}`;
-}
-
 /** Waits for a wake, and takes its lease. */
-export async function claim(node: AgedNode): Promise<Wake> {
+export async function claim(subscriptionUrl: string): Promise<Wake> {
   const giveUpAtMs = performance.now() + WAKE_WAIT_MS_MAX;
   while (performance.now() < giveUpAtMs) {
-    const response = await fetch(`${subscriptionUrl(node)}/claim`, jsonRequest("POST", { worker: "bench" }));
+    const response = await fetch(`${subscriptionUrl}/claim`, jsonRequest("POST", { worker: "bench" }));
     const text = await response.text();
     if (response.ok) return JSON.parse(text);
     if (response.status !== 503 && !text.includes("NO_PENDING_WORK")) throw new Error(`a claim returned ${response.status}: ${text}`);
@@ -31,10 +25,10 @@ export async function claim(node: AgedNode): Promise<Wake> {
 }
 
 /** Acknowledges everything in the wake, and ends it. Returns the number of streams that had new records. */
-export async function finish(node: AgedNode, { wake_id, generation, token, streams }: Wake): Promise<number> {
+export async function finish(subscriptionUrl: string, { wake_id, generation, token, streams }: Wake): Promise<number> {
   const acks = streams.filter(({ has_pending }) => has_pending).map(({ path, tail_offset }) => ({ stream: path, offset: tail_offset }));
   const body = JSON.stringify({ wake_id, generation, acks, done: true });
-  const response = await fetch(`${subscriptionUrl(node)}/ack`, { method: "POST", headers: { authorization: `Bearer ${token}` }, body });
+  const response = await fetch(`${subscriptionUrl}/ack`, { method: "POST", headers: { authorization: `Bearer ${token}` }, body });
   const text = await response.text();
   if (!response.ok) throw new Error(`an ack returned ${response.status}: ${text}`);
   return acks.length;

@@ -1,0 +1,111 @@
+/** The rows of consumer groups and subscriptions. */
+import { fetchJson } from "../../lib/local-cluster.ts";
+import { claim, finish } from "../../lib/wakes.ts";
+import { jsonRequest } from "../../topics/requests.ts";
+import type { Row } from "../row.ts";
+import type { Trial } from "../trial.ts";
+import { createTopic, Deliveries, inParallel, inTurn, keyedRecord, range, scatter, TOPIC } from "../work.ts";
+
+/** The longest that is allowed, so that few heartbeats are counted. */
+const SESSION_TIMEOUT_MS = 300_000;
+
+export const GROUP_ROWS: readonly Row[] = [
+  {
+    name: "partitions: live group",
+    unit: "record",
+    size: 10,
+    measuresIdle: true,
+    async run(trial, partitions) {
+      const topic = await createTopic(trial, partitions);
+      const deliveries = await startMembers(trial, 1);
+      await trial.measure(() => deliveries.inRounds(1, 100, () => inTurn(100, (key) => topic.append(keyedRecord(key)))));
+    },
+  },
+  {
+    name: "group members: records",
+    unit: "record",
+    size: 4,
+    measuresIdle: true,
+    async run(trial, members) {
+      const topic = await createTopic(trial, Math.max(members, 64));
+      const deliveries = await startMembers(trial, members);
+      await trial.measure(() => deliveries.inRounds(200, 1, (key) => topic.append(keyedRecord(key))));
+    },
+  },
+  {
+    name: "group members: rebalances",
+    unit: "member that joins and leaves",
+    size: 4,
+    async run(trial, members) {
+      await createTopic(trial, members + 1);
+      await startMembers(trial, members);
+      const group = trial.client.group("billing");
+      await trial.measure(() => inTurn(10, () => Array.fromAsync(group.consume([TOPIC], { live: "off" }))));
+    },
+  },
+  {
+    name: "groups",
+    unit: "record read and committed",
+    size: 50,
+    measuresIdle: true,
+    async run(trial, groups) {
+      const { client, node } = trial;
+      await client.stream(TOPIC).create();
+      await inParallel(groups, (index) => client.group(`group-${index}`).commit({ [TOPIC]: 0 }));
+      await client.stream(TOPIC).append(keyedRecord(0));
+      await node.restart();
+      const catchUp = (index: number) => Array.fromAsync(client.group(`group-${scatter(index, groups)}`).consume([TOPIC], { live: "off" }));
+      await trial.measure(() => inParallel(50, catchUp));
+    },
+  },
+  {
+    name: "subscriptions",
+    unit: "new stream and its wake",
+    size: 50,
+    measuresIdle: true,
+    async run(trial, tenants) {
+      await trial.client.stream("/wakes").create({ contentType: "application/json" });
+      await inParallel(tenants, (tenant) => subscribe(trial, tenant));
+      await trial.node.restart();
+      await trial.until("all are loaded", async () => (await trial.node.metrics()).value("pico_subscriptions") === tenants);
+      await trial.measure(() => inTurn(100, (index) => wakeWorker(trial, scatter(index, tenants), index)));
+    },
+  },
+];
+
+/** Resolves once every member holds its share of the topic. */
+async function startMembers(trial: Trial, members: number): Promise<Deliveries> {
+  const deliveries = new Deliveries(trial);
+  for (const _member of range(members)) {
+    const group = trial.newClient().group("billing");
+    trial.inBackground(async (signal) => {
+      for await (const { records } of group.consume([TOPIC], { signal, sessionTimeoutMs: SESSION_TIMEOUT_MS }))
+        deliveries.add(records.length);
+    });
+  }
+  await trial.until("the group exists", async () => (await Array.fromAsync(trial.client.listGroups())).length > 0);
+  await trial.until("the group is stable", async () => {
+    const group = await trial.client.group("billing").describe();
+    return group.state === "Stable" && group.members.filter(({ assignment }) => assignment.length > 0).length === members;
+  });
+  return deliveries;
+}
+
+function subscriptionUrl({ node }: Trial, tenant: number): string {
+  return `${node.url("durableStreams")}/__ds/subscriptions/tenant-${tenant}`;
+}
+
+async function subscribe(trial: Trial, tenant: number): Promise<void> {
+  const settings = { type: "pull-wake", pattern: `tenants/${tenant}/*`, wake_stream: "wakes", lease_ttl_ms: 600_000 };
+  await fetchJson(subscriptionUrl(trial, tenant), jsonRequest("PUT", settings));
+}
+
+/** Writes to a new stream of the tenant, and handles the wake, which is record `index` of the wake stream. */
+async function wakeWorker(trial: Trial, tenant: number, index: number): Promise<void> {
+  const stream = trial.client.stream(`/tenants/${tenant}/${index}`);
+  await stream.create();
+  await stream.append(keyedRecord(index));
+  await trial.client.stream("/wakes").read({ from: index, wait: true });
+  const url = subscriptionUrl(trial, tenant);
+  await finish(url, await claim(url));
+}
