@@ -58,9 +58,21 @@ export function* mergeRuns(left: Iterable<Run>, right: Iterable<Run>): Generator
 
 /** Counts the kept offsets in `[from, to)`. */
 export function countKept(kept: KeptOffsets, from: number, to: number): number {
-  let count = 0;
-  for (const run of runsOf(kept)) count += Math.max(0, Math.min(run.to, to) - Math.max(run.from, from));
-  return count;
+  return keptCounter(kept)(from, to);
+}
+
+/** Returns a function that counts the kept offsets in `[from, to)`. Each range must start at or after the end of the previous one. */
+export function keptCounter(kept: KeptOffsets): (from: number, to: number) => number {
+  const runs = runsOf(kept);
+  let run = runs.next().value;
+  return (from, to) => {
+    let count = 0;
+    for (; run !== undefined; run = runs.next().value) {
+      count += Math.max(0, Math.min(run.to, to) - Math.max(run.from, from));
+      if (run.to > to) break;
+    }
+    return count;
+  };
 }
 
 /** Returns a function that finds the first kept offset at or after its argument, which must not decrease from call to call. */

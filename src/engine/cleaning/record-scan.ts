@@ -9,6 +9,7 @@ import { unwrapBatch } from "../kafka-batch/wrapping.ts";
 import type { PageBuilder, PageSlice } from "../read/page-builder.ts";
 import type { StreamReader } from "../read/stream-reader.ts";
 import type { RecordCursor } from "../records/record-batch-view.ts";
+import type { Run } from "./offset-runs.ts";
 
 const PAGE_BYTES = 256 * KIB;
 /** Hashing or copying a record takes about as long as copying this many bytes. */
@@ -27,15 +28,18 @@ export interface Scan {
   /** It may decrease during the scan. */
   readonly end: () => number;
   readonly visit: (slice: PageSlice) => void;
+  /** The store is read by whole pages, even beyond `end`. @default PAGE_BYTES */
+  readonly pageBytes?: number | undefined;
   /** Lets the scan jump to the next offset that is wanted. A jump ends the read-ahead, so it must save more than `pagesMin` pages. */
-  readonly jumps?: { readonly nextWanted: (offset: number) => number; readonly pagesMin: number };
+  readonly jumps?: { readonly nextWanted: (offset: number) => number; readonly pagesMin: number; readonly onJump?: (skipped: Run) => void };
 }
 
 /** Throws what a read throws, except for `offset_gone`. */
-export async function scanRecords(deps: ScanDeps, entry: StreamEntry, { from, end, visit, jumps }: Scan): Promise<void> {
+export async function scanRecords(deps: ScanDeps, entry: StreamEntry, scan: Scan): Promise<void> {
+  const { from, end, visit, jumps, pageBytes = PAGE_BYTES } = scan;
   const { pace, memory, afterPage } = deps;
   for (let next = from; next < end(); ) {
-    const page = await readPage(deps, entry, next, end());
+    const page = await readPage(deps, entry, next, end(), pageBytes);
     if (typeof page === "number") {
       next = page;
       continue;
@@ -50,13 +54,20 @@ export async function scanRecords(deps: ScanDeps, entry: StreamEntry, { from, en
     const wanted = jumps?.nextWanted(page.next) ?? page.next;
     const savedPages = (wanted - page.next) / (page.next - next);
     next = jumps !== undefined && savedPages > jumps.pagesMin ? wanted : page.next;
+    if (next > page.next) jumps?.onJump?.({ from: page.next, to: next });
   }
 }
 
 /** Returns the new trim point if a trim has overtaken the scan. */
-async function readPage({ reader, pace }: ScanDeps, entry: StreamEntry, from: number, end: number): Promise<PageBuilder | number> {
+async function readPage(
+  { reader, pace }: ScanDeps,
+  entry: StreamEntry,
+  from: number,
+  end: number,
+  bytesMax: number,
+): Promise<PageBuilder | number> {
   try {
-    const page = reader.read(entry, { from, end, recordsMax: 0, bytesMax: PAGE_BYTES, wrappedCodecs: COMPRESSIONS });
+    const page = reader.read(entry, { from, end, recordsMax: 0, bytesMax, wrappedCodecs: COMPRESSIONS });
     return page instanceof Promise ? await pace.idle(page) : page;
   } catch (error) {
     if (isPicoError(error, "offset_gone") && typeof error.details.start === "number") return error.details.start;

@@ -9,7 +9,7 @@ import { decodeClaimCheck } from "../../domain/claim-check.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { RecordBatchView, RecordCursor } from "../records/record-batch-view.ts";
 import { SparseBatchWriter } from "../records/sparse-batch-writer.ts";
-import { type KeptOffsets, keptFinder } from "./offset-runs.ts";
+import { type KeptOffsets, keptFinder, type Run } from "./offset-runs.ts";
 import { forEachRecord, type ScanDeps, scanRecords, unwrapped } from "./record-scan.ts";
 
 /** Reading on through fewer pages takes fewer requests than a jump, because of the read-ahead. */
@@ -32,22 +32,33 @@ export interface Weights {
   readonly removedCount: number;
 }
 
-/** Reads all kept records, but may leave out removed ones if the result `isEnough` without them. Writes nothing. */
+/** Reads all kept records, but may leave out removed ones if the result `isEnough` without them. Reads no record twice. */
 export async function weighRecords(deps: ScanDeps, plan: ThinningPlan, isEnough: (weights: Weights) => boolean): Promise<Weights> {
-  const weights = { keptBytes: 0, removedBytes: 0, removedCount: 0 };
-  const addKept = (cursor: RecordCursor): void => {
-    weights.keptBytes += cursor.storedBytes + SPARSE_RECORD_BYTES;
-  };
-  const addRemoved = (cursor: RecordCursor): void => {
-    weights.removedBytes += cursor.storedBytes + payloadBytesOf(cursor);
-    weights.removedCount += 1;
-  };
-  await visitRecords(deps, plan, { onKept: addKept, onRemoved: addRemoved });
-  if (isEnough(weights)) return weights;
+  const { weights, onKept, onRemoved } = startWeighing();
+  const skipped: Run[] = [];
+  await visitRecords(deps, plan, { onKept, onRemoved, onJump: (range) => skipped.push(range) });
   // The scan may have jumped over the records that make the difference.
-  weights.removedBytes = 0;
-  weights.removedCount = 0;
-  await visitRecords(deps, plan, { onRemoved: addRemoved, until: () => isEnough(weights) });
+  for (const { from, to } of skipped) {
+    await scanRecords(deps, plan.entry, {
+      from,
+      end: () => (isEnough(weights) ? 0 : to),
+      visit: (slice) => forEachRecord(unwrapped(slice), onRemoved),
+    });
+  }
+  return weights;
+}
+
+/** Reads every record of the range. If its size is given, no later block is fetched. */
+export async function weighRange(deps: ScanDeps, plan: ThinningPlan, range: Run & { readonly storedBytes?: number }): Promise<Weights> {
+  const { weights, onKept, onRemoved } = startWeighing();
+  const nextWanted = wantedFinder(plan);
+  const visitRecord = (cursor: RecordCursor): void => (nextWanted(cursor.offset) === cursor.offset ? onKept(cursor) : onRemoved(cursor));
+  await scanRecords(deps, plan.entry, {
+    from: range.from,
+    end: () => range.to,
+    pageBytes: range.storedBytes,
+    visit: (slice) => forEachRecord(unwrapped(slice), visitRecord),
+  });
   return weights;
 }
 
@@ -64,26 +75,47 @@ export async function copyKeptRecords(deps: ScanDeps, plan: ThinningPlan, emit: 
   return recordCount;
 }
 
+type RecordVisitor = (cursor: RecordCursor) => void;
+
 interface Visitor {
-  readonly onKept?: (cursor: RecordCursor) => void;
-  readonly onRemoved?: (cursor: RecordCursor) => void;
-  /** With this, every record is visited until it returns true. Otherwise, long ranges of removed records are not read. */
-  readonly until?: () => boolean;
+  readonly onKept: RecordVisitor;
+  readonly onRemoved?: RecordVisitor;
+  /** Gets the long ranges of removed records, which are not read. */
+  readonly onJump?: (skipped: Run) => void;
 }
 
-function visitRecords(deps: ScanDeps, { entry, endOffset, kept }: ThinningPlan, { onKept, onRemoved, until }: Visitor): Promise<void> {
-  const findKept = keptFinder(kept);
-  const nextWanted = (offset: number): number => Math.min(findKept(offset), endOffset - 1);
+function visitRecords(deps: ScanDeps, plan: ThinningPlan, { onKept, onRemoved, onJump }: Visitor): Promise<void> {
+  const { entry, endOffset } = plan;
+  const nextWanted = wantedFinder(plan);
   const visitRecord = (cursor: RecordCursor): void => {
-    if (nextWanted(cursor.offset) === cursor.offset) onKept?.(cursor);
+    if (nextWanted(cursor.offset) === cursor.offset) onKept(cursor);
     else onRemoved?.(cursor);
   };
   return scanRecords(deps, entry, {
     from: entry.startOffset,
-    end: () => (until?.() === true ? 0 : endOffset),
+    end: () => endOffset,
     visit: (slice) => forEachRecord(unwrapped(slice), visitRecord),
-    ...(until === undefined && { jumps: { nextWanted, pagesMin: JUMP_PAGES_MIN } }),
+    jumps: { nextWanted, pagesMin: JUMP_PAGES_MIN, ...(onJump !== undefined && { onJump }) },
   });
+}
+
+/** Like `keptFinder`, but the record just below the base's end counts as kept too. */
+function wantedFinder({ kept, endOffset }: ThinningPlan): (offset: number) => number {
+  const findKept = keptFinder(kept);
+  return (offset) => Math.min(findKept(offset), endOffset - 1);
+}
+
+/** The visitors add to `weights`. */
+function startWeighing(): { readonly weights: Weights; readonly onKept: RecordVisitor; readonly onRemoved: RecordVisitor } {
+  const weights = { keptBytes: 0, removedBytes: 0, removedCount: 0 };
+  const onKept = (cursor: RecordCursor): void => {
+    weights.keptBytes += cursor.storedBytes + SPARSE_RECORD_BYTES;
+  };
+  const onRemoved = (cursor: RecordCursor): void => {
+    weights.removedBytes += cursor.storedBytes + payloadBytesOf(cursor);
+    weights.removedCount += 1;
+  };
+  return { weights, onKept, onRemoved };
 }
 
 function payloadBytesOf(cursor: RecordCursor): number {

@@ -13,7 +13,8 @@ import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
-import { type ObjectReader, shareFrom } from "../read/object-reader.ts";
+import { orMissing } from "../read/block-loader.ts";
+import { type BlockSize, type ObjectReader, shareFrom } from "../read/object-reader.ts";
 
 /** Pairs of an object and a stream whose size is remembered. */
 const MEASURED_MAX = 65_536;
@@ -27,7 +28,7 @@ export class StreamSizes {
   constructor(
     private readonly metadata: Pick<Metadata, "view" | "catchUp">,
     private readonly cache: Pick<LogCache, "pendingBytes">,
-    private readonly objects: Pick<ObjectReader, "measure">,
+    private readonly objects: Pick<ObjectReader, "measure" | "listBlocks" | "findBlocks">,
   ) {}
 
   /** Throws `unavailable` if objects are replaced faster than they can be read, and otherwise what a read throws. */
@@ -47,6 +48,33 @@ export class StreamSizes {
       await this.metadata.catchUp();
     }
     throw unavailable(`the size of stream ${name} cannot be measured now`);
+  }
+
+  /** Lists the blocks that hold only the stream's records within `[from, to)`, in order. Omits those of an object that was just replaced. */
+  async listBlocks(streamId: number, from: number, to: number): Promise<BlockSize[]> {
+    const objects = this.#objectsWith(streamId, from, to);
+    const lists = await mapConcurrently(objects, CONCURRENT_OBJECTS_MAX, (object) => this.objects.listBlocks(object, streamId, from, to));
+    return lists.flatMap((list) => (list === "object_missing" ? [] : list)).sort((left, right) => left.from - right.from);
+  }
+
+  /**
+   * Returns the size before compression of all blocks that may hold the stream's records within `[from, to)`, or `bytesMax` if that size is
+   * larger or unknown. Reads only indexes.
+   */
+  async blockBytesUpTo(streamId: number, from: number, to: number, bytesMax: number): Promise<number> {
+    let bytes = 0;
+    for (const object of this.#objectsWith(streamId, from, to)) {
+      const blocks = await orMissing(() => this.objects.findBlocks(object, streamId, from, to, bytesMax));
+      if (blocks === "object_missing") return bytesMax;
+      for (const { logicalLength } of blocks) bytes += logicalLength;
+      if (bytes >= bytesMax) return bytesMax;
+    }
+    return bytes;
+  }
+
+  #objectsWith(streamId: number, from: number, to: number): ObjectEntry[] {
+    const startsLater = ({ summary }: ObjectEntry): boolean => summary?.first.streamId === streamId && summary.first.offset >= to;
+    return this.metadata.view.liveObjectsOf(streamId, from).filter((object) => !startsLater(object));
   }
 
   async #sizeIn(object: ObjectEntry, streamId: number, from: number): Promise<number | "object_missing"> {

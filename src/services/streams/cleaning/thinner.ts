@@ -6,7 +6,9 @@
  */
 import { BaseWriter, type BaseWriterDeps, type WrittenBase } from "../../../engine/cleaning/base-writer.ts";
 import { countKept, type KeptOffsets } from "../../../engine/cleaning/offset-runs.ts";
-import { copyKeptRecords, type ThinningPlan, weighRecords } from "../../../engine/cleaning/thinning-pass.ts";
+import type { ScanDeps } from "../../../engine/cleaning/record-scan.ts";
+import { estimateBestCase } from "../../../engine/cleaning/thinning-estimate.ts";
+import { copyKeptRecords, type ThinningPlan, type Weights, weighRange, weighRecords } from "../../../engine/cleaning/thinning-pass.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
@@ -18,7 +20,8 @@ import type { Command, ObjectSummary, Thinning } from "../../../metadata/command
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { intactFromOf, recordCountBelow, recordsMaxBelow } from "../../../metadata/state/thinned-base.ts";
 import type { StreamIdAllocator } from "../service/id-allocator.ts";
-import { type Extent, isWorthThinning, isWorthWeighing, retryPauseMsOf, type Weighing } from "./thinning-rules.ts";
+import { blocksBelow, isSmallerThan, payloadBytesMaxOf } from "./known-sizes.ts";
+import { type Extent, isWorthThinning, isWorthWeighing, REMOVED_BYTES_MIN, retryPauseMsOf, type Weighing } from "./thinning-rules.ts";
 
 /** No request is accepted while this many wait for their passes, or while their offsets take this much memory. */
 const ACCEPTED_MAX = 256;
@@ -54,6 +57,7 @@ export interface ThinningStats {
 
 interface Accepted extends ThinningRequest, ThinningPlan {
   readonly extent: Extent;
+  readonly removedCountMax: number;
 }
 
 interface Weighed extends Accepted {
@@ -101,11 +105,7 @@ export class Thinner {
   async round(): Promise<void> {
     const accepted = [...this.#accepted.values()];
     try {
-      const due: Weighed[] = [];
-      for (const plan of accepted) {
-        const weighed = await this.#weigh(plan).catch((error: unknown) => this.#noteFailedPass(plan, error));
-        if (weighed !== null) due.push(weighed);
-      }
+      const due = await this.#findDue(accepted);
       if (due.length === 0) return;
       await this.#thin(due).catch((error: unknown) => {
         for (const plan of due) this.#noteFailedPass(plan, error);
@@ -121,7 +121,7 @@ export class Thinner {
   }
 
   async #consider(entry: StreamEntry, request: ThinningRequest): Promise<ThinningReply> {
-    const { clock, engine } = this.deps;
+    const { clock, engine, limits } = this.deps;
     const { streamId, startOffset } = entry;
     const { kept } = request;
     const stored = await engine.committedTailState(streamId);
@@ -136,15 +136,20 @@ export class Thinner {
     const last = this.#weighings.get(streamId);
     const isUnchanged = last?.end === end && last.keptCount === keptCount;
     const hasFinishedJobs = recordsMaxBelow(entry, end) > countKept(kept, startOffset, end - 1) + 1;
-    if (isUnchanged || !hasFinishedJobs) return end === kept.end ? "done" : "later";
+    const replyWithoutPass = end === kept.end ? "done" : "later";
+    if (isUnchanged || !hasFinishedJobs) return replyWithoutPass;
 
     const backoff = this.#backoffs.get(streamId);
     if (backoff !== undefined && clock.monotonicMs() < backoff.untilMs) return "later";
 
+    const removedCountMax = recordsMaxBelow(entry, end) - keptCount;
+    const hasFewFinishedJobs = removedCountMax < limits.thinningRecordsMin;
+    if (hasFewFinishedJobs && (await isSmallerThan(this.deps, entry, endOffset, REMOVED_BYTES_MIN))) return replyWithoutPass;
+
     const sizeBytes = await this.#sizeBelow(entry, endOffset);
     const isDue = last === undefined || isWorthWeighing(last, sizeBytes, countKept(kept, startOffset, last.end), clock.monotonicMs());
     if (isDue && this.#hasRoomFor(entry))
-      this.#accepted.set(streamId, { ...request, entry, endOffset, extent: { end, sizeBytes, keptCount } });
+      this.#accepted.set(streamId, { ...request, entry, endOffset, removedCountMax, extent: { end, sizeBytes, keptCount } });
     return "later";
   }
 
@@ -158,13 +163,27 @@ export class Thinner {
     return baseBytes + Math.max(0, newBytes - laterBytes);
   }
 
+  async #findDue(accepted: readonly Accepted[]): Promise<Weighed[]> {
+    const scanOf = this.#writer.openScans(this.stopping);
+    const due: Weighed[] = [];
+    for (const plan of accepted) {
+      const weighed = await this.#weigh(plan, scanOf(plan.entry)).catch((error: unknown) => this.#noteFailedPass(plan, error));
+      if (weighed !== null) due.push(weighed);
+    }
+    return due;
+  }
+
   /** Returns null if a pass is not worth its cost. */
-  async #weigh(plan: Accepted): Promise<Weighed | null> {
+  async #weigh(plan: Accepted, scan: ScanDeps): Promise<Weighed | null> {
     const { clock, limits } = this.deps;
-    const { entry, extent } = plan;
-    const weights = await weighRecords(this.#writer.openScan(entry, this.stopping), plan, (each) => isWorthThinning(each, limits));
+    const { entry, endOffset, extent, removedCountMax } = plan;
+    const isEnough = (weights: Weights): boolean => isWorthThinning(weights, limits);
+    const blocks = await blocksBelow(this.deps, entry, endOffset);
+    const known = { blocks, removedCountMax, payloadBytesMax: await payloadBytesMaxOf(this.deps, entry) };
+    const bestCase = await estimateBestCase({ weigh: (range) => weighRange(scan, plan, range), isEnough }, plan, known);
+    const weights = isEnough(bestCase) ? await weighRecords(scan, plan, isEnough) : bestCase;
     const { keptBytes, removedBytes } = weights;
-    if (isWorthThinning(weights, limits)) return { ...plan, sizeBytes: extent.sizeBytes, keptBytes };
+    if (isEnough(weights)) return { ...plan, sizeBytes: extent.sizeBytes, keptBytes };
     this.#weighings.set(entry.streamId, {
       ...extent,
       keptShare: keptBytes / Math.max(1, keptBytes + removedBytes),

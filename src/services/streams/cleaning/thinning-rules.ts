@@ -1,19 +1,19 @@
 /**
  * Decides when a queue's source is worth thinning. Pure.
  *
- * A pass rewrites all that it keeps, so it must remove at least as many bytes. Only a read can tell that, because a queue does not know the
- * sizes of its jobs. That read is called *weighing*. It is repeated only after a change in proportion to the stream's size, so that its total
- * cost stays linear.
+ * A pass rewrites all that it keeps, so it must remove at least as many bytes. A queue does not know the sizes of its jobs, so the owner
+ * *weighs* the stream: it estimates the best case (`engine/cleaning/thinning-estimate.ts`), and reads all records only if that would pay.
+ * Weighing is repeated only after a change in proportion to the stream's size, so that its total cost stays linear.
  */
 import type { CleaningLimits } from "../../../engine/cleaning/base-writer.ts";
 import type { Weights } from "../../../engine/cleaning/thinning-pass.ts";
 import { MIB } from "../../../lib/units.ts";
 
 /** This is worth a pass however few records it takes. */
-const REMOVED_BYTES_MIN = MIB;
+export const REMOVED_BYTES_MIN = MIB;
 /** A stream is weighed once it seems to be past the break-even point by this share of its size. */
 const MARGIN = 0.25;
-/** Estimates miss a few large jobs among many small ones. So any change is weighed after this long for each MiB of the stream. */
+/** Counts miss a few large jobs among many small ones. So any change is weighed after this long for each MiB of the stream. */
 const WAIT_MS_PER_MIB = 60_000;
 const RETRY_PAUSE_MS = { first: 120_000, max: 3_600_000 };
 
@@ -27,7 +27,7 @@ export interface Extent {
 
 /** A stream as its last weighing or pass has left it. */
 export interface Weighing extends Extent {
-  /** The share of the bytes that belonged to kept records. */
+  /** The share of the bytes that belonged to kept records. After an estimate, it is that of the best case. */
   readonly keptShare: number;
   /** Monotonic. */
   readonly atMs: number;
