@@ -7,7 +7,7 @@ import type { PartSelector } from "../../client/core/stream-path.ts";
 import type { PayloadRecordOptions } from "../../client/pico/payload-record.ts";
 import type { PicoAppendResult } from "../../client/pico/stream.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
-import type { TopicAppendPart } from "../../client/topic/append.ts";
+import type { TopicAppendPart } from "../../client/core/topic-append-part.ts";
 import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import type { TopicKind } from "../../client/topic/settings.ts";
 import { FILE_NAME_HEADER } from "../../domain/file-name.ts";

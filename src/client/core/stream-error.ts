@@ -2,6 +2,7 @@
 
 import { brandErrorClass } from "./error-brand.ts";
 import { describeOutcome } from "./outcome-text.ts";
+import type { TopicAppendPart } from "./topic-append-part.ts";
 
 /** Stable error codes. The server's codes are explained in `docs/reference/errors.md`. */
 export type StreamErrorCode =
@@ -64,6 +65,8 @@ export interface StreamErrorFacts {
   readonly partitions?: number;
   /** True if some parts of an append to a topic are stored, although another part was rejected. */
   readonly isPartial?: boolean;
+  /** If only some segments of a topic have fenced a producer, the parts that the others have stored. */
+  readonly storedParts?: readonly TopicAppendPart[];
   /** True if a stream handle was used with the name of a topic. */
   readonly isTopic?: boolean;
   /** The stream's current epoch for this producer. */

@@ -1,9 +1,11 @@
 /** Parses Pico error responses: a JSON body, which some errors lack, and details in headers. */
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
-import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
+import { readOutcome, type StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";
 import type { ErrorResponse } from "../http/transport.ts";
+import { readPart } from "../topic/append.ts";
 
 /** Wire codes that the client passes on unchanged. `internal` is absent because a 413 also uses it, so the status decides. */
 const WIRE_CODES: readonly string[] = [
@@ -55,7 +57,12 @@ export function picoError(response: ErrorResponse): StreamError {
   const message = typeof body.message === "string" ? body.message : describeForeignError(response, body);
   // A gateway that has `no-store` on its own pages usually has it among other directives.
   const isFromGateway = headers.get("cache-control") !== "no-store" && !isKnown(String(body.error));
-  return toStreamError(response, { code, wireCode, message, facts: readDetails(headers), isFromGateway });
+  return toStreamError(response, { code, wireCode, message, facts: { ...readDetails(headers), ...readStoredParts(body) }, isFromGateway });
+}
+
+function readStoredParts({ error, parts }: Readonly<Record<string, unknown>>): StreamErrorFacts {
+  if (error !== "fenced" || !Array.isArray(parts) || parts.length === 0 || !parts.every(isObject)) return {};
+  return { storedParts: readOutcome(() => parts.map(readPart)) };
 }
 
 /** Explains an error that has no Pico message. Returns an empty string if nothing more than the status is known. */

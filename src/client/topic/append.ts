@@ -1,10 +1,11 @@
 /** An append to a topic over the Pico protocol: the request, its response, and where each record went. */
 
-import { type HashRange, partitionOf } from "../../domain/key-hash.ts";
+import { partitionOf } from "../../domain/key-hash.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
+import type { TopicAppendPart } from "../core/topic-append-part.ts";
 import { parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
 import type { HttpResponse } from "../http/transport.ts";
@@ -19,23 +20,6 @@ export interface TopicAppendResult {
   readonly isClosed: boolean;
   /** The version of the layout, or null for a plain stream. */
   readonly version: number | null;
-}
-
-/** The records of an append that went to one segment. They keep their order, and are stored atomically. */
-export interface TopicAppendPart {
-  /** The id of the segment or partition. */
-  readonly segment: number;
-  /** The sequence number of the first record written, or null if the part was a duplicate. */
-  readonly start: number | null;
-  /** The segment's tail after this part. */
-  readonly next: number;
-  /** The server's timestamp for the records, in milliseconds since 1970. Null if `start` is null. */
-  readonly timestampMs: number | null;
-  /**
-   * The segment's key hashes, as `{ lo, hi }`, where `hi` is exclusive. Null unless the append went to several segments of an elastic
-   * topic.
-   */
-  readonly range: HashRange | null;
 }
 
 /** A producer's acknowledgement of a durable record. */
@@ -66,7 +50,7 @@ export function hasSeveralParts({ headers, body }: HttpResponse): boolean {
 /** Also accepts the response of a plain stream. Throws `malformed_answer`. */
 export function readTopicAppend(response: HttpResponse): TopicAppendResult {
   const { headers, body } = response;
-  const parts = hasSeveralParts(response) ? readParts(body) : [readOnlyPart(headers)];
+  const parts = hasSeveralParts(response) ? parseParts(body).map(readPart) : [readOnlyPart(headers)];
   return {
     parts,
     isDuplicate: parts.every(({ start }) => start === null),
@@ -91,17 +75,15 @@ function parseParts(body: Uint8Array): Record<string, unknown>[] {
   return items;
 }
 
-function readParts(body: Uint8Array): TopicAppendPart[] {
-  return parseParts(body).map((item) => {
-    const lo = readOptionalInteger(item, "lo");
-    return {
-      segment: readInteger(item, "segment"),
-      start: readOptionalInteger(item, "start_seq"),
-      next: readInteger(item, "next_seq"),
-      timestampMs: readOptionalInteger(item, "timestamp"),
-      range: lo === null ? null : { lo, hi: readInteger(item, "hi") },
-    };
-  });
+export function readPart(item: Record<string, unknown>): TopicAppendPart {
+  const lo = readOptionalInteger(item, "lo");
+  return {
+    segment: readInteger(item, "segment"),
+    start: readOptionalInteger(item, "start_seq"),
+    next: readInteger(item, "next_seq"),
+    timestampMs: readOptionalInteger(item, "timestamp"),
+    range: lo === null ? null : { lo, hi: readInteger(item, "hi") },
+  };
 }
 
 /**
@@ -121,18 +103,19 @@ export function readListedAcks(response: HttpResponse): TopicAck[] | null {
   return acks;
 }
 
+/** Whether the records with this hash belong to the part. The part must be from a list, because only those state their range. */
+export function coversHash({ segment, range }: TopicAppendPart, hash: number, partitions: number | null): boolean {
+  return range === null ? partitionOf(hash, partitions ?? 1) === segment : range.lo <= hash && hash < range.hi;
+}
+
 /** Returns an acknowledgement for each record of a batch, given their hashes in request order. Throws `malformed_answer`. */
 export function acksOf(parts: readonly TopicAppendPart[], hashes: readonly number[], partitions: number | null): TopicAck[] {
-  const holds = ({ segment, range }: TopicAppendPart, hash: number): boolean => {
-    if (parts.length === 1) return true;
-    return range === null ? partitionOf(hash, partitions ?? 1) === segment : range.lo <= hash && hash < range.hi;
-  };
   const acks = new Array<TopicAck | undefined>(hashes.length);
   // A merge during the request makes ranges overlap. A part that wrote every record in its range knows their positions.
   for (const part of parts) {
     const { segment, start, next, timestampMs } = part;
     const members: number[] = [];
-    for (const [index, hash] of hashes.entries()) if (holds(part, hash)) members.push(index);
+    for (const [index, hash] of hashes.entries()) if (parts.length === 1 || coversHash(part, hash, partitions)) members.push(index);
     for (const [rank, index] of members.entries()) {
       if (start !== null && next - start === members.length) acks[index] = { segment, seq: start + rank, timestampMs };
       else acks[index] ??= { segment, seq: null, timestampMs: null };

@@ -1,10 +1,13 @@
 /**
- * A topic producer's unsent records, sorted by segment and cut into batches. It does no I/O.
+ * A topic producer's unsent records, sorted by segment and cut into batches for their nodes. It does no I/O.
  *
  * - No key is in two batches in flight. Each segment's keys are divided into a few stripes, and a batch locks the stripes of its
  *   keys until it is settled. A new layout has new stripes, which the batches in flight lock again, key by key.
  * - A key's records leave in the order in which they were added, because they share a stripe, and a stripe is a FIFO queue.
  * - A segment gets a second concurrent batch only if that batch is full, so light traffic uses few lanes and large batches.
+ * - A batch combines the segments of one node, so more segments do not mean more requests. A node gets only a few partial batches at a
+ *   time, and any number of full ones.
+ * - Nodes take turns, and so do the segments of a node. None can starve the others.
  * - Records without a key have no order, and lock nothing. On a plain stream, all records share one stripe and keep their order.
  */
 import { assert } from "../../lib/assert.ts";
@@ -14,6 +17,10 @@ import type { KeyMap } from "./key-map.ts";
 const STRIPE_BITS = 2;
 /** Mixes all bits of a hash into the highest ones, so that the stripe is independent of both range and partition. */
 const STRIPE_MULTIPLIER = 0x9e3779b1;
+/** The partial batches in flight to one node. With two, a record need not wait for a batch of other segments that has just left. */
+const PARTIAL_BATCHES_MAX = 2;
+/** A batch counts towards that limit for only this long. It may be waiting for a segment that is moving or unavailable. */
+const OVERDUE_MS = 250;
 
 export interface BacklogRecord {
   readonly bytes: Uint8Array;
@@ -33,6 +40,22 @@ export interface BatchLimits {
   readonly recordsMax: number;
 }
 
+export interface CutOptions {
+  readonly nowMs: number;
+  readonly lanesFree: number;
+  readonly isFullOnly: boolean;
+  /** If false, a batch has the records of one segment, and a node's partial batches are not limited. */
+  readonly mayCombine: boolean;
+}
+
+interface Size {
+  count: number;
+  bytes: number;
+}
+
+/** A node's id. Null for segments without an owner, and undefined for keyless records, whose segment depends on the request. */
+type Owner = number | null | undefined;
+
 interface Stripe<Item> {
   readonly queue: SegmentQueue<Item>;
   readonly isOrdered: boolean;
@@ -43,9 +66,25 @@ interface Stripe<Item> {
 }
 
 interface SegmentQueue<Item> {
-  /** Undefined for the queue of keyless records, whose segment depends on the request. */
-  readonly owner: number | null | undefined;
+  readonly node: NodeQueue<Item>;
   readonly stripes: Stripe<Item>[];
+  /** The records that the segment may send now. */
+  readySize: Size;
+}
+
+interface NodeQueue<Item> {
+  readonly owner: Owner;
+  /** The segments that may send records, in the order in which they became ready. */
+  readonly ready: Set<SegmentQueue<Item>>;
+  /** The sum over those segments. */
+  readonly readySize: Size;
+}
+
+interface SentBatch<Item> {
+  readonly owner: Owner;
+  readonly sentMs: number;
+  readonly isPartial: boolean;
+  stripes: Set<Stripe<Item>>;
 }
 
 /** The batch being cut. */
@@ -61,9 +100,9 @@ export class TopicBacklog<Item extends BacklogRecord> {
   #map: KeyMap;
   /** One queue for each entry of the key map, then one for keyless records. */
   #queues: SegmentQueue<Item>[] = [];
-  /** The queues that may send a batch, in the order in which they became ready. */
-  readonly #ready = new Set<SegmentQueue<Item>>();
-  readonly #inFlight = new Map<Batch<Item>, Set<Stripe<Item>>>();
+  /** The nodes with a ready segment, in the order of their turns. */
+  readonly #readyNodes = new Set<NodeQueue<Item>>();
+  readonly #inFlight = new Map<Batch<Item>, SentBatch<Item>>();
 
   constructor(map: KeyMap, limits: BatchLimits) {
     this.#map = map;
@@ -87,31 +126,33 @@ export class TopicBacklog<Item extends BacklogRecord> {
     const stripe = this.#stripeOf(record);
     stripe.records.push(record);
     stripe.bytes += record.bytes.length;
-    if (!this.#ready.has(stripe.queue)) this.#updateReady(stripe.queue);
+    this.#updateReady(stripe.queue);
   }
 
-  /**
-   * Cuts the next batch, or returns null if none can be sent now. If more segments are ready than `lanesFree`, the batch also takes
-   * records for other segments of the same node.
-   */
-  take(lanesFree: number, fullOnly: boolean): Batch<Item> | null {
-    for (const queue of this.#ready) {
-      if (fullOnly && !this.#hasFullBatch(queue)) continue;
-      const cut: Cut<Item> = { records: [], bytes: 0, stripes: new Set(), isFull: false };
-      const isCombined = this.#ready.size > lanesFree && queue.owner !== undefined;
-      const candidates = isCombined ? [...this.#ready].filter(({ owner }) => owner === queue.owner) : [];
-      this.#fill(cut, queue);
-      for (const other of candidates) if (other !== queue && !cut.isFull) this.#fill(cut, other);
+  /** Cuts the next batch, or returns null if none can be sent now. */
+  take({ nowMs, lanesFree, isFullOnly, mayCombine }: CutOptions): Batch<Item> | null {
+    for (const node of this.#readyNodes) {
+      const isPartial = !this.#fillsBatch(node.readySize);
+      if (isPartial && (isFullOnly || (mayCombine && this.#partialDueMs(node) > nowMs))) continue;
+      const cut = mayCombine ? this.#cutFromNode(node, lanesFree) : this.#cutFromOneSegment(node, isFullOnly);
+      if (cut === null) continue;
+      if (this.#readyNodes.delete(node)) this.#readyNodes.add(node);
       const batch = { records: cut.stripes.size > 1 ? cut.records.sort(byOrdinal) : cut.records };
-      this.#inFlight.set(batch, cut.stripes);
+      this.#inFlight.set(batch, { owner: node.owner, sentMs: nowMs, isPartial, stripes: cut.stripes });
       return batch;
     }
     return null;
   }
 
+  /** When `take` will next allow a partial batch, even if no batch is settled. Null if no segment is ready. */
+  get nextDueMs(): number | null {
+    if (this.#readyNodes.size === 0) return null;
+    return Math.min(...Array.from(this.#readyNodes, (node) => this.#partialDueMs(node)));
+  }
+
   /** Unlocks the keys of a batch that is no longer in flight. */
   settle(batch: Batch<Item>): void {
-    const stripes = this.#inFlight.get(batch) ?? [];
+    const stripes = this.#inFlight.get(batch)?.stripes ?? [];
     this.#inFlight.delete(batch);
     for (const stripe of stripes) stripe.batchCount -= 1;
     for (const { queue } of stripes) this.#updateReady(queue);
@@ -121,8 +162,13 @@ export class TopicBacklog<Item extends BacklogRecord> {
   halve(batch: Batch<Item>): void {
     const bytesMax = Math.ceil(batch.records.reduce((sum, { bytes }) => sum + bytes.length, 0) / 2);
     this.#limits = { ...this.#limits, bytesMax: Math.min(bytesMax, this.#limits.bytesMax) };
+    this.takeBack(batch, batch.records);
+  }
+
+  /** Settles a batch, and queues those of its records that were not stored ahead of the later records of their keys. */
+  takeBack(batch: Batch<Item>, unstored: readonly Item[]): void {
     this.#inFlight.delete(batch);
-    this.#rebuild([...batch.records, ...this.drain()]);
+    this.#rebuild([...unstored, ...this.drain()]);
   }
 
   /** Sorts the waiting records by a new layout. */
@@ -133,22 +179,28 @@ export class TopicBacklog<Item extends BacklogRecord> {
 
   /** Removes and returns the waiting records. */
   drain(): Item[] {
-    this.#ready.clear();
-    return this.#queues.flatMap(({ stripes }) =>
+    const waiting = this.#queues.flatMap(({ stripes }) =>
       stripes.flatMap((stripe) => {
         stripe.bytes = 0;
         return stripe.records.splice(0);
       }),
     );
+    for (const queue of this.#queues) this.#updateReady(queue);
+    return waiting;
   }
 
   #rebuild(waiting: Item[]): void {
-    const keyed = this.#map.owners.map(({ owner }) => createQueue<Item>(owner, 2 ** STRIPE_BITS, true));
-    this.#queues = [...keyed, createQueue(undefined, 1, this.#isStream)];
-    for (const batch of this.#inFlight.keys()) {
-      const stripes = new Set(batch.records.map((record) => this.#stripeOf(record)));
-      for (const stripe of stripes) stripe.batchCount += 1;
-      this.#inFlight.set(batch, stripes);
+    const nodes = new Map<Owner, NodeQueue<Item>>();
+    const nodeOf = (owner: Owner): NodeQueue<Item> => {
+      const node = nodes.get(owner) ?? { owner, ready: new Set(), readySize: { count: 0, bytes: 0 } };
+      nodes.set(owner, node);
+      return node;
+    };
+    const keyed = this.#map.owners.map(({ owner }) => createQueue(nodeOf(owner), 2 ** STRIPE_BITS, true));
+    this.#queues = [...keyed, createQueue(nodeOf(undefined), 1, this.#isStream)];
+    for (const [{ records }, sent] of this.#inFlight) {
+      sent.stripes = new Set(records.map((record) => this.#stripeOf(record)));
+      for (const stripe of sent.stripes) stripe.batchCount += 1;
     }
     for (const record of waiting.sort(byOrdinal)) this.add(record);
   }
@@ -166,9 +218,41 @@ export class TopicBacklog<Item extends BacklogRecord> {
     return stripe;
   }
 
+  /** The time from which the node may get another partial batch. */
+  #partialDueMs({ owner }: NodeQueue<Item>): number {
+    const partial = [...this.#inFlight.values()].filter((sent) => sent.isPartial && sent.owner === owner);
+    const oldestCounted = partial[partial.length - PARTIAL_BATCHES_MAX];
+    return oldestCounted === undefined ? Number.NEGATIVE_INFINITY : oldestCounted.sentMs + OVERDUE_MS;
+  }
+
+  #cutFromNode(node: NodeQueue<Item>, lanesFree: number): Cut<Item> {
+    const cut = emptyCut<Item>();
+    const readyCount = [...this.#readyNodes].reduce((sum, { ready }) => sum + ready.size, 0);
+    for (const queue of [...node.ready]) {
+      const { count, bytes } = queue.readySize;
+      const fits = cut.records.length + count <= this.#limits.recordsMax && cut.bytes + bytes <= this.#limits.bytesMax;
+      // The rest of a divided segment has to wait for this batch. So if there are enough lanes, the segment starts the next batch.
+      if (!fits && cut.records.length > 0 && readyCount <= lanesFree) break;
+      this.#fill(cut, queue);
+      if (cut.isFull) break;
+    }
+    return cut;
+  }
+
+  #cutFromOneSegment(node: NodeQueue<Item>, isFullOnly: boolean): Cut<Item> | null {
+    for (const queue of node.ready) {
+      if (isFullOnly && !this.#fillsBatch(queue.readySize)) continue;
+      const cut = emptyCut<Item>();
+      this.#fill(cut, queue);
+      return cut;
+    }
+    return null;
+  }
+
   /** Moves records into the batch, from the unlocked stripe with the oldest record first. */
   #fill(cut: Cut<Item>, queue: SegmentQueue<Item>): void {
     const { bytesMax, recordsMax } = this.#limits;
+    const countBefore = cut.records.length;
     const stripes = queue.stripes.filter(isAvailable).sort((left, right) => firstOrdinal(left) - firstOrdinal(right));
     for (const stripe of stripes) {
       const bytesBefore = cut.bytes;
@@ -188,30 +272,45 @@ export class TopicBacklog<Item extends BacklogRecord> {
       }
       if (cut.isFull) break;
     }
-    // A queue that is still ready goes to the back, so that a busy segment cannot starve the others.
-    this.#ready.delete(queue);
+    // A segment goes to the back only if it has had its turn. One whose next record did not fit starts the next batch.
+    if (cut.records.length > countBefore) queue.node.ready.delete(queue);
     this.#updateReady(queue);
   }
 
   #updateReady(queue: SegmentQueue<Item>): void {
-    const isIdle = queue.stripes.every(({ batchCount }) => batchCount === 0);
-    if (isIdle ? queue.stripes.some(isAvailable) : this.#hasFullBatch(queue)) this.#ready.add(queue);
+    const { node } = queue;
+    const size = this.#readySizeOf(queue);
+    node.readySize.count += size.count - queue.readySize.count;
+    node.readySize.bytes += size.bytes - queue.readySize.bytes;
+    queue.readySize = size;
+    if (size.count > 0) node.ready.add(queue);
+    else node.ready.delete(queue);
+    if (node.ready.size > 0) this.#readyNodes.add(node);
+    else this.#readyNodes.delete(node);
   }
 
-  #hasFullBatch({ stripes }: SegmentQueue<Item>): boolean {
-    let count = 0;
-    let bytes = 0;
+  #readySizeOf({ stripes }: SegmentQueue<Item>): Size {
+    const size = { count: 0, bytes: 0 };
     for (const stripe of stripes) {
       if (!isAvailable(stripe)) continue;
-      count += stripe.records.length;
-      bytes += stripe.bytes;
+      size.count += stripe.records.length;
+      size.bytes += stripe.bytes;
     }
+    const isIdle = stripes.every(({ batchCount }) => batchCount === 0);
+    return isIdle || this.#fillsBatch(size) ? size : { count: 0, bytes: 0 };
+  }
+
+  #fillsBatch({ count, bytes }: Size): boolean {
     return count >= this.#limits.recordsMax || bytes >= this.#limits.bytesMax;
   }
 }
 
-function createQueue<Item>(owner: number | null | undefined, stripeCount: number, isOrdered: boolean): SegmentQueue<Item> {
-  const queue: SegmentQueue<Item> = { owner, stripes: [] };
+function emptyCut<Item>(): Cut<Item> {
+  return { records: [], bytes: 0, stripes: new Set(), isFull: false };
+}
+
+function createQueue<Item>(node: NodeQueue<Item>, stripeCount: number, isOrdered: boolean): SegmentQueue<Item> {
+  const queue: SegmentQueue<Item> = { node, stripes: [], readySize: { count: 0, bytes: 0 } };
   for (let index = 0; index < stripeCount; index++) queue.stripes.push({ queue, isOrdered, records: [], bytes: 0, batchCount: 0 });
   return queue;
 }

@@ -2,6 +2,8 @@
  * Sends a topic producer's batches exactly once, each through a lane: a producer id with one request in flight.
  *
  * - A batch that is or may be stored, even in part, is only ever resent with the same stamp, bytes and partition count.
+ * - Each segment fences by itself. If only some do, and the server lists the stored parts, the batch ends with those parts. Its other
+ *   records are known not to be stored, so a later batch can take them.
  * - A batch takes the free lane with the lowest number. Segments remember every id, so lanes open only when they are needed.
  */
 
@@ -10,7 +12,7 @@ import { assert } from "../../lib/assert.ts";
 import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import { CLIENT_ATTEMPTS_MAX } from "../core/limits.ts";
 import type { RetryOptions } from "../core/retry.ts";
-import { isStreamError, readOutcome } from "../core/stream-error.ts";
+import { isStreamError, readOutcome, type StreamError } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import { epochAbove, generateEpoch, mayHaveWritten, sequenceReusedError } from "../producer/epochs.ts";
@@ -31,6 +33,14 @@ export interface StoredBatch {
   readonly result: TopicAppendResult;
   /** The hash by which the server routed the records without a key. */
   readonly keylessHash: number;
+  /** Null if the whole batch is stored. Otherwise, the records outside the result's parts were fenced. */
+  readonly fence: Fence | null;
+}
+
+interface Fence {
+  readonly error: StreamError;
+  /** True if the producer may not continue in a higher epoch. */
+  readonly isFinal: boolean;
 }
 
 interface Lane {
@@ -69,6 +79,12 @@ export class ProducerLanes {
     return this.#lanes.some(({ mayBeStored }) => mayBeStored);
   }
 
+  /** True if a request that is sent now may claim a higher epoch when it is fenced. Otherwise, that epoch may be a successor's. */
+  get mayClaim(): boolean {
+    const { epoch, isShared = false } = this.#options;
+    return isShared || (epoch === undefined && !this.#hasStored);
+  }
+
   /**
    * Resolves once the records are durable. Returns null if the batch is too large, can be cut smaller, and nothing of it is stored.
    * A batch that an earlier turn has left keeps its lane.
@@ -100,6 +116,8 @@ export class ProducerLanes {
     let stamp = mayBeStored ? { id: lane.id, epoch: lane.epoch, seq: lane.nextSeq } : this.#stamp(lane);
     for (let claims = 0; ; ) {
       const keylessHash = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
+      // The first requests race each other, so the outcome must not depend on which response arrives first.
+      const { mayClaim } = this;
       try {
         const headers = appendHeaders(stamp, partitions);
         lane.mayBeStored = true;
@@ -109,13 +127,19 @@ export class ProducerLanes {
         lane.nextSeq = stamp.seq + 1;
         this.#hasStored = true;
         this.#router.noteVersion(result.version);
-        return { result, keylessHash };
+        return { result, keylessHash, fence: null };
       } catch (error) {
         if (!isStreamError(error)) throw error;
+        const { storedParts: parts, producerEpoch } = error.facts;
+        // A segment may have stored an earlier attempt before it fenced this one, and the list would not show that.
+        if (parts !== undefined && !mayBeStored && !this.#isEpochReused({ parts })) {
+          const result = { parts, isDuplicate: parts.every(({ start }) => start === null), isClosed: false, version: this.#router.version };
+          return { result, keylessHash, fence: { error, isFinal: !this.#claim(producerEpoch, mayClaim) } };
+        }
         mayBeStored ||= mayHaveWritten(error);
         lane.mayBeStored = mayBeStored;
         if (!mayBeStored && error.code === "payload_too_large" && records.length > 1) return null;
-        if (!mayBeStored && error.code === "fenced" && claims++ < CLIENT_ATTEMPTS_MAX && this.#claim(error.facts.producerEpoch)) {
+        if (!mayBeStored && error.code === "fenced" && claims++ < CLIENT_ATTEMPTS_MAX && this.#claim(producerEpoch, mayClaim)) {
           stamp = this.#stamp(lane);
           continue;
         }
@@ -133,18 +157,17 @@ export class ProducerLanes {
   }
 
   /** A generated epoch is unique, so its duplicates are requests that a browser or gateway resent. A supplied one may be in use twice. */
-  #isEpochReused({ parts }: TopicAppendResult): boolean {
+  #isEpochReused({ parts }: Pick<TopicAppendResult, "parts">): boolean {
     return this.#options.epoch !== undefined && parts.some(({ start }) => start === null);
   }
 
   /** Returns true if the producer may continue in an epoch above the one that fenced it. */
-  #claim(fencingEpoch: number | undefined): boolean {
+  #claim(fencingEpoch: number | undefined, mayClaim: boolean): boolean {
     if (fencingEpoch === undefined) return false;
     // Another lane has claimed the id since this request was stamped.
     if (fencingEpoch < this.epoch) return true;
-    const { epoch: supplied, isShared = false } = this.#options;
-    if (!isShared && (supplied !== undefined || this.#hasStored)) return false;
-    const epoch = epochAbove(fencingEpoch, this.#transport.seams.random, isShared);
+    if (!mayClaim) return false;
+    const epoch = epochAbove(fencingEpoch, this.#transport.seams.random, this.#options.isShared === true);
     this.#epoch = epoch ?? this.#epoch;
     return epoch !== null;
   }

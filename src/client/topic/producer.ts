@@ -1,7 +1,7 @@
 /**
  * An idempotent, batching writer for a topic. It writes each record exactly once, and each key's records in order.
  *
- * - A record passes through the queue, which bounds memory; the backlog, which cuts batches by segment; and a lane, which sends one.
+ * - A record passes through the queue, which bounds memory; the backlog, which cuts batches by node; and a lane, which sends one.
  * - The first rejection, or an outage that outlasts the retry limits, fails the producer. No further batch starts, and those in
  *   flight have other keys, so no record is ever stored after a missing one of its key.
  * - `flush` and `close` report a failure only after the batches in flight have ended, so a successor cannot overtake them.
@@ -13,6 +13,7 @@ import { PRODUCER_ID_BYTES_MAX } from "../../domain/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import { eitherSignal } from "../core/abort.ts";
+import { afterMicrotasks } from "../core/after-microtasks.ts";
 import { type ClientTimer, HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_CALLS_WAITING_MAX, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -24,7 +25,7 @@ import { checkProducerOptions, invalidOption, isIntegerIn } from "../producer/op
 import type { ProducerOptions } from "../producer/options.ts";
 import { ProducerQueue, type QueuedRecord, type Waiter } from "../producer/queue.ts";
 import { ENDLESS_TURN, type Turn } from "../producer/turns.ts";
-import { acksOf, type TopicAck, type TopicAppendResult } from "./append.ts";
+import { acksOf, coversHash, type TopicAck, type TopicAppendResult } from "./append.ts";
 import { type BacklogRecord, type Batch, TopicBacklog } from "./backlog.ts";
 import type { TopicHandle } from "./handle.ts";
 import type { KeyMap } from "./key-map.ts";
@@ -110,6 +111,8 @@ export class TopicProducer<Input, Fields = unknown> {
   #isDispatchDue = false;
   /** While this runs, only full batches are sent. */
   #lingerTimer: ClientTimer | null = null;
+  /** Runs while records wait only because their node has enough partial batches in flight. */
+  #dueTimer: ClientTimer | null = null;
   #failure: { readonly reason: unknown } | null = null;
   #isClosing = false;
   #closed: Promise<void> | null = null;
@@ -140,7 +143,7 @@ export class TopicProducer<Input, Fields = unknown> {
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
   }
 
-  /** The current epoch. Unless you supplied it, it may change until the first acknowledgement. */
+  /** The current epoch. Unless you supplied it, it may change until the first requests have been acknowledged. */
   get epoch(): number {
     return this.#lanes.epoch;
   }
@@ -247,7 +250,7 @@ export class TopicProducer<Input, Fields = unknown> {
 
   /** Lets more records join the batch, at least until the caller's synchronous code has finished. */
   #scheduleDispatch(): void {
-    const { lingerMs = 0, lanesMax = LANES_DEFAULT } = this.#options;
+    const { lingerMs = 0 } = this.#options;
     if (lingerMs > 0) {
       this.#lingerTimer ??= this.#transport.seams.clock.schedule(lingerMs, () => {
         this.#lingerTimer = null;
@@ -255,7 +258,7 @@ export class TopicProducer<Input, Fields = unknown> {
       });
     }
     // If every lane is busy, the next response dispatches.
-    if (this.#isDispatchDue || this.#inFlight.size === lanesMax) return;
+    if (this.#isDispatchDue || this.#lanesFree === 0) return;
     this.#isDispatchDue = true;
     void Promise.resolve().then(() => {
       this.#isDispatchDue = false;
@@ -274,6 +277,29 @@ export class TopicProducer<Input, Fields = unknown> {
     const backlog = this.#backlog;
     if (backlog === null || HAS_ISOLATED_REQUESTS) return;
     for (const batch of this.#cutBatches(backlog)) void this.#send(backlog, batch, ENDLESS_TURN);
+    this.#updateDueTimer(backlog);
+  }
+
+  #updateDueTimer(backlog: TopicBacklog<PendingRecord>): void {
+    const { clock } = this.#transport.seams;
+    const dueMs = this.#lanesFree === 0 || this.#isLingering ? null : backlog.nextDueMs;
+    if (dueMs === null) {
+      this.#dueTimer?.cancel();
+      this.#dueTimer = null;
+      return;
+    }
+    this.#dueTimer ??= clock.schedule(Math.max(0, dueMs - clock.monotonicMs()), () => {
+      this.#dueTimer = null;
+      this.#dispatch();
+    });
+  }
+
+  get #lanesFree(): number {
+    return (this.#options.lanesMax ?? LANES_DEFAULT) - this.#inFlight.size;
+  }
+
+  get #isLingering(): boolean {
+    return this.#lingerTimer !== null && this.#flushWaiters.length === 0 && this.#queue.waitingCount === 0;
   }
 
   /** Returns a batch for each free lane, as far as there are any, and counts them as in flight. */
@@ -281,11 +307,11 @@ export class TopicProducer<Input, Fields = unknown> {
     const batches: Batch<PendingRecord>[] = [];
     if (this.#failure !== null) return batches;
     for (const record of this.#queue.take(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) backlog.add(record);
-    const { lanesMax = LANES_DEFAULT, isShared = false } = this.#options;
-    const isLingering = this.#lingerTimer !== null && this.#flushWaiters.length === 0 && this.#queue.waitingCount === 0;
-    while (this.#inFlight.size < lanesMax) {
-      // Each segment fences by itself. A batch that only some of its segments reject could not be resent in a higher epoch.
-      const batch = backlog.take(isShared ? Number.POSITIVE_INFINITY : lanesMax - this.#inFlight.size, isLingering);
+    const nowMs = this.#transport.seams.clock.monotonicMs();
+    // If only some segments fence a batch, the producer can continue in a higher epoch only if it learns which records are stored.
+    const mayCombine = this.#router.listsStoredParts || !this.#lanes.mayClaim;
+    while (this.#lanesFree > 0) {
+      const batch = backlog.take({ nowMs, lanesFree: this.#lanesFree, isFullOnly: this.#isLingering, mayCombine });
       if (batch === null) break;
       this.#inFlight.set(batch, backlog.map.partitions);
       batches.push(batch);
@@ -308,21 +334,31 @@ export class TopicProducer<Input, Fields = unknown> {
       if (isStreamError(error) && error.isOutcomeUnknown) this.#noteUnknownOutcome();
     }
     this.#inFlight.delete(batch);
-    this.#dispatch();
+    // The callers that waited for this batch may write again at once. They would otherwise just miss the next batch.
+    if (!HAS_ISOLATED_REQUESTS) void afterMicrotasks().then(() => this.#dispatch());
     this.#notifyFlushWaiters();
   }
 
   #settle(backlog: TopicBacklog<PendingRecord>, batch: Batch<PendingRecord>, stored: StoredBatch, partitions: number | null): void {
-    const { records } = batch;
+    const { result, keylessHash, fence } = stored;
+    const records: PendingRecord[] = [];
+    const fenced: PendingRecord[] = [];
+    for (const record of batch.records) {
+      const isStored = fence === null || result.parts.some((part) => coversHash(part, record.hash ?? keylessHash, partitions));
+      (isStored ? records : fenced).push(record);
+    }
     if (records.some(({ waiter }) => waiter !== null)) {
-      const hashes = records.map(({ hash }) => hash ?? stored.keylessHash);
-      const acks = readOutcome(() => acksOf(stored.result.parts, hashes, partitions));
+      const hashes = records.map(({ hash }) => hash ?? keylessHash);
+      const acks = readOutcome(() => acksOf(result.parts, hashes, partitions));
       for (const [index, ack] of acks.entries()) records[index]?.waiter?.resolve(ack);
     }
-    backlog.settle(batch);
+    if (fence === null) backlog.settle(batch);
+    else backlog.takeBack(batch, fenced);
     this.#settledCount += records.length;
+    if (fence?.isFinal === true) this.#fail(fence.error.with({}, { isOutcomeUnknown: false }));
     if (this.#failure === null) this.#queue.release(records);
-    this.#options.onBatch?.(stored.result, records.length);
+    else this.#rejectBacklog(this.#failure.reason);
+    this.#options.onBatch?.(result, records.length);
   }
 
   #notifyFlushWaiters(): void {
@@ -353,17 +389,22 @@ export class TopicProducer<Input, Fields = unknown> {
     this.#failure = { reason };
     this.#firstFailed = this.#acceptedCount - this.#queue.count - this.#queue.waitingCount;
     this.#queue.fail(reason);
+    this.#rejectBacklog(reason);
+    this.#stopBackgroundWork();
+    this.#notifyFlushWaiters();
+  }
+
+  #rejectBacklog(reason: unknown): void {
     for (const { waiter, ordinal } of this.#backlog?.drain() ?? []) {
       this.#firstFailed = Math.min(this.#firstFailed, ordinal);
       waiter?.reject(reason);
     }
-    this.#stopBackgroundWork();
-    this.#notifyFlushWaiters();
   }
 
   #stopBackgroundWork(): void {
     this.#router.stop();
     this.#lingerTimer?.cancel();
+    this.#dueTimer?.cancel();
     this.#options.signal?.removeEventListener("abort", this.#onAbort);
   }
 }

@@ -9,12 +9,19 @@ import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { pathOf } from "../core/stream-path.ts";
 import { ifDenied } from "../http/denied.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
+import { hasSeveralParts } from "./append.ts";
 import { layoutPath } from "./handle.ts";
 import { type KeyMap, keyMapOf, SINGLE_STREAM } from "./key-map.ts";
 import { readLayout, type TopicLayout } from "./layout.ts";
 
 /** The layout is fetched at most this often, unless a response shows a version that no earlier one did. */
 const REFRESH_INTERVAL_MS = 250;
+/**
+ * A batch for several segments is forwarded instead of redirected, so its response does not show that a segment has moved. A producer
+ * that sends such batches fetches the layout again at this age. A large layout costs more, and is kept longer.
+ */
+const LAYOUT_AGE_MS_MIN = 5000;
+const LAYOUT_AGE_MS_PER_SEGMENT = 50;
 /** An address that gave no response is avoided for this long. */
 const UNREACHABLE_MS = 30_000;
 
@@ -35,6 +42,8 @@ export class TopicRouter {
   /** A Worker needs none, because it ends a `fetch` with the request that made it. */
   readonly #stopped = HAS_ISOLATED_REQUESTS ? null : new AbortController();
   #map = SINGLE_STREAM;
+  #adoptedMs = 0;
+  #listsStoredParts = false;
   #topicId: number | null = null;
   /** The usable addresses in the layout. */
   #addresses: ReadonlySet<string> = new Set();
@@ -56,6 +65,15 @@ export class TopicRouter {
     this.#name = name;
     this.#path = pathOf(name);
     this.#listener = listener;
+  }
+
+  get version(): number | null {
+    return this.#map.version;
+  }
+
+  /** True if the server says which parts of a batch it has stored, when only some segments fence the batch. */
+  get listsStoredParts(): boolean {
+    return this.#listsStoredParts;
   }
 
   /** Fetches the first layout, with retries. Throws `not_found` if the topic does not exist. */
@@ -81,6 +99,7 @@ export class TopicRouter {
         if (owner !== undefined) this.#failedMs.delete(owner);
         this.#requestRefresh();
       }
+      if (hasSeveralParts(response) && this.#isLayoutOld()) this.#requestRefresh();
       return response;
     } catch (error) {
       // The segment may have moved to another node.
@@ -132,6 +151,11 @@ export class TopicRouter {
     return readLayout((await this.#attempt(request, undefined)).body);
   }
 
+  #isLayoutOld(): boolean {
+    const ageMs = this.#nowMs() - Math.max(this.#adoptedMs, this.#refreshedMs);
+    return ageMs >= Math.max(LAYOUT_AGE_MS_MIN, this.#map.owners.length * LAYOUT_AGE_MS_PER_SEGMENT);
+  }
+
   #requestRefresh(): void {
     if (this.#isRefreshing || this.#nowMs() - this.#refreshedMs < REFRESH_INTERVAL_MS) return;
     this.#isRefreshDue = true;
@@ -155,6 +179,8 @@ export class TopicRouter {
     this.#isCluster ||= addresses.size > 1;
     for (const address of this.#failedMs.keys()) if (address !== undefined && !addresses.has(address)) this.#failedMs.delete(address);
     this.#map = map;
+    this.#adoptedMs = this.#nowMs();
+    this.#listsStoredParts = layout.listsStoredParts === true;
     this.#listener.onLayout(map);
   }
 

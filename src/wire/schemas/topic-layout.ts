@@ -60,6 +60,7 @@ export const Layout = t.Object(
     omittedSegments: Count("Older sealed segments that are not listed"),
     segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
     decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
+    listsStoredParts: t.Optional(t.Boolean({ description: "The error `fenced` lists the `parts` that other segments have stored" })),
     imports: t.Optional(
       Nullable(t.Array(ImportProducer, { description: "Only with `imports=true`" }), "if an owner is too old to list them"),
     ),

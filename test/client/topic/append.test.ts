@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { acksOf, type TopicAppendPart } from "../../../src/client/topic/append.ts";
+import type { TopicAppendPart } from "../../../src/client/core/topic-append-part.ts";
+import { acksOf } from "../../../src/client/topic/append.ts";
 
 function part(segment: number, start: number | null, next: number, range: TopicAppendPart["range"] = null): TopicAppendPart {
   return { segment, start, next, timestampMs: start === null ? null : 5, range };

@@ -4,6 +4,7 @@ import type { PicoTopicProducer } from "../../../src/client/index.ts";
 import { hashKey, partitionOf } from "../../../src/domain/key-hash.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { randomBelow } from "../../../src/lib/random.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { expectError } from "../client-suite.ts";
 import { ENDPOINT, type HeldAppend, ScriptedTopic } from "./scripted-topic.ts";
@@ -93,25 +94,84 @@ describe("lanes", () => {
     await topic.acceptAll();
     expect(topic.appends.map(({ stamp, bodies }) => `${stamp} ${bodies.join("")}`)).toEqual(["p#0/0/0 0123", "p#0/0/1 4567", "p#0/0/2 89"]);
   });
+});
 
-  test("batches are cut per partition, and per node if lanes are scarce", async () => {
-    for (const [lanesMax, partitionsPerBatch] of [
-      [8, 1],
-      [2, 2],
-    ] as const) {
-      const topic = new ScriptedTopic("partitioned", [A, B, A, B]);
-      await writeKeys(topic.handle.producer({ id: "p", lanesMax }), 100);
+describe("batches", () => {
+  test.each([{}, { isShared: true }, { epoch: 1 }])("each node gets one batch for all its partitions (%j)", async (options) => {
+    const topic = new ScriptedTopic("partitioned", [A, B, A, B]);
+    await writeKeys(topic.handle.producer({ id: "p", ...options }), 100);
+    await topic.settle();
+    expect(topic.held.flatMap(({ keys }) => keys)).toHaveLength(100);
+    const batches = topic.held.map(({ keys, origin }) => `${origin} ${[...new Set(keys.map((key) => partitionOfKey(key, 4)))].sort()}`);
+    expect(batches.sort()).toEqual([`${A} 0,2`, `${B} 1,3`]);
+  });
+
+  test.each([
+    [{ epoch: 1 }, [1, 1]],
+    [{}, [4, 1]],
+    [{ isShared: true }, [4, 4]],
+  ])("an older server gets combined batches only if the producer cannot claim an epoch (%j)", async (options, expectedCounts) => {
+    const topic = new ScriptedTopic("partitioned", unaddressed(4));
+    topic.listsStoredParts = false;
+    const producer = topic.handle.producer({ id: "p", ...options });
+    for (const count of expectedCounts) {
+      await writeKeys(producer, 100);
       await topic.settle();
-      expect(topic.held.flatMap(({ keys }) => keys)).toHaveLength(100);
-      for (const { keys, origin } of topic.held) {
-        const partitions = [...new Set(keys.map((key) => partitionOfKey(key, 4)))];
-        expect(partitions.map((partition) => (partition % 2 === 0 ? A : B))).toEqual(Array(partitionsPerBatch).fill(origin));
-      }
+      expect(topic.held).toHaveLength(count);
+      await topic.acceptAll();
     }
+  });
+
+  test("a third partial batch waits until an earlier one is overdue, and leaves out the stalled partitions", async () => {
+    const clock = new ManualClock();
+    const topic = new ScriptedTopic("partitioned", [A, A, A, A, B], clock);
+    const producer = topic.handle.producer({ id: "p" });
+    const heldBodies = () => topic.held.map(({ bodies }) => bodies.join(""));
+    for (const partition of [0, 1, 2, 0, 3, 4]) {
+      await producer.write({ key: keyIn(partition, 5), body: String(partition) });
+      await topic.settle();
+    }
+    expect(heldBodies()).toEqual(["0", "1", "4"]);
+    await clock.advance(250);
+    await topic.settle();
+    expect(heldBodies()).toEqual(["0", "1", "4", "23"]);
+    await Promise.all([producer.close(), topic.acceptAll()]);
+    expect(clock.timerCount).toBe(0);
+  });
+
+  test("a burst that fits into the lanes leaves at once", async () => {
+    const topic = new ScriptedTopic("partitioned", unaddressed(16), new ManualClock());
+    await writeKeys(topic.handle.producer({ id: "p", batchRecordsMax: 50 }), 400);
+    await topic.settle();
+    expect(topic.held.flatMap(({ keys }) => keys)).toHaveLength(400);
+  });
+
+  test("a busy partition starves neither another node nor a large record for its own node", async () => {
+    const topic = new ScriptedTopic("partitioned", [A, A, B]);
+    const producer = topic.handle.producer({ id: "p", lanesMax: 1, batchBytesMax: 100 });
+    for (let count = 0; count < 30; count++) void producer.write({ key: keyIn(0, 3), body: "small" });
+    for (const partition of [1, 2]) void producer.write({ key: keyIn(partition, 3), body: "x".repeat(100) });
+    await topic.acceptAll();
+    expect(topic.appends.slice(0, 4).map(({ keys }) => partitionOfKey(keys[0] ?? null, 3))).toEqual([0, 2, 1, 0]);
   });
 });
 
 describe("routing", () => {
+  test("a producer finds a moved partition, although its combined batches are never redirected", async () => {
+    const clock = new ManualClock();
+    const topic = new ScriptedTopic("partitioned", [A, A], clock);
+    const producer = topic.handle.producer({ id: "p" });
+    await writeKeys(producer, 10);
+    const combined = await topic.next();
+    topic.addresses = [A, B];
+    await clock.advance(5000);
+    combined.acceptParts([0, 1]);
+    await topic.settle();
+    await writeKeys(producer, 10);
+    await topic.settle();
+    expect(topic.held.map(({ origin }) => origin).sort()).toEqual([A, B]);
+  });
+
   test("an unreachable owner's batches go to the client's URL", async () => {
     const topic = new ScriptedTopic("partitioned", [A, B]);
     const producer = topic.handle.producer({ id: "p" });
@@ -149,7 +209,7 @@ describe("routing", () => {
     const topic = new ScriptedTopic("partitioned", addresses);
     await writeKeys(topic.handle.producer({ id: "p" }), 10);
     await topic.acceptAll();
-    expect(topic.appends.map(({ origin }) => origin)).toEqual([ENDPOINT, ENDPOINT]);
+    expect(new Set(topic.appends.map(({ origin }) => origin))).toEqual(new Set([ENDPOINT]));
   });
 
   test("after growth, a retry keeps its partition count and later batches use the new one", async () => {
@@ -222,7 +282,7 @@ describe("failures", () => {
   });
 
   test("a fenced producer claims a higher epoch for all lanes, but only before its first acknowledgement", async () => {
-    const topic = new ScriptedTopic("partitioned", unaddressed(2));
+    const topic = new ScriptedTopic("partitioned", [A, B]);
     const producer = topic.handle.producer({ id: "p" });
     await writeKeys(producer, 10);
     (await topic.next()).reject(403, "fenced", FENCED);
@@ -234,6 +294,16 @@ describe("failures", () => {
     await producer.write("later");
     (await topic.next()).reject(403, "fenced", { "pico-producer-epoch": String(2 ** 52 + 2) });
     await expectError(producer.flush(), "fenced");
+  });
+
+  test("a first request may claim an epoch even if another node has responded sooner", async () => {
+    const topic = new ScriptedTopic("partitioned", [A, B]);
+    const producer = topic.handle.producer({ id: "p" });
+    await writeKeys(producer, 10);
+    (await topic.next()).accept();
+    (await topic.next()).reject(403, "fenced", FENCED);
+    await Promise.all([producer.flush(), topic.acceptAll()]);
+    expect(producer.epoch).toBe(2 ** 52 + 1);
   });
 
   test("with a supplied epoch, a duplicate of a first attempt is a conflict", async () => {
@@ -268,7 +338,7 @@ describe("the queue", () => {
   });
 
   test("flush waits for an earlier record even if later ones are durable", async () => {
-    const topic = new ScriptedTopic("partitioned", unaddressed(2));
+    const topic = new ScriptedTopic("partitioned", [A, B]);
     const producer = topic.handle.producer({ id: "p" });
     await producer.write({ key: keyIn(0, 2) });
     const flushed = producer.flush().then(() => producer.pendingCount);

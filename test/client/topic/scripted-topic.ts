@@ -1,9 +1,9 @@
 /** A topic behind the client's `fetch`. It serves the layout by itself, and holds each append until the test responds. */
-import { type Fetch, PicoClient, type PicoTopic } from "../../../src/client/index.ts";
+import { type ClientClock, type Fetch, PicoClient, type PicoTopic } from "../../../src/client/index.ts";
 import { HASH_SPACE } from "../../../src/domain/key-hash.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
-import { InstantClock, instantSeams } from "../instant-clock.ts";
+import { InstantClock } from "../instant-clock.ts";
 
 export const ENDPOINT = "http://endpoint.test";
 
@@ -17,6 +17,8 @@ export interface HeldAppend {
   readonly bodies: readonly string[];
   /** Responds with 200. */
   accept(options?: { readonly isDuplicate?: boolean }): void;
+  /** Responds with 200, and lists these partitions as its parts. */
+  acceptParts(partitions: readonly number[]): void;
   reject(status: number, code: string, headers?: Readonly<Record<string, string>>): void;
   /** Breaks the connection. */
   lose(): void;
@@ -26,18 +28,19 @@ export class ScriptedTopic {
   /** Every append so far, and those that await a response. */
   readonly appends: HeldAppend[] = [];
   readonly held: HeldAppend[] = [];
-  readonly clock = new InstantClock();
   readonly handle: PicoTopic;
   id = 1;
+  /** False imitates a server up to 0.7.0. */
+  listsStoredParts = true;
   /** Changing an address moves a segment, which does not change the version. */
   addresses: readonly (string | null)[] = [];
   #version = 0;
   #kind = "stream";
 
   /** The topic has one segment or partition for each address. */
-  constructor(kind: "elastic" | "partitioned" | "stream", addresses: readonly (string | null)[]) {
+  constructor(kind: "elastic" | "partitioned" | "stream", addresses: readonly (string | null)[], clock: ClientClock = new InstantClock()) {
     this.reshape(kind, addresses);
-    const client = new PicoClient({ url: ENDPOINT, seams: instantSeams(this.clock, this.#fetch) });
+    const client = new PicoClient({ url: ENDPOINT, seams: { clock, fetch: this.#fetch, random: { fraction: () => 1 } } });
     this.handle = client.topic("/t");
   }
 
@@ -86,6 +89,10 @@ export class ScriptedTopic {
         const start = isDuplicate ? {} : { "pico-start-seq": "0" };
         end(() => resolve(new Response(null, { headers: { ...version, ...start, "pico-next-seq": String(records.length) } })));
       },
+      acceptParts: (partitions) => {
+        const parts = partitions.map((segment) => ({ segment, start_seq: 0, next_seq: 1 }));
+        end(() => resolve(Response.json(parts, { headers: { "pico-topic-version": String(this.#version) } })));
+      },
       reject: (status, error, extra = {}) => end(() => resolve(Response.json({ error, message: error }, { status, headers: extra }))),
       lose: () => end(() => reject(new Error("connection reset"))),
     };
@@ -100,6 +107,6 @@ export class ScriptedTopic {
       const owner = this.addresses.indexOf(address);
       return { id, state: "active", lo: bound(id), hi: bound(id + 1), parents: [], children: [], owner, address };
     });
-    return { name: "/t", id: this.id, kind: this.#kind, version: this.#version, segments, decisions: [] };
+    return { name: "/t", id: this.id, kind: this.#kind, version: this.#version, segments, decisions: [], listsStoredParts: this.listsStoredParts };
   }
 }

@@ -2,6 +2,7 @@
 
 import { PicoError } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { PartlyFencedError } from "../../../services/topics/partly-fenced.ts";
 import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -10,6 +11,7 @@ import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
+import { describeParts } from "./stored-parts.ts";
 
 const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Create, Pico-Content-Type, Pico-Files, Pico-Key, Pico-Delay-Ms, Pico-Message-Id, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
@@ -41,7 +43,8 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
   const nextSeq = rejection.details.tail;
   const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
   const { position } = rejection.details;
-  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}), position };
+  const parts = error instanceof PartlyFencedError ? describeParts(error.parts, error.topic) : undefined;
+  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}), position, parts };
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }
 

@@ -3,7 +3,6 @@
 import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
-import type { StoredPart } from "../../../services/topics/topic-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
@@ -16,6 +15,7 @@ import { readExpectation, readStamp } from "./queue-source.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { decodePicoBody } from "./sent-records.ts";
+import { describeParts } from "./stored-parts.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
 
 const BATCH_TYPES: readonly string[] = [PICO_JSON_BATCH_TYPE, PICO_BINARY_BATCH_TYPE];
@@ -47,7 +47,7 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
     const isOlderSender = producer?.isSender === true && expectedPartitions === undefined;
     if (isOlderSender) await protocol.context.queues.noteRetriedSend(topic.name, producer, parts);
     head["content-type"] = "application/json";
-    return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);
+    return picoResponse(exchange, 200, JSON.stringify(describeParts(parts, topic)), head);
   }
   const result = parts[0]?.result;
   if (result !== undefined) head["Pico-Next-Seq"] = String(result.nextOffset);
@@ -71,17 +71,4 @@ function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
   throw new PicoError("bad_request", `header Pico-Match-Seq does not apply to ${topic.name}: an elastic topic has no single tail`, {
     what: PICO_HEADERS.matchSeq,
   });
-}
-
-/** `JSON.stringify` omits the undefined range of a partition, and the indexes unless the producer is a queue's sender. */
-function describePart({ segmentId, lo, hi, result, indexes }: StoredPart, { scaling }: TopicEntry): object {
-  return {
-    segment: segmentId,
-    start_seq: result.startOffset,
-    next_seq: result.nextOffset,
-    timestamp: result.timestampMs,
-    lo: scaling === null ? undefined : lo,
-    hi: scaling === null ? undefined : hi,
-    indexes,
-  };
 }

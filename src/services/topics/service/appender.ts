@@ -25,6 +25,7 @@ import { Reroutes } from "../../ownership/reroutes.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { checkKeys } from "../../streams/sessions/key-rule.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
+import { PartlyFencedError } from "../partly-fenced.ts";
 import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import type { AppendPart } from "../segments/messages.ts";
 import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
@@ -150,6 +151,8 @@ export class TopicAppender {
         if (!isPicoError(error)) throw error;
         errors.push(error);
       }
+      const isOnlyFenced = errors.length > 0 && errors.every(({ code }) => code === "fenced");
+      if (isOnlyFenced && isAnyStored) throw new PartlyFencedError(errors, topic, stored);
       if (errors.length > 0) throw failureOf(name, errors, isAnyStored);
       assignments = this.assign(topic, partitionCount, hashes, returned, producer !== null);
     }

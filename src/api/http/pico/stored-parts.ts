@@ -1,0 +1,16 @@
+/** The JSON that tells a client where the segments of a topic have stored its records. */
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { StoredPart } from "../../../services/topics/topic-service.ts";
+
+/** `JSON.stringify` omits the undefined range of a partition, and the indexes unless the producer is a queue's sender. */
+export function describeParts(parts: readonly StoredPart[], { scaling }: TopicEntry): object[] {
+  return parts.map(({ segmentId, lo, hi, result, indexes }) => ({
+    segment: segmentId,
+    start_seq: result.startOffset,
+    next_seq: result.nextOffset,
+    timestamp: result.timestampMs,
+    lo: scaling === null ? undefined : lo,
+    hi: scaling === null ? undefined : hi,
+    indexes,
+  }));
+}
