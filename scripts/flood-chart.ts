@@ -1,12 +1,12 @@
 /**
- * Draws the last run of the flood benchmark into docs/images/flood.svg: the load and each node's traffic, above the segment count.
+ * Draws the last run of the flood benchmark into docs/images/flood.svg: each node's traffic, the segment count and the group's lag.
  *
  *   bun bench/topics/flood.ts && bun scripts/flood-chart.ts
  */
-import { FLOOD_RUN_FILE, type FloodRun, type FloodSample } from "../bench/topics/flood-run.ts";
+import { FLOOD_RUN_FILE, type FloodPhase, type FloodRun, type FloodSample } from "../bench/topics/flood-run.ts";
 import { BLUE, GREEN, GRID, heading, INK, MUTED, ORANGE, text, tickStep, ticks, writeChart } from "./chart.ts";
 
-const [HEIGHT, LEFT, RIGHT] = [450, 56, 780];
+const [HEIGHT, LEFT, RIGHT] = [590, 56, 780];
 const NODE_COLOURS = [BLUE, ORANGE, GREEN];
 const TIME_STEP_SECONDS = 30;
 const LEGEND_ENTRY_WIDTH = 108;
@@ -27,7 +27,7 @@ interface Panel {
   readonly isStepped: boolean;
 }
 
-const { samples, splitRecordsPerSec } = (await Bun.file(FLOOD_RUN_FILE).json()) as FloodRun;
+const { samples, phases, splitRecordsPerSec } = (await Bun.file(FLOOD_RUN_FILE).json()) as FloodRun;
 const endSeconds = samples.at(-1)?.atSeconds ?? 0;
 const traffic: readonly Series[] = [
   { label: "load", colour: INK, valueOf: ({ offeredPerSec }) => offeredPerSec },
@@ -35,14 +35,17 @@ const traffic: readonly Series[] = [
   { label: "split threshold", colour: MUTED, isDashed: true, valueOf: () => splitRecordsPerSec },
 ];
 const segments: Series = { label: "segments", colour: INK, valueOf: ({ segmentCount }) => segmentCount };
+const lag: Series = { label: "lag", colour: INK, valueOf: ({ lagMs }) => lagMs };
 const elements = [
   ...drawPanel({ title: "Records per second", top: 40, bottom: 250, series: traffic, isStepped: false }),
   ...drawLegend(traffic, 24),
-  ...drawPanel({ title: "Active segments", top: 296, bottom: 406, series: [segments], isStepped: true }),
-  ...ticks(TIME_STEP_SECONDS, endSeconds).map((seconds) => text(xOf(seconds), 424, String(seconds), "middle")),
-  text((LEFT + RIGHT) / 2, 442, "Seconds since the first append", "middle"),
+  ...drawPanel({ title: "Active segments", top: 296, bottom: 376, series: [segments], isStepped: true }),
+  ...drawPanel({ title: "The group's worst lag in each second, ms", top: 422, bottom: 512, series: [lag], isStepped: false }),
+  ...phases.flatMap(drawPhase),
+  ...ticks(TIME_STEP_SECONDS, endSeconds).map((seconds) => text(xOf(seconds), 564, String(seconds), "middle")),
+  text((LEFT + RIGHT) / 2, 582, "Seconds since the first append", "middle"),
 ];
-await writeChart("flood", "A flood on three nodes: the topic splits and spreads, and merges back after the load ends", HEIGHT, elements);
+await writeChart("flood", "A tenfold load: the topic splits, spreads over two more nodes, and shrinks again", HEIGHT, elements);
 
 function drawPanel({ title, top, bottom, series, isStepped }: Panel): string[] {
   const highest = Math.max(...series.flatMap((each) => samples.map(each.valueOf)));
@@ -61,6 +64,13 @@ function drawPanel({ title, top, bottom, series, isStepped }: Panel): string[] {
     return line(moves.join(""), each);
   });
   return [heading(LEFT, top - 16, title), ...grid, ...lines];
+}
+
+/** The names alternate between two rows, because a phase may be shorter than its name. */
+function drawPhase({ name, fromSeconds }: FloodPhase, index: number): string[] {
+  const x = xOf(fromSeconds);
+  const y = index % 2 === 0 ? 528 : 544;
+  return [`<path d="M${x} 512V${y}" stroke="${MUTED}"/>`, text(x + 4, y, name, "start")];
 }
 
 function drawLegend(series: readonly Series[], y: number): string[] {

@@ -12,6 +12,8 @@ export interface BenchNode {
 
 export interface ClusterOptions {
   readonly nodeCount: number;
+  /** The number of those nodes that start at once. `addNode` starts the others. @default all */
+  readonly initialCount?: number;
   /** Run the sources even if there is a compiled executable. */
   readonly fromSource: boolean;
   /** The root of another checkout to run instead of this one. */
@@ -28,12 +30,17 @@ export class LocalCluster {
   /** Node ids count from 1. */
   readonly nodes: BenchNode[] = [];
   readonly #directory = makeTempDirectory();
+  readonly #options: ClusterOptions;
+
+  private constructor(options: ClusterOptions) {
+    this.#options = options;
+  }
 
   /** A single node runs with its default settings. */
   static async start(options: ClusterOptions): Promise<LocalCluster> {
-    const cluster = new LocalCluster();
+    const cluster = new LocalCluster(options);
     try {
-      for (let nodeId = 1; nodeId <= options.nodeCount; nodeId++) cluster.nodes.push(await cluster.#startNode(nodeId, options));
+      while (cluster.nodes.length < (options.initialCount ?? options.nodeCount)) await cluster.addNode();
       return cluster;
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
@@ -45,6 +52,11 @@ export class LocalCluster {
     const [node] = this.nodes;
     if (node === undefined) throw new Error("no node is running");
     return node;
+  }
+
+  /** Starts the node with the next id. Only one call may run at a time. */
+  async addNode(): Promise<void> {
+    this.nodes.push(await this.#startNode(this.nodes.length + 1, this.#options));
   }
 
   async #startNode(

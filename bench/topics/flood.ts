@@ -1,162 +1,147 @@
 /**
- * Floods an elastic topic on three real nodes, and measures how it splits, spreads and merges back.
+ * Floods an elastic topic on real nodes, while a consumer group reads it.
  *
- *   bun bench/topics/flood.ts [--threshold 500] [--seconds 120] [--merge-after 15] [--source]
+ *   bun bench/topics/flood.ts [--rate 400] [--source]
  *
- * The load rises over 10 s to eight times `--threshold` records per second, and ends after `--seconds`. The topic keeps its default
- * split window; `--merge-after` shortens the merge window, in seconds. No request is retried. Afterwards the whole topic is read and
- * checked. Exits with 1 if a goal is missed. `scripts/flood-chart.ts` draws the run.
+ * One node gets `--rate` records per second, and then ten times as many. The topic splits, and two nodes are added. Later the load falls
+ * back, and those nodes are drained, stopped and removed. A run takes about three minutes, and `scripts/flood-chart.ts` draws it.
+ *
+ * Exits with 1 unless the topic splits, spreads and merges, and the group gets every record once and in its key's order.
  */
 import { parseArgs } from "node:util";
-import { messageOf } from "../../src/lib/errors.ts";
 import type { NodesResponse } from "../../src/node/admin/schemas/cluster.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { sum } from "../lib/statistics.ts";
-import { FLOOD_RUN_FILE, type FloodRun, type FloodSample } from "./flood-run.ts";
-import { appendBatch, configure, create, describe, encodeBatch, keyedRecord } from "./requests.ts";
+import { FloodClients } from "./flood-clients.ts";
+import { FLOOD_RUN_FILE, type FloodPhase, type FloodRun, type FloodSample } from "./flood-run.ts";
+import { configure, create, describe, jsonRequest } from "./requests.ts";
 
 const NAME = "/orders";
-const PEAK_THRESHOLDS = 8;
-const RISE_SECONDS = 10;
-const SEGMENTS_GOAL = 8;
-/** By this time the topic must be split, and from then on its load must be even. */
-const GOAL_SECONDS = 60;
-const SHARE_GOAL = 1.3;
-const WRITER_COUNT = 6;
-const KEYS_PER_WRITER = 2000;
-const BATCH_INTERVAL_MS = 100;
-const BATCH_RECORDS_MAX = 5000;
-/** The run ends this many merge windows after the load, whether or not the topic is back at its minimum. */
-const MERGE_WINDOWS_MAX = 12;
+const NODE_IDS = [1, 2, 3];
+const ADDED_NODE_IDS = NODE_IDS.slice(1);
+const FLOOD_FACTOR = 10;
+/** A segment splits at this multiple of the normal load, so the flood needs at least `SEGMENTS_MIN` segments. */
+const SPLIT_FACTOR = 1.5;
+const SEGMENTS_MIN = Math.ceil(FLOOD_FACTOR / SPLIT_FACTOR);
+/** The default of five minutes would outlast the run. */
+const MERGE_AFTER_MS = 15_000;
+/** At the end of the flood, the busiest node may have this multiple of an even share. */
+const SHARE_MAX = 1.3;
+const WAIT_SECONDS_MAX = 60;
 
-/** Has its own keys, and one request in flight. A record's body is its number within the writer's records. */
-interface Writer {
-  readonly id: number;
-  readonly url: string;
-  sent: number;
-  requests: number;
-  slowestMs: number;
-  readonly failures: string[];
-}
+const { values } = parseArgs({ options: { rate: { type: "string", default: "400" }, source: { type: "boolean", default: false } } });
+const normalPerSec = Number(values.rate);
+if (!(normalPerSec >= 1)) throw new Error(`invalid --rate "${values.rate}": expected a number of records per second`);
+const splitRecordsPerSec = Math.ceil(normalPerSec * SPLIT_FACTOR);
 
-const { values } = parseArgs({
-  options: {
-    threshold: { type: "string", default: "500" },
-    seconds: { type: "string", default: "120" },
-    "merge-after": { type: "string", default: "15" },
-    source: { type: "boolean", default: false },
-  },
-});
-const splitRecordsPerSec = Number(values.threshold);
-const peakPerSec = PEAK_THRESHOLDS * splitRecordsPerSec;
-const loadSeconds = Number(values.seconds);
-const mergeAfterSeconds = Number(values["merge-after"]);
-
-await using cluster = await LocalCluster.start({ nodeCount: 3, fromSource: values.source });
-await create(cluster.first.pico, NAME, "1..64");
-await configure(cluster.first.pico, NAME, { splitRecordsPerSec, mergeAfterMs: mergeAfterSeconds * 1000 });
+await using cluster = await LocalCluster.start({ nodeCount: NODE_IDS.length, initialCount: 1, fromSource: values.source });
+const { pico, admin } = cluster.first;
+await create(pico, NAME, "1..64");
+await configure(pico, NAME, { splitRecordsPerSec, mergeAfterMs: MERGE_AFTER_MS });
 const startedMs = performance.now();
-const writers = Array.from({ length: WRITER_COUNT }, (_, id): Writer => {
-  const { pico } = cluster.nodes[id % cluster.nodes.length] ?? cluster.first;
-  return { id, url: pico + NAME, sent: 0, requests: 0, slowestMs: 0, failures: [] };
-});
-const [samples] = await Promise.all([watch(), ...writers.map(write)]);
-await Bun.write(FLOOD_RUN_FILE, JSON.stringify({ splitRecordsPerSec, samples } satisfies FloodRun));
-process.exitCode = report(await readBack()) ? 0 : 1;
+const phases: FloodPhase[] = [];
+const samples: FloodSample[] = [];
+await using clients = new FloodClients(pico, NAME, normalPerSec);
+
+await runPhase("normal load", 10, () => setLoad(normalPerSec));
+await runPhase("tenfold load", 45, () => setLoad(normalPerSec * FLOOD_FACTOR));
+await runPhase("two nodes added", 50, addNodes);
+await runPhase("normal load again", 20, () => setLoad(normalPerSec));
+await runPhase("two nodes removed", 50, removeNodes);
+await clients.stopProducers();
+await sampleDuring(waitFor(() => clients.counts.delivered >= clients.counts.written));
+await Bun.write(FLOOD_RUN_FILE, JSON.stringify({ splitRecordsPerSec, phases, samples } satisfies FloodRun));
+printPhases();
+process.exitCode = checkRun() ? 0 : 1;
 
 function elapsedSeconds(): number {
   return (performance.now() - startedMs) / 1000;
 }
 
-/** The number of records that all writers together have produced by then. */
-function producedBy(seconds: number): number {
-  const until = Math.min(seconds, loadSeconds);
-  return peakPerSec * (until < RISE_SECONDS ? until ** 2 / (2 * RISE_SECONDS) : until - RISE_SECONDS / 2);
+async function runPhase(name: string, secondsMin: number, begin: () => void | Promise<void>): Promise<void> {
+  phases.push({ name, fromSeconds: elapsedSeconds() });
+  await sampleDuring(Promise.all([begin(), Bun.sleep(secondsMin * 1000)]));
 }
 
-/** Sends all records that are due, so a pause makes the next batch larger instead of lowering the load. */
-async function write(writer: Writer): Promise<void> {
-  await Bun.sleep((writer.id * BATCH_INTERVAL_MS) / WRITER_COUNT);
-  while (elapsedSeconds() < loadSeconds) {
-    const sentMs = performance.now();
-    const length = Math.min(BATCH_RECORDS_MAX, Math.floor(producedBy(elapsedSeconds()) / WRITER_COUNT) - writer.sent);
-    const numbers = Array.from({ length }, () => writer.sent++);
-    if (numbers.length > 0) {
-      const batch = encodeBatch(numbers.map((number) => keyedRecord(`${writer.id}-${number % KEYS_PER_WRITER}`, String(number))));
-      await appendBatch(writer.url, batch).catch((error: unknown) => writer.failures.push(messageOf(error)));
-      writer.requests += 1;
-      writer.slowestMs = Math.max(writer.slowestMs, performance.now() - sentMs);
-    }
-    await Bun.sleep(Math.max(0, sentMs + BATCH_INTERVAL_MS - performance.now()));
+function setLoad(recordsPerSec: number): void {
+  clients.recordsPerSec = recordsPerSec;
+}
+
+async function addNodes(): Promise<void> {
+  while (cluster.nodes.length < NODE_IDS.length) await cluster.addNode();
+}
+
+async function removeNodes(): Promise<void> {
+  for (const id of ADDED_NODE_IDS) await fetchJson(`${admin}/admin/nodes/${id}`, jsonRequest("POST", { slots: 0 }));
+  for (const id of ADDED_NODE_IDS) {
+    const isDrained = await waitFor(async () =>
+      (await listNodes()).some(({ nodeId, openingCount }) => nodeId === id && openingCount === 0),
+    );
+    if (!isDrained) throw new Error(`node ${id} was not drained within ${WAIT_SECONDS_MAX} s`);
+    await cluster.nodes[id - 1]?.server.stop();
+    await fetchJson(`${admin}/admin/nodes/${id}`, { method: "DELETE" });
   }
 }
 
-/** Takes a sample every second, until the topic has been back at its minimum for ten of them. */
-async function watch(): Promise<FloodSample[]> {
-  const { pico, admin } = cluster.first;
-  const taken: FloodSample[] = [];
-  const isOver = () => taken.slice(-10).every(({ atSeconds, segmentCount }) => atSeconds > loadSeconds && segmentCount === 1);
-  do {
-    const [layout, { nodes }] = await Promise.all([describe(pico, NAME), fetchJson<typeof NodesResponse.static>(`${admin}/admin/nodes`)]);
-    const atSeconds = elapsedSeconds();
-    const offeredPerSec = atSeconds < loadSeconds ? peakPerSec * Math.min(1, atSeconds / RISE_SECONDS) : 0;
-    const nodeRates = nodes.map(({ appendRecordsPerSec }) => appendRecordsPerSec ?? 0);
-    taken.push({ atSeconds, offeredPerSec, nodeRates, segmentCount: layout.segments.length });
-    await Bun.sleep(1000 - ((performance.now() - startedMs) % 1000));
-  } while (!isOver() && elapsedSeconds() < loadSeconds + 20 + MERGE_WINDOWS_MAX * mergeAfterSeconds);
-  return taken;
+async function listNodes(): Promise<(typeof NodesResponse.static)["nodes"]> {
+  return (await fetchJson<typeof NodesResponse.static>(`${admin}/admin/nodes`)).nodes;
 }
 
-/** Reads the whole topic. A record is misplaced unless it is the next one of its key. */
-async function readBack(): Promise<{ readonly count: number; readonly misplaced: number }> {
-  const lastByKey = new Map<string, number>();
-  const result = { count: 0, misplaced: 0 };
-  for (let start = "seq=0"; ; ) {
-    const response = await fetch(`${cluster.first.pico}${NAME}?${start}&format=json&bytes=0`);
-    if (!response.ok) throw new Error(`reading ${NAME} returned ${response.status}: ${await response.text()}`);
-    for (const { key, body } of (await response.json()) as { key: string; body: string }[]) {
-      const last = lastByKey.get(key);
-      const isNext = last === undefined ? Number(body) < KEYS_PER_WRITER : Number(body) === last + KEYS_PER_WRITER;
-      lastByKey.set(key, Number(body));
-      result.count += 1;
-      if (!isNext) result.misplaced += 1;
-    }
-    if (response.headers.has("pico-up-to-date")) return result;
-    start = `position=${encodeURIComponent(response.headers.get("pico-position") ?? "")}`;
+/** Returns false if the time runs out. */
+async function waitFor(condition: () => boolean | Promise<boolean>): Promise<boolean> {
+  for (const endSeconds = elapsedSeconds() + WAIT_SECONDS_MAX; elapsedSeconds() < endSeconds; await Bun.sleep(250)) {
+    if (await condition()) return true;
+  }
+  return false;
+}
+
+/** Takes a sample every second, and one when the work is done. */
+async function sampleDuring(work: Promise<unknown>): Promise<void> {
+  for (let isDone = false; !isDone; ) {
+    isDone = await Promise.race([work.then(() => true), Bun.sleep(1000).then(() => false)]);
+    const [layout, nodes] = await Promise.all([describe(pico, NAME), listNodes()]);
+    samples.push({
+      atSeconds: elapsedSeconds(),
+      offeredPerSec: clients.recordsPerSec,
+      nodeRates: NODE_IDS.map((id) => nodes.find(({ nodeId }) => nodeId === id)?.appendRecordsPerSec ?? 0),
+      segmentCount: layout.segments.length,
+      ...clients.takeWorstLag(),
+    });
   }
 }
 
-/** The busiest node's traffic as a multiple of an even share. */
-function topShareOf({ nodeRates }: FloodSample): number {
-  return (Math.max(...nodeRates) * nodeRates.length) / sum(nodeRates);
+function printPhases(): void {
+  const rows = phases.map(({ name, fromSeconds }, index) => {
+    const toSeconds = phases[index + 1]?.fromSeconds ?? Number.POSITIVE_INFINITY;
+    const own = samples.filter(({ atSeconds }) => fromSeconds < atSeconds && atSeconds <= toSeconds);
+    return [
+      name,
+      String(own.at(-1)?.segmentCount),
+      own.at(-1)?.nodeRates.map(Math.round).join(", ") ?? "",
+      Math.max(...own.map(({ lagMs }) => lagMs)).toFixed(0),
+      String(Math.max(...own.map(({ lagRecords }) => lagRecords))),
+    ];
+  });
+  console.log(renderTable([["phase", "segments at its end", "records/s on each node", "worst lag, ms", "worst lag, records"], ...rows]));
 }
 
-/** Prints the results, and returns whether the goals were met. */
-function report(read: { readonly count: number; readonly misplaced: number }): boolean {
-  const loaded = samples.filter(({ atSeconds }) => atSeconds < loadSeconds);
-  const splitAt = loaded.find(({ segmentCount }) => segmentCount >= SEGMENTS_GOAL)?.atSeconds;
-  const evenAt = loaded[loaded.findLastIndex((sample) => !(topShareOf(sample) <= SHARE_GOAL)) + 1]?.atSeconds;
-  const topShare = Math.max(...loaded.filter(({ atSeconds }) => atSeconds >= GOAL_SECONDS).map(topShareOf));
-  const mergedAt = samples.find(({ atSeconds, segmentCount }) => atSeconds > loadSeconds && segmentCount === 1)?.atSeconds;
-  const failures = writers.flatMap((writer) => writer.failures);
-  const sent = sum(writers.map((writer) => writer.sent));
-  const seconds = (value: number | undefined, since = 0) => (value === undefined ? "never" : `${(value - since).toFixed(0)} s`);
-  console.log(
-    renderTable([
-      ["measure", "result"],
-      [`from the first append until the topic had ${SEGMENTS_GOAL} segments`, seconds(splitAt)],
-      ["most segments", String(Math.max(...samples.map(({ segmentCount }) => segmentCount)))],
-      [`until every node stayed within ${SHARE_GOAL} times its share`, seconds(evenAt)],
-      [`highest share of a node after ${GOAL_SECONDS} s`, topShare.toFixed(2)],
-      ["records per second on each node, before the load ended", loaded.at(-1)?.nodeRates.map(Math.round).join(", ") ?? ""],
-      ["from the end of the load until the topic had one segment", seconds(mergedAt, loadSeconds)],
-      ["slowest append", `${Math.max(...writers.map(({ slowestMs }) => slowestMs)).toFixed(0)} ms`],
-      ["failed requests", `${failures.length} of ${sum(writers.map(({ requests }) => requests))}`],
-      ["records sent, read back, out of order", `${sent}, ${read.count}, ${read.misplaced}`],
-    ]),
-  );
-  for (const failure of failures.slice(0, 10)) console.log(failure);
-  const hasScaled = splitAt !== undefined && splitAt <= GOAL_SECONDS && topShare <= SHARE_GOAL && mergedAt !== undefined;
-  return hasScaled && failures.length === 0 && read.count === sent && read.misplaced === 0;
+/** Prints each check, and returns whether all have passed. */
+function checkRun(): boolean {
+  const { written, batches, delivered, repeated, outOfOrder } = clients.counts;
+  const floodRates = samples.findLast(({ offeredPerSec }) => offeredPerSec > normalPerSec)?.nodeRates ?? [];
+  const topShare = (Math.max(...floodRates) * floodRates.length) / sum(floodRates);
+  const mostSegments = Math.max(...samples.map(({ segmentCount }) => segmentCount));
+  const lastSegments = samples.at(-1)?.segmentCount ?? mostSegments;
+  const checks = [
+    { hasPassed: mostSegments >= SEGMENTS_MIN, text: `the topic split into ${mostSegments} segments` },
+    { hasPassed: topShare <= SHARE_MAX, text: `the busiest node had ${topShare.toFixed(2)} times an even share of the flood` },
+    { hasPassed: lastSegments < mostSegments, text: `the topic merged into ${lastSegments} segments` },
+    { hasPassed: delivered === written, text: `the group got ${delivered} of ${written} records, which were sent in ${batches} batches` },
+    { hasPassed: repeated === 0 && outOfOrder === 0, text: `${repeated} records were repeated, and ${outOfOrder} were out of order` },
+    { hasPassed: clients.errors.length === 0, text: `the clients reported ${clients.errors.length} errors` },
+  ];
+  for (const { hasPassed, text } of checks) console.log(`${hasPassed ? "ok" : "FAILED"}: ${text}`);
+  for (const error of clients.errors.slice(0, 10)) console.log(error);
+  return checks.every(({ hasPassed }) => hasPassed);
 }
