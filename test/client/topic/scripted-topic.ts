@@ -107,6 +107,14 @@ export class ScriptedTopic {
       const owner = this.addresses.indexOf(address);
       return { id, state: "active", lo: bound(id), hi: bound(id + 1), parents: [], children: [], owner, address };
     });
-    return { name: "/t", id: this.id, kind: this.#kind, version: this.#version, segments, decisions: [], listsStoredParts: this.listsStoredParts };
+    return {
+      name: "/t",
+      id: this.id,
+      kind: this.#kind,
+      version: this.#version,
+      segments,
+      decisions: [],
+      listsStoredParts: this.listsStoredParts,
+    };
   }
 }
