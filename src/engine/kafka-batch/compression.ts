@@ -12,7 +12,7 @@ export const COMPRESSIONS = ["none", "gzip", "snappy", "lz4", "zstd"] as const;
 
 export type Compression = (typeof COMPRESSIONS)[number];
 
-/** Their decoders cannot pause. Bun's own functions are faster, but have no limit, and `Bun.gunzipSync` stops after the first member. */
+/** Their decoders cannot pause. Bun's own functions are faster, but have no limit. */
 type ZlibCodec = "gzip" | "zstd";
 
 const BLOCKING = { gzip: gunzipSync, zstd: zstdDecompressSync };

@@ -6,7 +6,7 @@ const PAGE_IDS = 64;
  *
  * A single `Map` takes four times the memory, and causes long garbage collector pauses. After one `set`, the next
  * young-generation collection scans the whole table without yielding, which blocks the event loop for about 20 ms per million
- * entries (JavaScriptCore, Bun 1.4). With pages, the collector scans only the modified pages and can yield between them.
+ * entries (JavaScriptCore, Bun 1.5). With pages, the collector scans only the modified pages and can yield between them.
  */
 export class PagedIdMap<Value extends NonNullable<unknown>> {
   /** Keyed by page number. Empty pages are removed. */

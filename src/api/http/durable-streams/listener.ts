@@ -27,7 +27,7 @@ import { durableStreamsTailEtag } from "../server/etag.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
 import { isNotModified, preconditionOf } from "../server/preconditions.ts";
-import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
+import { NO_STORE } from "../server/response.ts";
 import { createTopic, serveLifecycle } from "../topics/lifecycle.ts";
 import { findTopic, routeAgain, selectSegment, serveSegment } from "../topics/routing.ts";
 import { appendToDurableStream } from "./append.ts";
@@ -185,8 +185,7 @@ async function headOfDurableStream(context: DurableStreamsContext, exchange: Exc
 
 function headResponse(exchange: Exchange, info: StreamInfo): Response {
   const head = { ...streamHeaders(info), etag: durableStreamsTailEtag(info) };
-  if (isNotModified(exchange.headers, head.etag)) return durableStreamsResponse(exchange, 304, null, head);
-  return durableStreamsResponse(exchange, 200, bodyOfUnknownLength(), head);
+  return durableStreamsResponse(exchange, isNotModified(exchange.headers, head.etag) ? 304 : 200, null, head);
 }
 
 /** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */

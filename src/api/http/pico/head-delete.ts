@@ -6,7 +6,7 @@ import { auditRequest } from "../access/audit.ts";
 import { picoTailEtag } from "../server/etag.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { isNotModified, preconditionOf } from "../server/preconditions.ts";
-import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
+import { NO_STORE } from "../server/response.ts";
 import type { PicoContext } from "./context.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 
@@ -27,7 +27,5 @@ export async function deleteFromPico(context: PicoContext, exchange: Exchange, n
 
 function headResponse(exchange: Exchange, info: StreamInfo): Response {
   const head = { ...stateHeaders(info), etag: picoTailEtag(info) };
-  return isNotModified(exchange.headers, head.etag)
-    ? picoResponse(exchange, 304, null, head)
-    : picoResponse(exchange, 200, bodyOfUnknownLength(), head);
+  return picoResponse(exchange, isNotModified(exchange.headers, head.etag) ? 304 : 200, null, head);
 }

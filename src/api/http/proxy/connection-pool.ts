@@ -1,7 +1,7 @@
 /**
  * Keep-alive connections to other nodes.
  *
- * Forwarding uses `node:http` rather than `fetch`. Bun's `fetch` resends a request, even an append, if a kept connection turns out
+ * Forwarding uses `node:http` rather than `fetch`. Bun's `fetch` resends a `PUT` or a `DELETE` by itself if a kept connection turns out
  * to be closed. It also limits the requests of the whole process, so forwarded live reads would keep the object store waiting.
  */
 import http from "node:http";

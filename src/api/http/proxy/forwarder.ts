@@ -24,7 +24,7 @@ import type { ForwardHeaders } from "../server/forward-headers.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
 import { meterBody } from "../server/metering.ts";
 import type { BodyChunks, RequestBodies } from "../server/request-body.ts";
-import { bodyOf, bodyOfUnknownLength } from "../server/response.ts";
+import { bodyOf } from "../server/response.ts";
 import { budgetOf, reserveUntilSent } from "../server/response-budget.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { requestHeaders, responseHeaders } from "./headers.ts";
@@ -162,8 +162,7 @@ export class RequestForwarder {
     if (length <= PAGE_BYTES_DEFAULT || (!Number.isNaN(length) && needsContentLength(exchange))) {
       const bytes = await this.#readWhole(forward, response, length);
       forward.end();
-      const isLengthUnknown = isHead && init.status === 200 && !init.headers.has("content-length");
-      const body = isLengthUnknown ? bodyOfUnknownLength() : bytes.length === 0 ? null : bodyOf(bytes);
+      const body = bytes.length === 0 ? null : bodyOf(bytes);
       return new Response(init.status < 300 ? meterBody(exchange, body, bytes.length) : body, init);
     }
     forward.body = new RelayedBody(response, budgetOf(exchange), { onProgress: () => this.#noteProgress(forward), onEnd: forward.end });

@@ -2,9 +2,9 @@
  * A TLS server that follows a certificate source. Bun cannot change the certificate of a running server, so a renewal retires the
  * server and starts another on the same port. A retired server finishes its requests, live reads included.
  *
- * Retiring closes idle HTTP/1.1 connections at once and busy ones after their response, in both cases unannounced, so a client that
- * sends requests back to back would lose one. New requests are therefore held for a moment before the switch, which makes the
- * connections of such clients busy, and the responses of a retired server say `Connection: close`.
+ * Retiring closes idle HTTP/1.1 connections at once and unannounced, so a client that sends requests back to back would lose one.
+ * New requests are therefore held for a moment before the switch. That makes the connections of such clients busy, and Bun closes a
+ * busy one after a response that says `Connection: close`.
  */
 
 import type { Server } from "bun";
@@ -78,13 +78,6 @@ export class RenewingServer {
 
   #handle(exchange: Exchange): Response | Promise<Response> {
     const { handle } = this.#options;
-    const response = this.#renewal === null ? handle(exchange) : this.#renewal.then(() => handle(exchange));
-    return response instanceof Promise ? response.then((ready) => this.#finish(exchange, ready)) : this.#finish(exchange, response);
-  }
-
-  #finish({ server }: Exchange, response: Response): Response {
-    // The runtime omits this header in HTTP/2, where it sends GOAWAY instead.
-    if (server !== this.#current) response.headers.set("connection", "close");
-    return response;
+    return this.#renewal === null ? handle(exchange) : this.#renewal.then(() => handle(exchange));
   }
 }

@@ -158,12 +158,6 @@ export class RequestBodies {
         what: "content-encoding",
       });
     }
-    // The runtime delivers the body and then responds 400 to the trailers itself, so a stored append would appear rejected.
-    if (headers.trailer !== undefined && headers.trailer !== "") {
-      throw new PicoError("bad_request", "header Trailer: HTTP trailers are not supported; send the request without them", {
-        what: "trailer",
-      });
-    }
     return this.#lengthOf(headers["content-length"], bytesMax);
   }
 

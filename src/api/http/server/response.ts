@@ -66,11 +66,6 @@ function keepPrivate(head: ResponseHeaders): void {
   if (caching !== undefined && caching !== NO_STORE) head["cache-control"] = `private, ${caching.replace(/^(public|private), /, "")}`;
 }
 
-/** The body of a 200 to HEAD. For a null body the runtime would send `Content-Length: 0`, which claims that a GET returns nothing. */
-export function bodyOfUnknownLength(): Body {
-  return new ReadableStream({ pull: (controller) => controller.close() }, { highWaterMark: 0 });
-}
-
 /** Approximate for a string. Returns 0 for a stream, which does its own accounting. */
 function sizeOf(body: Body): number {
   if (body === null || body instanceof ReadableStream) return 0;

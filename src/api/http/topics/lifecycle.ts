@@ -13,7 +13,7 @@ import { addSettingHeaders, readSettingHeaders } from "../pipeline/setting-heade
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord, ResponseHeaders } from "../server/exchange.ts";
 import { methodNotAllowed } from "../server/exchange.ts";
-import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
+import { NO_STORE } from "../server/response.ts";
 
 const createHeaders = compileFields("header", Type.Object({ "content-type": ContentTypeField }));
 
@@ -57,7 +57,7 @@ function rejectStreamFeatures({ names }: StreamProtocol, headers: HeaderRecord, 
 }
 
 async function headOfTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
-  return protocol.respond(exchange, 200, bodyOfUnknownLength(), topicHeaders(protocol, await protocol.context.topics.head(name)));
+  return protocol.respond(exchange, 200, null, topicHeaders(protocol, await protocol.context.topics.head(name)));
 }
 
 async function deleteTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {

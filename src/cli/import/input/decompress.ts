@@ -42,7 +42,7 @@ export async function openDecompressed(path: string, signal?: AbortSignal): Prom
   }
 }
 
-/** The runtime's decoder accepts a truncated file, and ignores what follows a frame. So this walks the frames (RFC 8878, 3.1). */
+/** The runtime's decoder ignores other data after a frame, even the first bytes of another. So this walks the frames (RFC 8878, 3.1). */
 function checkZstdFrames(file: InputFile): void {
   let at = 0;
   const take = (count: number): number => {

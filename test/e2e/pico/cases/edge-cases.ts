@@ -100,15 +100,16 @@ export const edgeCases: CaseList = [
   },
   {
     topics: ["errors and limits"],
-    name: "a body with announced trailers is rejected and not appended",
+    name: "trailers are ignored, and a body with malformed ones is rejected and not appended",
     ownerOnlyReason: "the HTTP runtime of the test's front proxy handles trailers itself",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
       const head = `POST ${name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nTransfer-Encoding: chunked\r\nTrailer: x\r\n\r\n`;
-      const response = await pico.raw(`${head}1\r\na\r\n0\r\nx: y\r\n\r\n`);
-      matches(response, /^HTTP\/1.1 400 .*"bad_request".*Trailer/s, "response");
-      equal((await pico.head(name)).headers.get("pico-next-seq"), "0", "tail");
+      matches(await pico.raw(`${head}1\r\na\r\n0\r\nno colon\r\n\r\n`), /^HTTP\/1.1 400 /, "response to malformed trailers");
+      matches(await pico.raw(`${head}1\r\nb\r\n0\r\nx: y\r\n\r\n`), /^HTTP\/1.1 200 /, "response");
+      const stored = (await pico.records(name)).map(({ body }) => body);
+      equal(stored, ["b"], "records");
     },
   },
   {
@@ -127,17 +128,16 @@ export const edgeCases: CaseList = [
   },
   {
     topics: ["errors and limits"],
-    name: "pipelined appends are acknowledged in order until the connection closes, and only if they were stored",
+    name: "pipelined appends are stored and acknowledged in order",
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, TEXT);
       const one = (body: string) => `POST ${name} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\n${body}`;
-      const text = await pico.raw(one("a") + one("b") + one("c"), /(pico-start-seq.*){3}/is, 1000);
+      const text = await pico.raw(one("a") + one("b") + one("c"), /(pico-start-seq.*){3}/is, 60_000);
       const acked = [...text.matchAll(/pico-start-seq: (\d+)/gi)].map((match) => Number(match[1]));
       const stored = (await pico.records(name)).map(({ body }) => body);
-      equal(acked, [0, 1, 2].slice(0, acked.length), "acknowledged sequences");
-      equal(stored, ["a", "b", "c"].slice(0, stored.length), "records");
-      isTrue(stored.length >= acked.length, "every acknowledged record is stored");
+      equal(acked, [0, 1, 2], "acknowledged sequences");
+      equal(stored, ["a", "b", "c"], "records");
     },
   },
   {
