@@ -63,9 +63,23 @@ function packageSection(directory: string): string {
   return section(`${name} ${version} (${license})`, texts);
 }
 
+/** Returns the version of Bun whose libraries the notices list. `bun-types` can be published later than Bun itself. */
+export function describedBunVersion(): string {
+  return readManifest(join(ROOT, "node_modules/bun-types")).version;
+}
+
+function statementIntroduction(): string[] {
+  const described = describedBunVersion();
+  const introduction = `Bun ${described} describes its licence and its contents as follows. Each library that it names has a section further down.`;
+  if (described === Bun.version) return [introduction];
+  return [
+    introduction,
+    `This executable has Bun ${Bun.version}. The software that Bun has added since is missing from these notices, and is listed in`,
+    `https://github.com/oven-sh/bun/blob/${Bun.revision}/LICENSE.md`,
+  ];
+}
+
 function runtimeSections(): string[] {
-  const described = readManifest(join(ROOT, "node_modules/bun-types")).version;
-  if (described !== Bun.version) throw new Error(`bun-types ${described} does not describe Bun ${Bun.version}; update @types/bun`);
   const versions: Record<string, string | undefined> = process.versions;
   const relinking = [
     "The executable is the Bun runtime with PicoMQ's code added to it. Bun statically links JavaScriptCore and parts of WebCore",
@@ -81,7 +95,7 @@ function runtimeSections(): string[] {
     "",
     "This software is based in part on the work of the Independent JPEG Group.",
     "",
-    "Bun describes its licence and its contents as follows. Each library that it names has a section further down.",
+    ...statementIntroduction(),
   ].join("\n");
   const statement = readText(join(ROOT, "node_modules", BUN_STATEMENT))
     .replace(/^---\n.*?\n---\n+/s, "")

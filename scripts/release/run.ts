@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { writeArchive } from "./archive.ts";
 import { hasOrderedBytecode } from "./bytecode.ts";
 import { signatureState } from "./mach-o.ts";
+import { describedBunVersion } from "./notices.ts";
 import { builtExecutable, CHECKSUMS_NAME, PLATFORMS, RELEASE_DIRECTORY, ROOT } from "./platforms.ts";
 import { buildWheel } from "./wheel.ts";
 
@@ -45,6 +46,9 @@ if (process.platform !== "linux" || process.arch !== "x64") {
   fail(`this machine is ${process.platform} ${process.arch}; make a release on Debian or Ubuntu for x64`);
 }
 if (Bun.which("zip") === null) fail("zip is missing; install it with `apt-get install zip`");
+if (describedBunVersion() !== Bun.version) {
+  fail(`bun-types ${describedBunVersion()} does not describe Bun ${Bun.version}, so the notices would be incomplete; update @types/bun`);
+}
 
 // The directory gets its name last, so a failed run leaves nothing that looks like a release.
 const unfinished = `${RELEASE_DIRECTORY}.unfinished`;

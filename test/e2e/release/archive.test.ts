@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { dependencies, devDependencies, version } from "../../../package.json";
 import { unpackArchive, writeArchive } from "../../../scripts/release/archive.ts";
 import { hasOrderedBytecode } from "../../../scripts/release/bytecode.ts";
+import { describedBunVersion } from "../../../scripts/release/notices.ts";
 import { PLATFORMS, ROOT } from "../../../scripts/release/platforms.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -72,6 +73,12 @@ test("the notices have Kafka's, and Bun's with its copyright, its libraries and 
     readFileSync(join(ROOT, "scripts/release/bun-licences/zstd.txt"), "utf8").trim(),
   ];
   expect(expected.filter((text) => !notices.includes(text))).toEqual([]);
+});
+
+test("the notices say which Bun they describe, and link to the list of the executable's Bun if that is another", () => {
+  const described = describedBunVersion();
+  expect(notices).toContain(`Bun ${described} describes its licence`);
+  expect(notices.includes(`/blob/${Bun.revision}/LICENSE.md`)).toBe(described !== Bun.version);
 });
 
 test("a release has the platforms that compile.sh builds", () => {
