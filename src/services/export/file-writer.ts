@@ -10,7 +10,7 @@
  *
  * A file that exists may be an earlier attempt's, or one that was exported after the backup from which this cluster was restored. So it
  * counts as the planned one only if it holds the same records. No node replaces a file, so of two that write the same plan, the first
- * decides its bytes. The plan's size is there for older releases, which compare only that.
+ * decides its bytes. The plan's size is there for releases before 0.6.0, which compare only that.
  */
 
 import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
@@ -41,7 +41,6 @@ import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, siz
 import { holdsSameRecords } from "./formats/file-records.ts";
 import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
-import { PREVIOUS_LAYOUT } from "./parquet/layout.ts";
 import { findTable } from "./table-lookup.ts";
 
 const PAGE_BYTES = 512 * 1024;
@@ -91,7 +90,7 @@ interface EncodedFile extends WrittenFile {
   readonly sha256: string;
 }
 
-interface EncodeOptions extends Pick<FileOptions, "format" | "endMs" | "bytesMax" | "layout"> {
+interface EncodeOptions extends Pick<FileOptions, "format" | "endMs" | "bytesMax"> {
   readonly recordBytesMax: number;
 }
 
@@ -163,25 +162,9 @@ export class FileWriter {
     const exists = (await store.size(plan.key)) !== null;
     // With typed columns it is encoded again, to count the values that do not fit.
     if (exists && plan.format === "iceberg" && this.#columnsOf(entry).length === 0) return { to: plan.to, misfits: [] };
-    if (!exists) return this.#createPlanned(entry, from, plan, unlimited);
+    if (!exists) return this.#encode(entry, from, plan.to, unlimited, (file) => this.#create(plan, file));
     const { misfits } = await this.#encode(entry, from, Math.min(end, plan.to), unlimited, (file) => this.#checkFound(plan, file));
     return { to: plan.to, misfits };
-  }
-
-  /**
-   * A node of 0.5.0 that takes its plan back accepts only a file of the size that it would write. So while such a node can still start, a
-   * plan that the current layout does not fit is completed in that node's layout.
-   */
-  async #createPlanned(entry: StreamEntry, from: number, plan: FilePlan, options: EncodeOptions): Promise<WrittenFile> {
-    const hasSize = plan.format === "parquet" && plan.sizeBytes !== FILE_SIZE_UNKNOWN;
-    const mayBeOlderPlan = hasSize && !supports(this.deps.metadata.view, "fourthFileLayout");
-    let needsPreviousLayout = false;
-    const written = await this.#encode(entry, from, plan.to, options, async (file) => {
-      needsPreviousLayout = mayBeOlderPlan && file.sizeBytes !== plan.sizeBytes;
-      if (!needsPreviousLayout) await this.#create(plan, file);
-    });
-    if (!needsPreviousLayout) return written;
-    return this.#encode(entry, from, plan.to, { ...options, layout: PREVIOUS_LAYOUT }, (file) => this.#create(plan, file));
   }
 
   /** Moves the watermark. */

@@ -1,15 +1,15 @@
-/** Nodes of 0.4.0 and 0.5.0 write other bytes for the same Parquet file. Each record must still be in one file, whichever version writes it. */
+/** Nodes of earlier releases write other bytes for the same Parquet file. Each record must still be in one file, whichever version writes it. */
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parquetMetadata } from "hyparquet";
 import { concatBytes } from "../../../src/lib/bytes.ts";
+import { isOneZstdFrame } from "../../../src/lib/encoding/zstd-frame.ts";
 import { FILE_SIZE_UNKNOWN } from "../../../src/metadata/apply/files.ts";
 import type { FilePlan } from "../../../src/metadata/commands/file-commands.ts";
 import type { FileColumn } from "../../../src/services/export/formats/column-extractor.ts";
 import { ParquetEncoder } from "../../../src/services/export/formats/parquet-encoder.ts";
 import { readRecords } from "../../../src/services/export/formats/parquet-input.ts";
-import type { ParquetLayout } from "../../../src/services/export/parquet/layout.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
 import { startTableStage } from "./table-stage.ts";
@@ -121,24 +121,8 @@ test("a table's manifest describes the file that was written first, and a merge 
   expect(await stage.files(SEQ)).toEqual([[0n, 1n, 2n]]);
 });
 
-/** Returns the file that 0.5.0 writes for the records of `startWithRecords`. */
-async function thirdLayoutFile(): Promise<Uint8Array> {
-  using stage = await startWithRecords("parquet");
-  const plan = await planFile(stage);
-  stage.store.fault = null;
-  const encoder = new ParquetEncoder({ contentType: "application/octet-stream", segment: 0, layout: 3 });
-  const records = (await Array.fromAsync(readRecords(await expectOneFile(stage, plan)))).flat();
-  return concatBytes([...records.map((record) => encoder.add(record)), encoder.finish()]);
-}
-
-test("a plan of 0.5.0 gets a file of the planned size, so that such a node can take the export back", async () => {
-  const planned = await thirdLayoutFile();
-  using stage = await startWithRecords("parquet");
-  expect(await expectOneFile(stage, await planOlderFile(stage, planned.length))).toEqual(planned);
-});
-
 test("the file of a plan of 0.5.0 is recognized, and the next file has the current layout", async () => {
-  const planned = await thirdLayoutFile();
+  const planned = goldenFile("third-layout-two-records");
   using stage = await startWithRecords("parquet");
   await stage.store.create("s/older.parquet", planned);
   expect(await expectOneFile(stage, await planOlderFile(stage, planned.length))).toEqual(planned);
@@ -151,8 +135,8 @@ test("the file of a plan of 0.5.0 is recognized, and the next file has the curre
 const DOUBLE_COLUMN: FileColumn = { id: 101, name: "n", path: "n", type: "double" };
 const LOCAL_TIME_COLUMN: FileColumn = { id: 102, name: "at", path: "at", type: "timestamp_ntz" };
 
-function encodeSample(columns: readonly FileColumn[], layout?: ParquetLayout): Uint8Array {
-  const encoder = new ParquetEncoder({ contentType: "application/json", segment: 1, columns, layout });
+function encodeSample(columns: readonly FileColumn[]): Uint8Array {
+  const encoder = new ParquetEncoder({ contentType: "application/json", segment: 1, columns });
   const headers = [{ name: "h", value: Buffer.from("v") }];
   const chunks = Array.from({ length: 20 }, (_, offset) =>
     encoder.add({ offset, timestampMs: offset, key: Buffer.from("k"), headers, body: Buffer.from(`{"n":${offset}}`) }),
@@ -175,8 +159,23 @@ test("the footer has what the format asks of writers", () => {
   expect(["seq", "value", "key"].map(encodingsOf)).toEqual([["PLAIN"], ["PLAIN", "RLE"], ["PLAIN", "RLE_DICTIONARY", "RLE"]]);
 });
 
-test("the bytes of each layout are pinned, because other bytes need a new one", () => {
-  expect(encodeSample([DOUBLE_COLUMN], 3).toHex()).toBe(goldenFile("third-layout").toHex());
+/** Returns the zstd frames in a file, by their content in hexadecimal. */
+function framesOf(file: Buffer): Map<string, Buffer> {
+  const magic = Buffer.from("28b52ffd", "hex");
+  const frames = new Map<string, Buffer>();
+  for (let start = file.indexOf(magic); start >= 0; start = file.indexOf(magic, start + 1)) {
+    let end = start;
+    while (end < file.length && !isOneZstdFrame(file.subarray(start, end))) end += 1;
+    const frame = file.subarray(start, end);
+    frames.set(Bun.zstdDecompressSync(frame).toHex(), frame);
+  }
+  return frames;
+}
+
+test("the bytes of the layout are pinned, apart from how a version of Bun compresses a page", () => {
+  const frames = framesOf(Buffer.from(goldenFile("fourth-layout")));
+  using compress = spyOn(Bun, "zstdCompressSync");
+  compress.mockImplementation((page) => frames.get((page as Uint8Array).toHex()) ?? Buffer.from("a page with other content"));
   expect(encodeSample([DOUBLE_COLUMN, LOCAL_TIME_COLUMN]).toHex()).toBe(goldenFile("fourth-layout").toHex());
 });
 

@@ -1,6 +1,5 @@
 /** The interface of the encoders, which turn the records of one stream or topic segment into the bytes of one file. */
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import type { ParquetLayout } from "../parquet/layout.ts";
 import type { FileColumn } from "./column-extractor.ts";
 import type { FileRecord } from "./columns.ts";
 
@@ -13,8 +12,6 @@ export interface EncoderOptions {
   readonly columns?: readonly FileColumn[];
   /** The typed columns get only the `typedValues` of the records, and nothing from their bodies. @default false */
   readonly isCopy?: boolean;
-  /** Only for Parquet. @default CURRENT_LAYOUT */
-  readonly layout?: ParquetLayout | undefined;
 }
 
 /**

@@ -40,12 +40,12 @@ export class ParquetEncoder implements FileEncoder {
   readonly #typed: readonly { readonly id: number; readonly buffer: ColumnBuffer }[];
 
   /** Iceberg has no JSON type, and a column's type cannot follow the content type. So in a table, bodies and JSON are strings. */
-  constructor({ contentType, segment, columns = [], isCopy = false, layout }: EncoderOptions, isTable = false) {
+  constructor({ contentType, segment, columns = [], isCopy = false }: EncoderOptions, isTable = false) {
     this.#segment = segment;
     this.#valueType = isTable ? "text" : valueTypeOf(contentType);
     this.#extractor = isCopy ? null : new ColumnExtractor(columns);
     const schema = schemaOf(this.#valueType, columns, isTable ? "text" : "json");
-    this.#writer = new RowGroupWriter(schema, (leaf) => optionsOf(leaf, columns), layout);
+    this.#writer = new RowGroupWriter(schema, (leaf) => optionsOf(leaf, columns));
     const flatColumns = COLUMNS.filter((name) => name !== "headers").map((name) => [name, this.#bufferAt(name)]);
     this.#columns = Object.fromEntries(flatColumns) as RecordColumns;
     this.#headers = {

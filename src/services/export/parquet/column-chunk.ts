@@ -13,7 +13,6 @@ import { boundsOf } from "./bounds.ts";
 import type { ColumnBuffer } from "./column-buffer.ts";
 import { buildDictionary, type Dictionary } from "./dictionary.ts";
 import { physicalTypeOf } from "./footer.ts";
-import type { ParquetLayout } from "./layout.ts";
 import { bitWidthOf, packBits, writeRuns } from "./runs.ts";
 import { type ThriftStruct, writeStruct } from "./thrift.ts";
 
@@ -29,7 +28,6 @@ export interface ChunkOptions {
   readonly rowCount: number;
   readonly triesDictionary: boolean;
   readonly hasStatistics: boolean;
-  readonly layout: ParquetLayout;
 }
 
 export interface ColumnChunk {
@@ -47,14 +45,14 @@ interface Page extends Omit<ColumnChunk, "metadata"> {
 
 /** The result shares no memory with the column's values. */
 export function encodeChunk(column: ColumnBuffer, options: ChunkOptions): ColumnChunk {
-  const { offset, rowCount, triesDictionary, hasStatistics, layout } = options;
+  const { offset, rowCount, triesDictionary, hasStatistics } = options;
   const dictionary = triesDictionary ? buildDictionary(column.values, column.entryCount - column.nullCount) : null;
   const dataPage = encodeDataPage(column, rowCount, dictionary);
   const pages = dictionary === null ? [dataPage] : [encodeDictionaryPage(dictionary), dataPage];
   const sizeBytes = pages.reduce((sum, page) => sum + page.sizeBytes, 0);
   const uncompressedBytes = pages.reduce((sum, page) => sum + page.uncompressedBytes, 0);
   const encodings = pages.map(({ encoding }) => encoding);
-  if (layout !== 3 && column.leaf.definitionLevel > 0) encodings.push(ENCODINGS.runs);
+  if (column.leaf.definitionLevel > 0) encodings.push(ENCODINGS.runs);
   const details: ThriftStruct = {
     type: [1, physicalTypeOf(column.leaf.element)],
     encodings: [2, encodings],
@@ -69,7 +67,7 @@ export function encodeChunk(column: ColumnBuffer, options: ChunkOptions): Column
     // From this, Java's reader learns that the dictionary has every value, and can skip the row group by it.
     pageCounts: [13, dictionary === null ? undefined : pages.map(pageCountOf)],
   };
-  const metadata: ThriftStruct = { offset: [2, BigInt(layout === 3 ? offset : 0)], details: [3, details] };
+  const metadata: ThriftStruct = { offset: [2, 0n], details: [3, details] };
   return { parts: pages.flatMap(({ parts }) => parts), sizeBytes, uncompressedBytes, metadata };
 }
 

@@ -2,7 +2,6 @@
 import type { SchemaElement } from "hyparquet";
 import { assert } from "../../../lib/assert.ts";
 import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
-import type { ParquetLayout } from "./layout.ts";
 import { type ThriftStruct, writeStruct } from "./thrift.ts";
 
 /** A file starts and ends with this. */
@@ -11,8 +10,8 @@ export const MAGIC: Uint8Array = utf8Encoder.encode("PAR1");
  * Without a version, Java's reader logs a stack trace and ignores the statistics of strings. It is that of the layout instead of the
  * release, so that the same records give the same bytes for as long as possible.
  */
-const CREATED_BY = "picomq-export version";
-const FORMAT_VERSIONS: Readonly<Record<ParquetLayout, number>> = { 3: 2, 4: 1 };
+const CREATED_BY = "picomq-export version 4";
+const FORMAT_VERSION = 1;
 
 type Numbers = Readonly<Record<string, number>>;
 
@@ -33,14 +32,14 @@ export interface RowGroup {
 }
 
 /** Returns the end of the file. */
-export function encodeFooter(schema: readonly SchemaElement[], rowGroups: readonly RowGroup[], layout: ParquetLayout): Uint8Array {
+export function encodeFooter(schema: readonly SchemaElement[], rowGroups: readonly RowGroup[]): Uint8Array {
   const output = new ByteWriter();
   writeStruct(output, {
-    version: [1, FORMAT_VERSIONS[layout]],
-    schema: [2, schema.map((element) => elementStruct(element, layout))],
+    version: [1, FORMAT_VERSION],
+    schema: [2, schema.map(elementStruct)],
     rowCount: [3, BigInt(rowGroups.reduce((sum, { rowCount }) => sum + rowCount, 0))],
     rowGroups: [4, rowGroups.map(rowGroupStruct)],
-    createdBy: [6, `${CREATED_BY} ${layout}`],
+    createdBy: [6, CREATED_BY],
     columnOrders: [7, schema.filter(({ type }) => type !== undefined).map(() => ORDER_OF_TYPE)],
   });
   const { length } = output;
@@ -62,10 +61,8 @@ function rowGroupStruct({ chunks, rowCount, sizeBytes, uncompressedBytes }: RowG
   };
 }
 
-function elementStruct(element: SchemaElement, layout: ParquetLayout): ThriftStruct {
-  const { repetition_type: repetition, logical_type: logical } = element;
-  const isLocalTime = logical?.type === "TIMESTAMP" && !logical.isAdjustedToUTC;
-  const converted = isLocalTime && layout === 3 ? undefined : element.converted_type;
+function elementStruct(element: SchemaElement): ThriftStruct {
+  const { repetition_type: repetition, logical_type: logical, converted_type: converted } = element;
   return {
     type: [1, physicalTypeOf(element)],
     length: [2, element.type_length],

@@ -4,7 +4,6 @@ import { concatBytes } from "../../../lib/bytes.ts";
 import { ColumnBuffer } from "./column-buffer.ts";
 import { type ChunkOptions, type ColumnChunk, encodeChunk } from "./column-chunk.ts";
 import { encodeFooter, MAGIC, type RowGroup } from "./footer.ts";
-import { CURRENT_LAYOUT, type ParquetLayout } from "./layout.ts";
 import { type Leaf, leavesOf } from "./leaves.ts";
 
 export type ColumnOptions = Pick<ChunkOptions, "triesDictionary" | "hasStatistics">;
@@ -21,7 +20,6 @@ export class RowGroupWriter {
   constructor(
     private readonly schema: readonly SchemaElement[],
     private readonly optionsOf: (leaf: Leaf) => ColumnOptions,
-    private readonly layout: ParquetLayout = CURRENT_LAYOUT,
   ) {
     this.columns = leavesOf(schema).map((leaf) => new ColumnBuffer(leaf));
   }
@@ -35,7 +33,7 @@ export class RowGroupWriter {
   /** Like `flush`, and ends the file. */
   finish(rowCount: number): Uint8Array {
     this.#writeRowGroup(rowCount);
-    this.#parts.push(encodeFooter(this.schema, this.#rowGroups, this.layout));
+    this.#parts.push(encodeFooter(this.schema, this.#rowGroups));
     return this.#takeOutput();
   }
 
@@ -44,7 +42,7 @@ export class RowGroupWriter {
     const start = this.#sizeBytes;
     const chunks: ColumnChunk[] = [];
     for (const column of this.columns) {
-      const chunk = encodeChunk(column, { ...this.optionsOf(column.leaf), offset: this.#sizeBytes, rowCount, layout: this.layout });
+      const chunk = encodeChunk(column, { ...this.optionsOf(column.leaf), offset: this.#sizeBytes, rowCount });
       column.clear();
       chunks.push(chunk);
       this.#parts.push(...chunk.parts);
