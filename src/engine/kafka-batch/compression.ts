@@ -1,6 +1,6 @@
 /** Decompresses the records of a batch, up to a limit, without blocking the event loop for long. */
 import { promisify } from "node:util";
-import { gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from "node:zlib";
+import { constants, gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from "node:zlib";
 import { type Job, waitFor } from "../../lib/async/work-queue.ts";
 import { KIB } from "../../lib/units.ts";
 import { expandsTooFar, undecodable } from "./batch-errors.ts";
@@ -17,6 +17,8 @@ type ZlibCodec = "gzip" | "zstd";
 
 const BLOCKING = { gzip: gunzipSync, zstd: zstdDecompressSync };
 const THREADED = { gzip: promisify(gunzip), zstd: promisify(zstdDecompress) };
+/** A zstd frame may lack its end, as long as its records are complete. By default, the decoder would reject it. */
+const FINISH_FLUSH = { gzip: constants.Z_FINISH, zstd: constants.ZSTD_e_flush };
 
 /** This much output takes about a millisecond. */
 const BLOCKING_BYTES_MAX = 256 * KIB;
@@ -28,7 +30,7 @@ export class BackgroundDecompressor {
   #last: Promise<unknown> = Promise.resolve();
 
   run(codec: ZlibCodec, input: Uint8Array, bytesMax: number): Promise<Uint8Array> {
-    const output = this.#last.then(() => THREADED[codec](input, optionsOf(input, bytesMax)));
+    const output = this.#last.then(() => THREADED[codec](input, optionsOf(codec, input, bytesMax)));
     const forget = () => {};
     this.#last = output.then(forget, forget);
     return output;
@@ -52,7 +54,7 @@ export function* decompress(
   try {
     const output =
       background === undefined || bytesMax <= BLOCKING_BYTES_MAX
-        ? BLOCKING[compression](input, optionsOf(input, bytesMax))
+        ? BLOCKING[compression](input, optionsOf(compression, input, bytesMax))
         : (decompressIfSmall(compression, input) ?? (yield* waitFor(background.run(compression, input, bytesMax))));
     return new Uint8Array(output.buffer, output.byteOffset, output.length);
   } catch (error) {
@@ -63,15 +65,19 @@ export function* decompress(
 function decompressIfSmall(codec: ZlibCodec, input: Uint8Array): Uint8Array | null {
   if (input.length * EXPANSION > BLOCKING_BYTES_MAX) return null;
   try {
-    return BLOCKING[codec](input, optionsOf(input, BLOCKING_BYTES_MAX));
+    return BLOCKING[codec](input, optionsOf(codec, input, BLOCKING_BYTES_MAX));
   } catch (error) {
     if (isTooLarge(error)) return null;
     throw error;
   }
 }
 
-function optionsOf(input: Uint8Array, bytesMax: number) {
-  return { maxOutputLength: bytesMax, chunkSize: Math.min(16 * KIB + EXPANSION * input.length, 1024 * KIB) };
+function optionsOf(codec: ZlibCodec, input: Uint8Array, bytesMax: number) {
+  return {
+    maxOutputLength: bytesMax,
+    chunkSize: Math.min(16 * KIB + EXPANSION * input.length, 1024 * KIB),
+    finishFlush: FINISH_FLUSH[codec],
+  };
 }
 
 function isTooLarge(error: unknown): boolean {

@@ -11,7 +11,7 @@ import { COMPRESSED_BLOCK_BYTES_MAX } from "./limits.ts";
 export interface BlockCodec {
   /** The block must stay unchanged until the promise settles. */
   compress(block: Uint8Array): Promise<Uint8Array>;
-  /** Rejects if the frame is malformed, or as soon as its output exceeds `bytesMax`. A truncated frame may give short output instead. */
+  /** Rejects if the frame is malformed, or as soon as its output exceeds `bytesMax`. */
   decompress(frame: Uint8Array, bytesMax: number): Promise<Uint8Array>;
 }
 
