@@ -108,6 +108,7 @@ const processes: Stage = [
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
   tuned(program("client under Node", "test/client/run-node.ts", [], 81, 8)),
+  tuned(program("a sample of the client's cases under the oldest Bun", "test/client/run-oldest-bun.ts", ["--every", "4"], 50, 8)),
   tuned(program("client in Chromium", "test/client/run-browser.ts", [], 74, 12)),
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
@@ -183,6 +184,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         90,
       ),
     ],
+    [program("client under the oldest Bun", "test/client/run-oldest-bun.ts", [], 200, 8)],
     [program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)],
     // Two checks of each document, and its classes of scenarios.
     [program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 6)],

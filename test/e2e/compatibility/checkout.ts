@@ -33,9 +33,14 @@ export interface Server extends AsyncDisposable {
 /** A variable, because the first release would reject the flag. */
 const ANY_KAFKA_PORT = { PICO_KAFKA_LISTEN: "127.0.0.1:0" };
 
+/** Versions of Bun differ in their HTTP and in the bytes that they compress to, so `extractRelease` gives each release a link to its own. */
+export function bunOf(checkout: string): string {
+  return checkout === THIS_CHECKOUT ? process.execPath : join(checkout, "bun");
+}
+
 function programOf(checkout: string, bunFlags: readonly string[] = []): readonly string[] {
   if (checkout === THIS_CHECKOUT && bunFlags.length === 0) return CURRENT_PROGRAM;
-  return [process.execPath, ...bunFlags, join(checkout, "src/cli/main.ts")];
+  return [bunOf(checkout), ...bunFlags, join(checkout, "src/cli/main.ts")];
 }
 
 function environmentOf(options: RunOptions): Record<string, string | undefined> {

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { allowSkip } from "../../support/allow-skip.ts";
-import { THIS_CHECKOUT } from "./checkout.ts";
+import { installBun } from "../../support/other-bun.ts";
+import { bunOf, THIS_CHECKOUT } from "./checkout.ts";
 import type { FeatureName } from "./features/table.ts";
 
 export interface Release {
@@ -119,7 +120,7 @@ export function isReleaseThere(): boolean {
   return isThere;
 }
 
-/** Extracts the sources of a release from the git history. They run with this checkout's Bun and packages. */
+/** Extracts the sources of a release from the git history. They run with the release's own Bun, and this checkout's packages. */
 export async function extractRelease(commit: string = FIRST_RELEASE): Promise<ReleasedSources> {
   if (!isReleaseThere()) throw new Error(RELEASE_MISSING);
   const directory = mkdtempSync(join(tmpdir(), "pico-release-"));
@@ -127,9 +128,11 @@ export async function extractRelease(commit: string = FIRST_RELEASE): Promise<Re
   const listed = await Bun.$`git -C ${THIS_CHECKOUT} ls-tree --name-only ${commit} src public clients package.json tsconfig.json`.text();
   await Bun.$`git -C ${THIS_CHECKOUT} archive ${commit} ${listed.trim().split("\n")} | tar -x -C ${directory}`;
   symlinkSync(join(THIS_CHECKOUT, "node_modules"), join(directory, "node_modules"));
+  const { engines } = (await Bun.file(join(directory, "package.json")).json()) as { engines: { bun: string } };
+  symlinkSync(await installBun(engines.bun), bunOf(directory));
   return {
     checkout: directory,
-    program: [process.execPath, join(directory, "src/cli/main.ts")],
+    program: [bunOf(directory), join(directory, "src/cli/main.ts")],
     [Symbol.dispose]: () => rmSync(directory, { recursive: true, force: true }),
   };
 }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { version } from "../../../package.json";
 import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
+import { installBun, OLDEST_BUN_VERSION } from "../../support/other-bun.ts";
 import { WAIT_MS_MAX } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, DEPENDENCY_AGE_SECONDS_MIN, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
 
@@ -159,6 +160,17 @@ const NODE_TEST = {
   summary: (count: number) => new RegExp(`# pass ${count}\n`),
 };
 
+function bunRunner(name: string, executable: string): Runner {
+  return {
+    name,
+    file: "bun.test.mjs",
+    imports: { "bun:test": "jest, test" },
+    header: timersOf("jest"),
+    command: [executable, "test", `--timeout=${TEST_MS_MAX}`],
+    summary: (count) => new RegExp(` ${count} pass\n`),
+  };
+}
+
 const RUNNERS: readonly Runner[] = [
   {
     name: "Jest",
@@ -178,14 +190,8 @@ const RUNNERS: readonly Runner[] = [
   },
   { name: "node:test with ES modules", file: "node.test.mjs", ...NODE_TEST },
   ...inLongRun({ name: "node:test with CommonJS", file: "node.test.cjs", ...NODE_TEST }),
-  {
-    name: "bun test",
-    file: "bun.test.mjs",
-    imports: { "bun:test": "jest, test" },
-    header: timersOf("jest"),
-    command: [process.execPath, "test", `--timeout=${TEST_MS_MAX}`],
-    summary: (count) => new RegExp(` ${count} pass\n`),
-  },
+  bunRunner("bun test", process.execPath),
+  bunRunner("bun test of the oldest Bun", await installBun(OLDEST_BUN_VERSION)),
 ];
 
 describe.each([...RUNNERS])("picomq/testing under $name", (runner) => {

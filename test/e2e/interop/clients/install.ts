@@ -31,15 +31,19 @@ export async function installNpmDriver(source: string, name: string, packages: r
   return program;
 }
 
-/** The directory appears only when it is complete. */
+/** The directory appears only when it is complete. If several steps install it at once, the first to finish wins. */
 export async function installOnce(name: string, fill: (staging: string) => Promise<void>): Promise<string> {
   const home = join(FOLDER, name);
   if (existsSync(home)) return home;
-  const staging = `${home}-partial`;
-  rmSync(staging, { recursive: true, force: true });
+  const staging = `${home}-partial-${crypto.randomUUID()}`;
   mkdirSync(staging, { recursive: true });
-  await fill(staging);
-  renameSync(staging, home);
+  try {
+    await fill(staging);
+    renameSync(staging, home);
+  } catch (error) {
+    rmSync(staging, { recursive: true, force: true });
+    if (!existsSync(home)) throw error;
+  }
   return home;
 }
 
