@@ -4,7 +4,8 @@
  *   bun bench/topics/flood.ts [--rate 400] [--source]
  *
  * One node gets `--rate` records per second, and then ten times as many. The topic splits, and two nodes are added. Later the load falls
- * back, and those nodes are drained, stopped and removed. A run takes about three minutes, and `scripts/flood-chart.ts` draws it.
+ * back, and those nodes are drained, stopped and removed. At last the load falls further, so that the topic merges.
+ * A run takes about three minutes, and `scripts/flood-chart.ts` draws it.
  *
  * Exits with 1 unless the topic splits, spreads and merges, and the group gets every record once and in its key's order.
  */
@@ -45,10 +46,12 @@ const samples: FloodSample[] = [];
 await using clients = new FloodClients(pico, NAME, normalPerSec);
 
 await runPhase("normal load", 10, () => setLoad(normalPerSec));
-await runPhase("tenfold load", 45, () => setLoad(normalPerSec * FLOOD_FACTOR));
+await runPhase("tenfold load", 40, () => setLoad(normalPerSec * FLOOD_FACTOR));
 await runPhase("two nodes added", 50, addNodes);
-await runPhase("normal load again", 20, () => setLoad(normalPerSec));
-await runPhase("two nodes removed", 50, removeNodes);
+await runPhase("normal load again", 15, () => setLoad(normalPerSec));
+await runPhase("two nodes removed", 15, removeNodes);
+// Evenly loaded neighbours merge only below a tenth of the split threshold, and the normal load keeps them above that.
+await runPhase("a tenth of the load", 50, () => setLoad(normalPerSec / FLOOD_FACTOR));
 await clients.stopProducers();
 await sampleDuring(waitFor(() => clients.counts.delivered >= clients.counts.written));
 await Bun.write(FLOOD_RUN_FILE, JSON.stringify({ splitRecordsPerSec, phases, samples } satisfies FloodRun));
