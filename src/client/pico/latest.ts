@@ -33,31 +33,33 @@ export async function* followLatest<Item extends KeyedItem>(
   follow: Follow<Item>,
   { decodeKey = decodeTextKey, ...options }: LatestOptions,
 ): AsyncGenerator<Latest<Item>, void, undefined> {
-  /** Until the first turn, this includes tombstones, because an older value may still come from another partition. */
   const values = new Map<string, Item>();
+  /** Kept while the reader is behind, because an older value may still come from another partition. */
+  const tombstones = new Map<string, Item>();
   let isLoaded = false;
   for await (const page of follow({ ...options, bytesMax: options.bytesMax ?? PAGE_BYTES_DEFAULT, from: "start" })) {
     const changes = new Map<string, Item | null>();
     for (const record of page.records) {
       if (record.key === null) continue;
       const key = decodeKey(record.key);
-      if (isOlder(record, values.get(key))) continue;
-      if (isLoaded && record.body === null) {
-        if (values.delete(key)) changes.set(key, null);
+      if (isOlder(record, values.get(key) ?? tombstones.get(key))) continue;
+      if (record.body === null) {
+        if (record.segment !== undefined) tombstones.set(key, record);
+        if (values.delete(key) && isLoaded) changes.set(key, null);
         continue;
       }
       values.set(key, record);
       if (isLoaded) changes.set(key, record);
     }
+    if (page.isUpToDate) tombstones.clear();
     if (changes.size > 0) yield { values, changes };
     if (isLoaded || !page.isUpToDate) continue;
     isLoaded = true;
-    for (const [key, { body }] of values) if (body === null) values.delete(key);
     yield { values, changes: new Map(values) };
   }
 }
 
-/** A key has records in two partitions after the topic has grown, and pages merge partitions only roughly by time. */
+/** A key has records in two partitions after the topic has grown, and a backlog need not arrive by time. */
 function isOlder(record: KeyedItem, known: KeyedItem | undefined): boolean {
   return known !== undefined && known.segment !== record.segment && record.timestampMs < known.timestampMs;
 }

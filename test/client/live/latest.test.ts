@@ -21,3 +21,14 @@ test("a key's older value in another partition replaces neither its newer value 
   const turns = await Array.fromAsync(followLatest(follow, {}));
   expect(turns.map(({ values }) => Array.from(values, ([key, record]) => [key, record.text()]))).toEqual([[["a", "new"]]]);
 });
+
+test("a deleted key does not come back from another partition if the reader falls behind after its first turn", async () => {
+  async function* follow() {
+    const page = { next: "", isEnd: false, streamTag: null };
+    yield { ...page, isUpToDate: true, records: [] };
+    yield { ...page, isUpToDate: false, records: [recordOf(1, 20, "a", null)] };
+    yield { ...page, isUpToDate: true, records: [recordOf(0, 10, "a", "old"), recordOf(0, 10, "b", "kept")] };
+  }
+  const turns = await Array.fromAsync(followLatest(follow, {}));
+  expect(turns.map(({ changes }) => [...changes.keys()])).toEqual([[], ["b"]]);
+});
