@@ -1,5 +1,6 @@
 /** A consumer group over the Pico protocol: its members share streams and topics, and the server stores their positions. */
 
+import { KIB } from "../../lib/units.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
@@ -26,8 +27,14 @@ import type { PicoPageOptions } from "./page.ts";
 import type { PicoRecord } from "./records.ts";
 import { PicoTopic } from "./topic.ts";
 
+/** Several stored blocks, because the block in which a page ends may be fetched again after all other units have had their turn. */
+const BATCH_BYTES_DEFAULT = 512 * KIB;
+
 /** The page size limits apply to each batch. */
-export interface GroupConsumeOptions extends ConsumerOptions, PicoPageOptions {}
+export interface GroupConsumeOptions extends ConsumerOptions, PicoPageOptions {
+  /** Maximum total size of a batch's keys, headers and bodies. @default 524288 */
+  readonly bytesMax?: number;
+}
 
 /** What `PicoGroup.consume` yields: consecutive records of one stream, partition or segment. */
 export type PicoGroupBatch = GroupBatch<PicoRecord>;
@@ -98,9 +105,10 @@ export class PicoGroup {
     checkInteger("recordsMax", options.recordsMax ?? 0, 0);
     checkInteger("bytesMax", options.bytesMax ?? 0, 0);
     if (settings.from !== "start") for (const name of settings.names) await this.#initialize(name, settings.from, callOptions(options));
+    const paging = { ...options, bytesMax: options.bytesMax ?? BATCH_BYTES_DEFAULT };
     // A plain stream is read as segment 0, which stays valid if the stream grows into a topic.
     const openUnit = ({ name, segment }: UnitLocation, gate: RequestGate) =>
-      new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), options, gate);
+      new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), paging, gate);
     try {
       yield* consumeBatches({ transport, routes: this.#routes, openUnit }, settings);
     } catch (error) {

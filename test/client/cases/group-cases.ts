@@ -58,6 +58,17 @@ function startMember(group: PicoGroup, name: string, values: number[], options: 
 
 export const groupCases: readonly ClientCase[] = [
   {
+    name: "group: a batch has up to 512 KiB, unless the caller sets its size",
+    async run({ pico, name }) {
+      await pico.stream(name).create();
+      await pico.stream(name).append(range(0, 10).map(() => ({ body: "x".repeat(64 * 1024) })));
+      const firstCount = async (options: GroupConsumeOptions) =>
+        (await take(pico.group(name).consume(name, options), 1))[0]?.records.length;
+      equal(await firstCount({}), 8, "by default");
+      equal(await firstCount({ bytesMax: 128 * 1024 }), 2, "with bytesMax");
+    },
+  },
+  {
     name: "group: a break or an exception commits the finished batches, but not the current one",
     async run({ pico, name }) {
       const group = pico.group(name);
