@@ -75,6 +75,15 @@ export class ResponseBudget {
     return Math.min(Math.max(share, PAGE_BYTES_DEFAULT), PAGE_BYTES_MAX);
   }
 
+  /**
+   * Returns `wantedBytes` if that is within the share, and otherwise the share rounded down to a power of two. Only readers with the same
+   * limit get the same page, and the exact share changes with each request in flight.
+   */
+  fitPage(wantedBytes: number): number {
+    const { shareBytes } = this;
+    return wantedBytes <= shareBytes ? wantedBytes : 2 ** Math.floor(Math.log2(shareBytes));
+  }
+
   /** Throws `unavailable` if `reserve` would. Call it before spending time on encoding. */
   check(bytes: number): void {
     if (this.#fitsShare(bytes)) return;

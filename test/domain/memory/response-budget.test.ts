@@ -30,3 +30,10 @@ test("a stalled response that began second leaves the others exactly the budget,
   releaseStalled?.();
   for (const bytes of SIZES) expect(() => budget.check(bytes)).toThrow("slow clients");
 });
+
+test("a thousand requests get few different page sizes, and keep a size that is within their share", () => {
+  const budgets = Array.from({ length: 1000 }, (_, pendingRequests) => new ResponseBudget({ pendingRequests }));
+  const sizesFor = (wantedBytes: number) => [...new Set(budgets.map((budget) => budget.fitPage(wantedBytes)))];
+  expect(sizesFor(MIB)).toEqual([MIB, MIB / 2, MIB / 4]);
+  expect(sizesFor(265_000)).toEqual([265_000]);
+});

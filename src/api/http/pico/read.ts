@@ -65,7 +65,7 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
   const isHeaderPosition = lastEventId !== "" && ((seq === undefined && relative === null) || live === "sse");
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
-  const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes;
+  const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : pageLimitOf(exchange, toCount(bytes), live);
   const decode = readDecodeMode(query);
   return {
     from: isHeaderPosition ? readLastEventId(lastEventId) : (relative ?? (seq === undefined ? "default" : readSeq(seq))),
@@ -78,6 +78,12 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
     cursor: query.get("cursor"),
     isHeaderPosition,
   };
+}
+
+/** Live readers need equal limits to share a page. A reader that is behind gains more from the largest page that it can get. */
+function pageLimitOf(exchange: Exchange, wantedBytes: number, live: PicoRead["live"]): number {
+  const budget = budgetOf(exchange);
+  return live === undefined ? budget.shareBytes : budget.fitPage(wantedBytes || PAGE_BYTES_MAX);
 }
 
 function readSeq(text: string): ReadRequest["from"] {

@@ -28,7 +28,7 @@ import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
 import { encodePage, TopicEvents } from "./topic-events.ts";
 import { rejectUnsupportedParameters } from "./unsupported.ts";
 
-/** Every page visits every segment, so the default page size grows with each this many. */
+/** A page may visit every segment, so the default page size grows with each this many. */
 const SEGMENTS_PER_PAGE = 16;
 
 export async function readPicoTopic(context: PicoContext, exchange: Exchange, topic: TopicEntry): Promise<Response> {
@@ -44,7 +44,8 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   const isReconnect = lastEventId !== null && (named === null || live === "sse");
   const from = isReconnect ? { position: lastEventId } : (named ?? "start");
   const pageCount = Math.ceil(topic.active.length / SEGMENTS_PER_PAGE);
-  const pageBytes = Math.min(context.settings.pageBytes * pageCount, pageCount === 1 ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes);
+  const defaultBytes = Math.min(context.settings.pageBytes * pageCount, PAGE_BYTES_MAX);
+  const pageBytes = pageCount === 1 ? defaultBytes : budgetOf(exchange).fitPage(defaultBytes);
   const request: TopicReadRequest = {
     name: topic.name,
     from,
@@ -55,7 +56,7 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   };
   if (live === "sse") return follow(context, exchange, request, isReconnect, decode);
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
-  const bytesMax = bytes === null ? pageBytes : Math.min(toCount(bytes) || PAGE_BYTES_MAX, budgetOf(exchange).shareBytes);
+  const bytesMax = bytes === null ? pageBytes : budgetOf(exchange).fitPage(toCount(bytes) || PAGE_BYTES_MAX);
   const bounded = {
     ...request,
     recordsMax: limitCount(toCount(readU64("parameter", "count", query.get("count")) ?? 0n), decode),
