@@ -83,7 +83,7 @@ export async function* streamPages(
   }
 }
 
-/** Reads a whole topic until it is up to date. Segments are merged only roughly by time, so `untilMs` filters and cannot stop the read. */
+/** Reads a whole topic until it is up to date. Its records need not arrive by time, so `untilMs` filters and cannot stop the read. */
 export async function* topicPages(
   topic: PicoTopic,
   state: TopicState,

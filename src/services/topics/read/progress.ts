@@ -9,6 +9,12 @@ import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { TopicView } from "../../../metadata/state/view.ts";
 import { encodePosition, type Position, type Span } from "./position-format.ts";
 
+/** A segment whose parents are finished, and the reader's next offset in it. */
+export interface ReadableSegment {
+  readonly entry: SegmentEntry;
+  readonly from: number;
+}
+
 export class ReadProgress {
   private constructor(
     private readonly topic: TopicEntry,
@@ -78,8 +84,8 @@ export class ReadProgress {
   }
 
   /** The segments to read next, with their offsets. Call `update` first. */
-  readable(view: TopicView): { readonly entry: SegmentEntry; readonly from: number }[] {
-    const found: { entry: SegmentEntry; from: number }[] = [];
+  readable(view: TopicView): ReadableSegment[] {
+    const found: ReadableSegment[] = [];
     for (const [segmentId, from] of this.offsets) {
       const entry = view.segment(this.topic.topicId, segmentId);
       if (entry !== null && this.#hasFinishedParents(entry)) found.push({ entry, from });

@@ -1,11 +1,15 @@
 /**
  * Reads a page of a whole topic. Each round asks the owners of the readable segments for their next records and merges them. A
  * round ends early at a sealed segment, whose children may hold the next records.
+ *
+ * If the reader is behind in many segments, a round reads only those whose turn it is (`sweep.ts`).
  */
 
 import { TOPIC_PAGE_RECORDS_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import type { Random } from "../../../lib/random.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { Hold, RequestHolds } from "../../ownership/request-holds.ts";
@@ -18,6 +22,8 @@ import type { TopicPage, TopicReadRequest, TopicRecord } from "../topic-service.
 import type { ReadProgress } from "./progress.ts";
 import { SharedPages } from "./shared-pages.ts";
 import { type Start, StartFinder } from "./start.ts";
+import type { SegmentRead, Sweep } from "./sweep.ts";
+import { SweepPlanner } from "./sweep-planner.ts";
 
 /** A page that has records ends after this many rounds. */
 const ROUNDS_MAX = 16;
@@ -25,9 +31,14 @@ const ROUNDS_MAX = 16;
 const STRICT_SEGMENTS_MAX = 16;
 /** Another round is not worth its requests once a page is this full. */
 const FULL_SHARE = 0.5;
+/** A reader counts as live for this long after a page that was up to date. */
+const LIVE_MS = 10_000;
+/** A position takes a few bytes for each segment. */
+const LIVE_POSITIONS_MAX = 256;
 
 export interface TopicReaderDeps {
   readonly clock: Clock;
+  readonly random: Random;
   readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
   readonly dispatcher: Dispatcher;
   readonly holds: Pick<RequestHolds, "begin">;
@@ -39,6 +50,8 @@ interface Draft {
   progress: ReadProgress;
   readonly records: TopicRecord[];
   sizeBytes: number;
+  /** If false, every round reads all segments. */
+  mayTakeTurns: boolean;
 }
 
 type Round =
@@ -49,23 +62,41 @@ type Round =
 export class TopicReader {
   readonly #start: StartFinder;
   readonly #shared: SharedPages;
+  readonly #sweeps: SweepPlanner;
+  /** When recent positions in topics with many segments were up to date. Their readers need no sweep, and tend to come together. */
+  readonly #upToDateAtMs = new LruMap<string, number>(LIVE_POSITIONS_MAX);
 
   constructor(private readonly deps: TopicReaderDeps) {
     this.#start = new StartFinder(deps);
     this.#shared = new SharedPages(deps.clock);
+    this.#sweeps = new SweepPlanner(deps);
   }
 
   read(request: TopicReadRequest): Promise<TopicPage> {
     const { from, isWoken = false } = request;
-    if (!isWoken || typeof from !== "object" || !("position" in from)) return this.#read(request);
+    // A search for a time visits every segment anyway, and its first page should have the records closest to that time.
+    if (typeof from !== "object" || !("position" in from)) return this.#read(request, { mayTakeTurns: from === "start" });
+    if (!isWoken && !this.#isLive(from.position)) return this.#read(request, { mayTakeTurns: true });
     // A shared read must outlast the reader that began it.
-    return this.#shared.get(request, from.position, () => this.#read({ ...request, signal: undefined }));
+    const read = () => this.#read({ ...request, signal: undefined }, { mayTakeTurns: false });
+    return isWoken ? this.#shared.get(request, from.position, read) : this.#shared.getFresh(request, from.position, read);
   }
 
-  async #read(request: TopicReadRequest): Promise<TopicPage> {
+  #isLive(position: string): boolean {
+    const upToDateAtMs = this.#upToDateAtMs.get(position);
+    return upToDateAtMs !== undefined && this.deps.clock.monotonicMs() - upToDateAtMs < LIVE_MS;
+  }
+
+  #upToDatePage(draft: Draft, tails: readonly ReadPart[]): TopicPage {
+    const page = pageOf(draft, tails);
+    if (tails.length > STRICT_SEGMENTS_MAX) this.#upToDateAtMs.set(page.position, this.deps.clock.monotonicMs());
+    return page;
+  }
+
+  async #read(request: TopicReadRequest, { mayTakeTurns }: Pick<Draft, "mayTakeTurns">): Promise<TopicPage> {
     const { view } = this.deps.metadata;
     const hold = this.deps.holds.begin(request.signal);
-    const draft: Draft = { ...(await this.#findStart(request, hold)), records: [], sizeBytes: 0 };
+    const draft: Draft = { ...(await this.#findStart(request, hold)), records: [], sizeBytes: 0, mayTakeTurns };
     const isResumed = typeof request.from === "object" && "position" in request.from;
     const reroutes = new Reroutes(this.deps.clock);
     let isCaughtUp = false;
@@ -81,7 +112,7 @@ export class TopicReader {
       const round = await this.#round(request, draft);
       if (round.kind === "up_to_date") {
         // Every segment is closed, so the view is behind. It may also lack partitions that were added before the close.
-        if (round.tails.length > 0 || draft.topic.status !== "open" || isCaughtUp) return pageOf(draft, round.tails);
+        if (round.tails.length > 0 || draft.topic.status !== "open" || isCaughtUp) return this.#upToDatePage(draft, round.tails);
         await this.deps.metadata.catchUp().catch(() => {});
         isCaughtUp = true;
         if (draft.records.length > 0) return pageOf(draft, null);
@@ -105,16 +136,35 @@ export class TopicReader {
     }
   }
 
-  /** A segment that cannot be read now holds back only its own keys. */
   async #round(request: TopicReadRequest, draft: Draft): Promise<Round> {
-    const { metadata, dispatcher } = this.deps;
-    const recordsMax = Math.min(request.recordsMax || TOPIC_PAGE_RECORDS_MAX, TOPIC_PAGE_RECORDS_MAX);
-    const readable = draft.progress.readable(metadata.view.topics);
-    const isStrict = readable.length <= STRICT_SEGMENTS_MAX;
+    const { view } = this.deps.metadata;
+    const readable = draft.progress.readable(view.topics);
+    if (readable.length <= STRICT_SEGMENTS_MAX || !draft.mayTakeTurns) return this.#readSegments(request, draft, readable, null);
+    const { bytesMax, listener } = request;
+    const reader = { topicId: draft.topic.topicId, readable, recordsMax: recordsMaxOf(request), bytesMax, listener };
+    const sweep = await this.#sweeps.sweepFor(reader);
+    if (sweep === null) {
+      draft.mayTakeTurns = false;
+      return this.#readSegments(request, draft, readable, null);
+    }
+    const round = await this.#readSegments(request, draft, sweep.nextReads(readable, reader), sweep);
+    await this.#sweeps.renewIfFinished(sweep, { ...reader, readable: draft.progress.readable(view.topics) });
+    if (round.kind !== "failed" || draft.records.length > 0) return round;
+    // A read fails only if no segment has records for it.
+    draft.mayTakeTurns = false;
+    return { kind: "more" };
+  }
+
+  /** Without a sweep, `segments` are all that are readable. One that cannot be read now holds back only its own keys. */
+  async #readSegments(request: TopicReadRequest, draft: Draft, segments: readonly SegmentRead[], sweep: Sweep | null): Promise<Round> {
+    const { dispatcher } = this.deps;
+    const recordsMax = recordsMaxOf(request);
+    const isStrict = sweep === null && segments.length <= STRICT_SEGMENTS_MAX;
     const limits = { recordsMax: recordsMax - draft.records.length, bytesMax: request.bytesMax - draft.sizeBytes, isStrict };
-    const parts = readable.map(({ entry, from }) => ({ streamId: entry.streamId, from }));
+    const parts = segments.map(({ entry: { streamId }, from, end }) => (end === undefined ? { streamId, from } : { streamId, from, end }));
     const results = await dispatcher.send("read", { parts, ...limits }, request.listener);
-    const read = readable.flatMap((segment, at) => {
+    for (const [at, { streamId }] of parts.entries()) if (results[at]?.kind !== "done") sweep?.skip(streamId);
+    const read = segments.flatMap((segment, at) => {
       const result = results[at];
       return result?.kind === "done" ? [{ ...segment, run: result.value }] : [];
     });
@@ -132,13 +182,15 @@ export class TopicReader {
       const taken = merged.runs[at];
       const next = taken?.next ?? from + (taken?.records.length ?? 0);
       draft.progress.advance(entry.segment.segmentId, next - from);
+      sweep?.noteRead({ streamId: entry.streamId, from }, next, taken?.records ?? []);
       hasAdvanced ||= next > from;
       if (!run.isClosed) tails.push({ streamId: entry.streamId, from: next });
     }
     const failure = results.find((result) => result.kind === "failed");
     if (failure !== undefined) return failure;
     const isComplete = read.length === results.length;
-    if (isComplete && merged.runs.every(({ isUpToDate, isSealed }) => isUpToDate && !isSealed)) return { kind: "up_to_date", tails };
+    const isAtTails = merged.runs.every(({ isUpToDate, isSealed }) => isUpToDate && !isSealed);
+    if (sweep === null && isComplete && isAtTails) return { kind: "up_to_date", tails };
     if (
       merged.isFull ||
       draft.records.length >= Math.min(recordsMax, TOPIC_PAGE_RECORDS_MAX * FULL_SHARE) ||
@@ -147,6 +199,10 @@ export class TopicReader {
       return { kind: "full" };
     return { kind: isComplete && hasAdvanced ? "more" : "outdated" };
   }
+}
+
+function recordsMaxOf({ recordsMax }: TopicReadRequest): number {
+  return Math.min(recordsMax || TOPIC_PAGE_RECORDS_MAX, TOPIC_PAGE_RECORDS_MAX);
 }
 
 /** `tails` is null unless the page is up to date. */

@@ -15,7 +15,7 @@ import type { Streams } from "../../streams/service/streams.ts";
 import type { AppendResult, ReadPage, StreamInfo } from "../../streams/stream-service.ts";
 import { notFound } from "../../streams/stream-service.ts";
 import { type Cut, LoadSample } from "./load-sample.ts";
-import { type MergeLimits, mergeRuns } from "./merge-runs.ts";
+import { type MergeLimits, mergeRuns, type PageLimits } from "./merge-runs.ts";
 import {
   type AppendPart,
   OUTDATED,
@@ -105,7 +105,10 @@ export class LocalSegments implements SegmentHandlers {
   /** Each segment's share of the page follows its backlog, which tends to make the runs end at about the same time. */
   async read({ parts, ...limits }: SegmentRequests["read"]): Promise<PartResults<"read">> {
     const heads = await mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, (entry) => this.#head(entry)));
-    const backlogs = heads.map((head, at) => (head.kind === "done" ? backlogOf(head.value, parts[at]?.from ?? 0, limits) : 0));
+    const backlogs = parts.map((part, at) => {
+      const head = heads[at];
+      return head?.kind === "done" ? backlogOf(head.value, part, limits) : 0;
+    });
     const totalBacklog = backlogs.reduce((sum, backlog) => sum + Math.abs(backlog), 0);
     let results = heads.map((head, at): PartResult<SegmentRun> => {
       if (head.kind !== "done") return head;
@@ -133,10 +136,11 @@ export class LocalSegments implements SegmentHandlers {
     return checkIdentity(await this.deps.streams.head(name), streamId);
   }
 
-  async #readPage({ name, streamId }: StreamEntry, { from }: ReadPart, limits: Omit<MergeLimits, "isStrict">): Promise<ReadPage> {
+  async #readPage({ name, streamId }: StreamEntry, { from, end }: ReadPart, limits: PageLimits): Promise<ReadPage> {
     const page = await this.deps.streams.read({
       name,
       from,
+      end,
       recordsMax: Math.ceil(limits.recordsMax),
       bytesMax: Math.ceil(limits.bytesMax),
     });
@@ -255,8 +259,9 @@ function checkIdentity(info: StreamInfo, streamId: number): StreamInfo {
 }
 
 /** Offsets say little about the number of records if there are gaps, so such segments get equal shares until they near their tails. */
-function backlogOf({ nextOffset, mayHaveGaps }: StreamInfo, from: number, { recordsMax }: MergeLimits): number {
-  return mayHaveGaps === true ? Math.min(nextOffset - from, recordsMax) : nextOffset - from;
+function backlogOf({ nextOffset, mayHaveGaps }: StreamInfo, { from, end = nextOffset }: ReadPart, { recordsMax }: MergeLimits): number {
+  const offsetCount = Math.min(end, nextOffset) - from;
+  return mayHaveGaps === true ? Math.min(offsetCount, recordsMax) : offsetCount;
 }
 
 export function recordsOf({ slices }: ReadPage): StoredRecord[] {

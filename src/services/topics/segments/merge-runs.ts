@@ -2,10 +2,13 @@
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import type { SegmentRun } from "./messages.ts";
 
-export interface MergeLimits {
+export interface PageLimits {
   readonly recordsMax: number;
   /** The first record is taken even if it is larger. */
   readonly bytesMax: number;
+}
+
+export interface MergeLimits extends PageLimits {
   /** Takes no record that is newer than one that is known to follow a run. Pages are then in order of time among each other too. */
   readonly isStrict: boolean;
 }

@@ -19,6 +19,8 @@ export interface AppendPart extends RoutedRecords {
 
 export interface ReadPart extends SegmentPart {
   readonly from: number;
+  /** Nothing is read or prefetched from this offset on, which is above `from`. An older owner ignores it. @default the tail */
+  readonly end?: number;
 }
 
 export interface LocatePart extends SegmentPart {

@@ -30,3 +30,17 @@ test("an empty page is shared only while it is being read", async () => {
   const [first, second] = await Promise.all([get(), get()]);
   expect([second === first, (await get()) === first]).toEqual([true, false]);
 });
+
+test("a new request does not join a read that has begun", async () => {
+  const pages = new SharedPages(new ManualClock());
+  const begun = Promise.withResolvers<void>();
+  const slow = Promise.withResolvers<TopicPage>();
+  const first = pages.getFresh(REQUEST, "p", () => {
+    begun.resolve();
+    return slow.promise;
+  });
+  await begun.promise;
+  const second = pages.getFresh(REQUEST, "p", async () => ({ position: "later" }) as TopicPage);
+  slow.resolve({ position: "earlier" } as TopicPage);
+  expect([(await first).position, (await second).position]).toEqual(["earlier", "later"]);
+});

@@ -1,0 +1,110 @@
+/**
+ * Plans the sweeps of readers that are behind in many segments, and keeps them between their pages.
+ *
+ * A sweep only chooses among readable segments, so losing one affects no key's order. A reader without one starts at a random segment,
+ * so that none starves even if every page goes to another node.
+ */
+import { LruMap } from "../../../lib/collections/lru-map.ts";
+import type { Random } from "../../../lib/random.ts";
+import { KIB } from "../../../lib/units.ts";
+import type { ListenerKind } from "../../ownership/router.ts";
+import type { Dispatcher } from "../segments/dispatcher.ts";
+import type { PageLimits } from "../segments/merge-runs.ts";
+import type { ReadableSegment } from "./progress.ts";
+import { type Backlog, CONCURRENT_TURNS, countOffsets, type Sample, Sweep, sampleOf } from "./sweep.ts";
+
+/** The turns of all sweeps that are kept. Each takes up to about 150 bytes. */
+const TURNS_MAX = 32_768;
+const SAMPLE_LIMITS = { recordsMax: 16, bytesMax: 16 * KIB, isStrict: false };
+
+export interface SweepPlannerDeps {
+  readonly random: Random;
+  readonly dispatcher: Pick<Dispatcher, "send">;
+}
+
+/** Where a reader is, and the limits of its pages. */
+export interface SweepRequest extends PageLimits {
+  readonly topicId: number;
+  readonly readable: readonly ReadableSegment[];
+  readonly listener: ListenerKind;
+}
+
+export class SweepPlanner {
+  /** Oldest first, so that a reader stays with its sweep when a later one contains it too. */
+  readonly #sweeps = new Set<Sweep>();
+  /** The same sweeps by their last use, with the turns that each had at first. */
+  readonly #turnCounts = new LruMap<Sweep, number>(Number.POSITIVE_INFINITY);
+  #turnCount = 0;
+
+  constructor(private readonly deps: SweepPlannerDeps) {}
+
+  /** Returns a sweep that contains the reader, or null if it should read all segments together. */
+  async sweepFor(request: SweepRequest): Promise<Sweep | null> {
+    const { readable } = request;
+    return this.#find(request) ?? this.#plan(request, Math.floor(this.deps.random.fraction() * readable.length));
+  }
+
+  /** Replaces a sweep that the reader has finished. The next has the same order, so that no segment waits for two sweeps. */
+  async renewIfFinished(sweep: Sweep, request: SweepRequest): Promise<void> {
+    if (sweep.contains(request.readable)) return;
+    this.#forget(sweep);
+    const firstIndex = request.readable.findIndex(({ entry }) => entry.streamId >= sweep.firstStreamId);
+    await this.#plan(request, Math.max(0, firstIndex));
+  }
+
+  #find({ topicId, readable }: SweepRequest): Sweep | null {
+    for (const sweep of this.#sweeps) {
+      if (sweep.topicId !== topicId || !sweep.contains(readable)) continue;
+      this.#turnCounts.set(sweep, this.#turnCounts.get(sweep) ?? 0);
+      return sweep;
+    }
+    return null;
+  }
+
+  async #plan(request: SweepRequest, firstIndex: number): Promise<Sweep | null> {
+    const { topicId, readable, listener, recordsMax, bytesMax } = request;
+    const backlogs = await this.#findBacklogs([...readable.slice(firstIndex), ...readable.slice(0, firstIndex)], listener);
+    const [first] = backlogs;
+    if (first === undefined || backlogs.length <= CONCURRENT_TURNS) return null;
+    const sample = await this.#readSample(first, listener);
+    if (sample === null) return null;
+    // Only a read of all segments can be up to date, so a reader of busy segments must get one when it is close.
+    const offsetCount = countOffsets(backlogs);
+    if (offsetCount <= recordsMax && (offsetCount * sample.bytes) / sample.offsetCount <= bytesMax) return null;
+    // Another reader may have planned one meanwhile.
+    return this.#find(request) ?? this.#keep(new Sweep(topicId, first.streamId, backlogs, sample));
+  }
+
+  /** Leaves out the segments that are up to date or cannot be reached. */
+  async #findBacklogs(segments: readonly ReadableSegment[], listener: ListenerKind): Promise<Backlog[]> {
+    const parts = segments.map(({ entry }) => ({ streamId: entry.streamId }));
+    const results = await this.deps.dispatcher.send("locate", { parts, sinceMs: null }, listener);
+    return segments.flatMap(({ entry, from }, at) => {
+      const result = results[at];
+      return result?.kind === "done" && result.value.offset > from ? [{ streamId: entry.streamId, from, tail: result.value.offset }] : [];
+    });
+  }
+
+  /** Returns null if the read fails. The page's own read reports that. */
+  async #readSample({ streamId, from }: Backlog, listener: ListenerKind): Promise<Sample | null> {
+    const parts = [{ streamId, from }];
+    const [result] = await this.deps.dispatcher.send("read", { parts, ...SAMPLE_LIMITS }, listener);
+    if (result?.kind !== "done") return null;
+    const { records, next = from + records.length } = result.value;
+    return sampleOf(records, next - from);
+  }
+
+  #keep(sweep: Sweep): Sweep {
+    this.#sweeps.add(sweep);
+    this.#turnCounts.set(sweep, sweep.turnCount);
+    this.#turnCount += sweep.turnCount;
+    while (this.#turnCount > TURNS_MAX) this.#forget(this.#turnCounts.oldestKey ?? sweep);
+    return sweep;
+  }
+
+  #forget(sweep: Sweep): void {
+    this.#turnCount -= this.#turnCounts.get(sweep) ?? 0;
+    this.#turnCounts.delete(sweep);
+    this.#sweeps.delete(sweep);
+  }
+}
