@@ -18,6 +18,7 @@ export const WAIT_MS_MAX = 300_000;
 const STEADY_FLAGS = [
   "--memory-limit=2GiB",
   "--mirror=off",
+  "--failover-timeout-ms=300000",
   "--wal-upload-interval-ms=0",
   "--scrub-interval-sec=0",
   "--sse-max-duration-sec=600",
@@ -77,10 +78,10 @@ export class GrowthNode implements AsyncDisposable {
     if (status !== 0) throw new Error(`the node stopped with status ${status}: ${this.#server.logTail()}`);
   }
 
-  /** Uploads what is in the WAL, and empties the caches. */
-  async restart(): Promise<void> {
+  /** Uploads what is in the WAL, and empties the caches. The flags apply until the next restart. */
+  async restart(flags: readonly string[] = []): Promise<void> {
     await this.stop();
-    this.#server = this.#launch();
+    this.#server = this.#launch(flags);
     await this.#untilReady();
   }
 
@@ -136,14 +137,14 @@ export class GrowthNode implements AsyncDisposable {
     return sum(rows.map(({ payload }) => decodeBatch(payload, "a row of the command log").commands.length));
   }
 
-  #launch(): ChildServer {
+  #launch(flags: readonly string[] = []): ChildServer {
     const { pico, durableStreams, admin, kafka } = this.addresses;
     const listeners = ["--listen", pico, "--ds-listen", durableStreams, "--admin-listen", admin, "--kafka-listen", kafka];
     // In the bucket, the WAL's PUTs would depend on timing, and outnumber all others.
     const storage = ["--data-dir", this.#directory, "--storage", this.bucket.uri, "--wal", `1@file://${join(this.#directory, "wal")}`];
     const auth = this.#token === undefined ? [] : ["--auth", "required", "--auth-bootstrap-token", this.#token];
     const environment = { ...cleanEnvironment(), ...CloudBucket.environment, BUN_OPTIONS: "--preload ./heap-probe.ts" };
-    const command = [...this.program, "serve", ...STEADY_FLAGS, ...this.flags, ...listeners, ...storage, ...auth, "--log-level", "warn"];
+    const command = [...this.program, "serve", ...STEADY_FLAGS, ...this.flags, ...flags, ...listeners, ...storage, ...auth, "--log-level", "warn"];
     return new ChildServer(command, { environment, workingDirectory: import.meta.dir });
   }
 

@@ -5,7 +5,7 @@
  *   bun bench/growth/run.ts [ROW...] [--sizes N,N] [--idle SECONDS] [--flags="..."] [--checkout DIRECTORY] [--source] [--json FILE]
  *
  * ROW selects the rows whose names start with that text. `--checkout` measures the `dist/pico` and the client of another checkout.
- * Each figure is from a single run, so repeat one that stands out.
+ * The rows of formats run only if selected, with `records KiB`. Each figure is from a single run, so repeat one that stands out.
  */
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -13,7 +13,7 @@ import { MIB } from "../../src/lib/units.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { renderTable } from "../lib/report.ts";
 import { COUNT_NAMES, COUNT_TITLES, type Row } from "./row.ts";
-import { ROWS } from "./table.ts";
+import { ALL_ROWS, ROWS } from "./table.ts";
 import { type Cost, type Product, Trial } from "./trial.ts";
 
 const FACTORS = [1, 10, 100];
@@ -61,8 +61,8 @@ for (const row of rows) {
 }
 
 function findRows(prefix: string): readonly Row[] {
-  const found = ROWS.filter(({ name }) => name.startsWith(prefix));
-  if (found.length === 0) throw new Error(`no row starts with "${prefix}"; the rows are:\n${ROWS.map(({ name }) => name).join("\n")}`);
+  const found = ALL_ROWS.filter(({ name }) => name.startsWith(prefix));
+  if (found.length === 0) throw new Error(`no row starts with "${prefix}"; the rows are:\n${ALL_ROWS.map(({ name }) => name).join("\n")}`);
   return found;
 }
 

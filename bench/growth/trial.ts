@@ -113,10 +113,12 @@ export class Trial {
   async #measureIdle(): Promise<IdleCost> {
     const countRequests = (): Promise<number> => this.node.counts().then(({ requests, puts, gets }) => requests + puts + gets);
     const requestsBefore = await countRequests();
+    const startedMs = performance.now();
+    const elapsedSeconds = (): number => (performance.now() - startedMs) / 1000;
     const cpuSeconds = startCpuMeter(this.node.pid);
     await Bun.sleep(this.idleSeconds * 1000);
-    const coreShare = cpuSeconds() / this.idleSeconds;
-    return { coreShare, requestsPerSecond: ((await countRequests()) - requestsBefore) / this.idleSeconds };
+    const coreShare = cpuSeconds() / elapsedSeconds();
+    return { coreShare, requestsPerSecond: ((await countRequests()) - requestsBefore) / elapsedSeconds() };
   }
 
   async #endLoops(): Promise<void> {

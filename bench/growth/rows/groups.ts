@@ -1,5 +1,4 @@
 /** The rows of consumer groups and subscriptions. */
-import { fetchJson } from "../../lib/local-cluster.ts";
 import { claim, finish } from "../../lib/wakes.ts";
 import { jsonRequest } from "../../topics/requests.ts";
 import type { Row } from "../row.ts";
@@ -24,18 +23,19 @@ export const GROUP_ROWS: readonly Row[] = [
   {
     name: "group members: records",
     unit: "record",
-    size: 4,
+    size: 2,
     measuresIdle: true,
     async run(trial, members) {
       const topic = await createTopic(trial, Math.max(members, 64));
       const deliveries = await startMembers(trial, members);
-      await trial.measure(() => deliveries.inRounds(200, 1, (key) => topic.append(keyedRecord(key))));
+      await trial.measure(() => deliveries.inRounds(50, 1, (key) => topic.append(keyedRecord(key))));
     },
+    check: { size: 16, limits: { walBytes: 1000, commands: 0.5, streams: 0 } },
   },
   {
     name: "group members: rebalances",
     unit: "member that joins and leaves",
-    size: 4,
+    size: 2,
     async run(trial, members) {
       await createTopic(trial, members + 1);
       await startMembers(trial, members);
@@ -57,6 +57,7 @@ export const GROUP_ROWS: readonly Row[] = [
       const catchUp = (index: number) => Array.fromAsync(client.group(`group-${scatter(index, groups)}`).consume([TOPIC], { live: "off" }));
       await trial.measure(() => inParallel(50, catchUp));
     },
+    check: { size: 300, limits: { requests: 12, gets: 1, walBytes: 2000, commands: 4, streams: 0 } },
   },
   {
     name: "subscriptions",
@@ -68,8 +69,9 @@ export const GROUP_ROWS: readonly Row[] = [
       await inParallel(tenants, (tenant) => subscribe(trial, tenant));
       await trial.node.restart();
       await trial.until("all are loaded", async () => (await trial.node.metrics()).value("pico_subscriptions") === tenants);
-      await trial.measure(() => inTurn(100, (index) => wakeWorker(trial, scatter(index, tenants), index)));
+      await trial.measure(() => inTurn(25, (index) => wakeWorker(trial, scatter(index, tenants), index)));
     },
+    check: { size: 100, limits: { requests: 8, walBytes: 3000, commands: 3, streams: 1 } },
   },
 ];
 
@@ -97,7 +99,12 @@ function subscriptionUrl({ node }: Trial, tenant: number): string {
 
 async function subscribe(trial: Trial, tenant: number): Promise<void> {
   const settings = { type: "pull-wake", pattern: `tenants/${tenant}/*`, wake_stream: "wakes", lease_ttl_ms: 600_000 };
-  await fetchJson(subscriptionUrl(trial, tenant), jsonRequest("PUT", settings));
+  await trial.until("the subscription is created", async () => {
+    const response = await fetch(subscriptionUrl(trial, tenant), jsonRequest("PUT", settings));
+    const text = await response.text();
+    if (!response.ok && response.status !== 503) throw new Error(`a subscription was rejected with ${response.status}: ${text}`);
+    return response.ok;
+  });
 }
 
 /** Writes to a new stream of the tenant, and handles the wake, which is record `index` of the wake stream. */

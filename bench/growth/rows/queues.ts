@@ -9,6 +9,7 @@ import { awaitQuietBucket, Deliveries, inBatches, inParallel, inTurn, keyedRecor
 const DAY_MS = 86_400_000;
 /** No lease expires, however slow the machine is. */
 const LEASE_MS = 3_600_000;
+const ORDERED_JOBS = 10_000;
 const DUE_JOBS = 300;
 
 export const QUEUE_ROWS: readonly Row[] = [
@@ -18,6 +19,7 @@ export const QUEUE_ROWS: readonly Row[] = [
     size: 2,
     measuresIdle: true,
     run: (trial, queues) => measureWorkers(trial, [queueNames(queues)]),
+    check: { size: 50, limits: { requests: 8 }, offBecause: "a worker asks each of its queues in a request of its own" },
   },
   {
     name: "queues with a worker each",
@@ -32,7 +34,7 @@ export const QUEUE_ROWS: readonly Row[] = [
   {
     name: "schedules",
     unit: "schedule set and job run",
-    size: 100,
+    size: 50,
     measuresIdle: true,
     async run(trial, schedules) {
       const queue = await createQueue(trial);
@@ -43,32 +45,34 @@ export const QUEUE_ROWS: readonly Row[] = [
       await inParallel(schedules, (user) => schedule(user, 9));
       await trial.node.restart();
       await queue.describe();
-      await trial.measure(() => inTurn(100, (user) => schedule(user, 10).then(() => runJob(queue, user))));
+      await trial.measure(() => inTurn(50, (user) => schedule(user, 10).then(() => runJob(queue, user))));
     },
+    check: { size: 200, limits: { requests: 5, walBytes: 2500, commands: 1, streams: 0 } },
   },
   {
     name: "keys: ordered queue",
     unit: "job",
-    size: 200,
+    size: 100,
     async run(trial, keys) {
       const queue = await createQueue(trial, { ordered: true });
       // Each key's jobs are adjacent, as when a customer submits many at once.
-      const jobOf = (index: number) => keyedRecord(Math.floor((index * keys) / 20_000));
-      await inBatches(20_000, (indexes) => trial.client.stream("/jobs").append(indexes.map(jobOf)));
+      const jobOf = (index: number) => keyedRecord(Math.floor((index * keys) / ORDERED_JOBS));
+      await inBatches(ORDERED_JOBS, (indexes) => trial.client.stream("/jobs").append(indexes.map(jobOf)));
       await trial.node.restart();
-      await trial.measure(() => finishJobs(queue, 20_000));
+      await trial.measure(() => finishJobs(queue, ORDERED_JOBS));
     },
+    check: { size: 1000, limits: { fetchedBytes: 400, walBytes: 200, streams: 0 } },
   },
   {
     name: "jobs of a busy key",
     unit: "job of another key",
-    size: 3000,
+    size: 1000,
     async run(trial, jobs) {
       const queue = await createQueue(trial, { ordered: true });
       await inBatches(jobs, (indexes) => trial.client.stream("/jobs").append(indexes.map(() => ({ key: "busy", body: "job" }))));
       await queue.receive({ waitMs: 30_000 });
       await trial.node.restart();
-      await trial.measure(() => inTurn(100, (index) => runJob(queue, index)));
+      await trial.measure(() => inTurn(50, (index) => runJob(queue, index)));
     },
   },
   {
@@ -89,6 +93,7 @@ export const QUEUE_ROWS: readonly Row[] = [
         return DUE_JOBS;
       });
     },
+    check: { size: 6000, limits: { fetchedBytes: 30_000, writtenBytes: 1000, streams: 0 } },
   },
   {
     name: "finished jobs behind a delayed one",
@@ -115,8 +120,9 @@ export const QUEUE_ROWS: readonly Row[] = [
       await queue.work(() => "done", { concurrency: 100, untilEmpty: true });
       await trial.node.restart();
       trial.inBackground((signal) => queue.work(() => "done", { signal }));
-      await trial.measure(() => inTurn(100, async (index) => queue.job(await send(index)).result()));
+      await trial.measure(() => inTurn(50, async (index) => queue.job(await send(index)).result()));
     },
+    check: { size: 200, limits: { commands: 0.5, streams: 0.1 }, offBecause: "each result is a stream of its own" },
   },
 ];
 

@@ -38,14 +38,14 @@ const JSON_BATCH: Format = {
 };
 const JSON_ARRAY: Format = { protocol: "durableStreams", streamType: "application/json", encode: (records) => JSON.stringify(records) };
 
-export const REQUEST_ROWS: readonly Row[] = [
+export const CONNECTION_ROWS: readonly Row[] = [
   {
     name: "connections",
     unit: "append",
     size: 6,
     async run(trial, connections) {
       const append = (index: number) => post(trial, BYTES, RECORD, `/connection-${index}`);
-      const appendsEach = Math.ceil(6000 / connections);
+      const appendsEach = Math.ceil(3000 / connections);
       const load = () => Promise.all(range(connections).map((index) => inTurn(appendsEach, () => append(index))));
       await inParallel(connections, (index) => trial.client.stream(`/connection-${index}`).create());
       await load();
@@ -54,7 +54,9 @@ export const REQUEST_ROWS: readonly Row[] = [
   },
   fanOut("full speed", {}),
   fanOut("100 ms apart", { pauseMs: 100 }),
+];
 
+export const FORMAT_ROWS: readonly Row[] = [
   batches("binary", BINARY_BATCH),
   batches("JSON", JSON_BATCH),
   batches("Durable Streams", JSON_ARRAY),

@@ -23,6 +23,7 @@ export const STREAM_ROWS: readonly Row[] = [
       };
       await trial.measure(() => inParallel(200, resume));
     },
+    check: { size: 600, limits: { requests: 2, gets: 0.5, writtenBytes: 300, commands: 2, streams: 0 } },
   },
   {
     name: "tables",
@@ -40,6 +41,7 @@ export const STREAM_ROWS: readonly Row[] = [
       await trial.node.restart();
       await trial.measure(() => inTurn(6, (index) => commit(index % 2)));
     },
+    check: { size: 20, limits: { puts: 10, writtenBytes: 25_000, streams: 0 } },
   },
   {
     name: "tokens",
@@ -51,8 +53,9 @@ export const STREAM_ROWS: readonly Row[] = [
       const rootToken = await trial.node.restartWithAuth();
       await inParallel(tokens, (index) => issueAndUseToken(trial, rootToken, `old-${index}`));
       await trial.node.restart();
-      await trial.measure(() => inTurn(200, (index) => issueAndUseToken(trial, rootToken, `new-${index}`)));
+      await trial.measure(() => inTurn(50, (index) => issueAndUseToken(trial, rootToken, `new-${index}`)));
     },
+    check: { size: 200, limits: { requests: 2, walBytes: 400, commands: 2, streams: 0 } },
   },
   {
     name: "keys: compacted stream",

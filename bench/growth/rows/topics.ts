@@ -1,44 +1,44 @@
 /** The rows of a topic's partitions, producers and readers. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { Kafka, logLevel, Partitioners, type Producer } from "kafkajs";
-import type { PicoTopic } from "../../../src/client/index.ts";
 import { WAIT_MS_MAX } from "../node.ts";
 import type { Row } from "../row.ts";
 import type { Trial } from "../trial.ts";
 import { createTopic, Deliveries, inBatches, inTurn, keyedRecord, range, TOPIC } from "../work.ts";
 
-const BACKLOG_RECORDS = 40_000;
-/** The backlog outgrows the cache of a node with 512 MiB. It is uploaded in one piece, so that no merge reads it as well. */
-const COLD_FLAGS = ["--memory-limit=2GiB", "--block-cache-size=25165824", "--wal-upload-threshold=67108864"];
+const BACKLOG_RECORDS = 20_000;
 
 export const TOPIC_ROWS: readonly Row[] = [
   {
     name: "partitions: cold read",
     unit: "record of 1,000 B",
     size: 10,
-    flags: COLD_FLAGS,
     async run(trial, partitions) {
-      const topic = await createColdBacklog(trial, partitions);
-      await trial.measure(() => readBacklog(topic.records({ live: "off" }), () => 1));
+      await createColdBacklog(trial, partitions, BACKLOG_RECORDS);
+      // These are the pages that `topic.records()` reads.
+      await trial.measure(() => readBacklog(trial.client.topic(TOPIC).follow({ live: "off" }), BACKLOG_RECORDS));
     },
+    check: { size: 300, limits: { fetchedBytes: 1500, gets: 0.05, commands: 0.03 } },
   },
   {
     name: "partitions: cold group",
     unit: "record of 1,000 B",
     size: 10,
-    flags: COLD_FLAGS,
     async run(trial, partitions) {
-      await createColdBacklog(trial, partitions);
+      // A group reads each partition by itself, so it can only fetch too much if a partition has several blocks.
+      const records = Math.max(BACKLOG_RECORDS, 200 * partitions);
+      await createColdBacklog(trial, partitions, records);
       const group = trial.client.group("billing");
-      await trial.measure(() => readBacklog(group.consume([TOPIC], { live: "off" }), ({ records }) => records.length));
+      await trial.measure(() => readBacklog(group.consume([TOPIC], { live: "off", sessionTimeoutMs: WAIT_MS_MAX }), records));
     },
+    check: { size: 100, limits: { fetchedBytes: 1500, gets: 0.05, commands: 0.01 } },
   },
   {
     name: "partitions: live reader",
     unit: "delivery",
     size: 10,
     measuresIdle: true,
-    run: (trial, partitions) => measureLiveReaders(trial, { partitions, readers: 1, records: 200, live: "long-poll" }),
+    run: (trial, partitions) => measureLiveReaders(trial, { partitions, readers: 1, records: 50, live: "long-poll" }),
   },
   {
     name: "segments",
@@ -50,9 +50,10 @@ export const TOPIC_ROWS: readonly Row[] = [
       const producer = topic.producer({ id: "web" });
       const sendBurst = () => Promise.all(range(200).map((key) => producer.append(keyedRecord(key))));
       await sendBurst();
-      await trial.measure(async () => 200 * (await inTurn(50, sendBurst)));
+      await trial.measure(async () => 200 * (await inTurn(25, sendBurst)));
       await producer.close();
     },
+    check: { size: 16, limits: { requests: 0.015, writtenBytes: 200, walBytes: 200 } },
   },
   {
     name: "producers: HTTP",
@@ -65,8 +66,9 @@ export const TOPIC_ROWS: readonly Row[] = [
       const send = (id: string, seq: number) => topic.append(records(), { producer: { id, epoch: 1, seq }, partitions: 200 });
       await inTurn(producers - 1, () => send(randomUUID(), 0));
       await trial.node.restart();
-      await trial.measure(async () => 400 * (await inTurn(50, (seq) => send("busy", seq))));
+      await trial.measure(async () => 400 * (await inTurn(25, (seq) => send("busy", seq))));
     },
+    check: { size: 100, flags: ["--wal-upload-threshold=786432"], limits: { writtenBytes: 300, walBytes: 300 } },
   },
   {
     name: "producers: Kafka",
@@ -85,27 +87,28 @@ export const TOPIC_ROWS: readonly Row[] = [
     unit: "delivery",
     size: 10,
     measuresIdle: true,
-    run: (trial, readers) => measureLiveReaders(trial, { partitions: 256, readers, records: 20, live: "sse" }),
+    run: (trial, readers) => measureLiveReaders(trial, { partitions: 256, readers, records: 10, live: "sse" }),
+    check: { size: 100, limits: { requests: 0.5, pages: 0.2, gets: 0 } },
   },
   {
     name: "live readers: topic, long polls",
     unit: "delivery",
     size: 10,
-    run: (trial, readers) => measureLiveReaders(trial, { partitions: 256, readers, records: 10, live: "long-poll" }),
+    run: (trial, readers) => measureLiveReaders(trial, { partitions: 256, readers, records: 5, live: "long-poll" }),
   },
 ];
 
-async function createColdBacklog(trial: Trial, partitions: number): Promise<PicoTopic> {
+/** The node restarts with so little memory that the backlog outgrows its cache. */
+async function createColdBacklog(trial: Trial, partitions: number, records: number): Promise<void> {
   const topic = await createTopic(trial, partitions);
-  await inBatches(BACKLOG_RECORDS, (keys) => topic.append(keys.map((key) => keyedRecord(key, 1000))));
-  await trial.node.restart();
-  return topic;
+  await inBatches(records, (keys) => topic.append(keys.map((key) => keyedRecord(key, 1000))));
+  await trial.node.restart(["--memory-limit=256MiB"]);
 }
 
-async function readBacklog<Item>(items: AsyncIterable<Item>, countRecords: (item: Item) => number): Promise<number> {
+async function readBacklog(pages: AsyncIterable<{ readonly records: readonly unknown[] }>, expected: number): Promise<number> {
   let count = 0;
-  for await (const item of items) count += countRecords(item);
-  if (count !== BACKLOG_RECORDS) throw new Error(`read ${count} records instead of ${BACKLOG_RECORDS}`);
+  for await (const { records } of pages) count += records.length;
+  if (count !== expected) throw new Error(`read ${count} records instead of ${expected}`);
   return count;
 }
 
