@@ -1,7 +1,7 @@
 /**
- * Measures what queues cost at two sizes, in CPU time, memory and requests to a stand-in for a cloud bucket.
+ * Measures queues on a stand-in for a cloud bucket: thousands that all get a job, and one whose node is flooded with appends.
  *
- *   bun bench/queues/scale.ts [delays] [restart] [many] [held] [key] [flood] [--size N] [--checkout DIR] [--source]
+ *   bun bench/queues/scale.ts [many] [flood] [--size N] [--checkout DIR] [--source]
  */
 import { randomBytes } from "node:crypto";
 import { Agent, request } from "node:http";
@@ -11,13 +11,11 @@ import { parseArgs } from "node:util";
 import { PicoClient } from "../../src/client/index.ts";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
 import { MIB } from "../../src/lib/units.ts";
-import { MESSAGE_HEADERS } from "../../src/wire/queue-settings.ts";
 import { BucketNode } from "../bucket/bucket-node.ts";
 import { memoryBytesOf } from "../lib/process-stats.ts";
 
-const BATCH = 500;
-const MONTH_MS = 29 * 86_400_000;
 const PHASE_MS = 20_000;
+const FLOOD_JOBS = 2000;
 const FLOOD_MS = 100_000;
 
 interface Case {
@@ -26,11 +24,7 @@ interface Case {
 }
 
 const CASES: Readonly<Record<string, Case>> = {
-  delays: { sizes: [30_000, 300_000], run: scatteredDelays },
-  restart: { sizes: [30_000, 300_000], run: (node, size) => scatteredDelays(node, size, true) },
   many: { sizes: [500, 5000], run: manyQueues },
-  held: { sizes: [20_000, 200_000], run: heldBytes },
-  key: { sizes: [100_000, 1_001_000], run: busyKey },
   // The size is the bucket's MiB/s per request.
   flood: { sizes: [1, 4], run: flood },
 };
@@ -65,39 +59,6 @@ async function measure({ bucket, server }: BucketNode, work: () => Promise<strin
     `${after.gets - before.gets} GETs of ${((after.readBytes - before.readBytes) / MIB).toFixed(0)} MiB`,
   ];
   console.log(`  ${costs.join(", ")}: ${result}`);
-}
-
-async function createQueue(node: BucketNode, ordered = false) {
-  const client = new PicoClient({ url: node.picoUrl });
-  const [queue, stream] = [client.queue("jobs"), client.stream("/jobs")];
-  await queue.create({ ordered });
-  const send = async (count: number, jobOf: (index: number) => ReturnType<typeof jobDueAt> | { key: string; body: string }) => {
-    const starts = Array.from({ length: count / BATCH }, (_, batch) => batch * BATCH);
-    await mapConcurrently(starts, 16, (start) => stream.append(Array.from({ length: BATCH }, (_, at) => jobOf(start + at))));
-  };
-  const finish = async (count: number) => {
-    for (let left = count; left > 0; ) {
-      const messages = await queue.receive({ max: 1000, waitMs: 10_000 });
-      await queue.settle({ ack: messages.map(({ receipt }) => receipt) });
-      left -= messages.length;
-    }
-  };
-  return { client, queue, stream, send, finish };
-}
-
-function jobDueAt(dueAtMs: number) {
-  return { body: randomBytes(1000), headers: [{ name: MESSAGE_HEADERS.deliverAt, value: String(Math.round(dueAtMs)) }] };
-}
-
-/** One job in a hundred falls due, in random order. */
-async function scatteredDelays(node: BucketNode, count: number, restarts = false): Promise<void> {
-  const { queue, send, finish } = await createQueue(node);
-  const startMs = Date.now() + PHASE_MS + count / 5;
-  await send(count, (index) => jobDueAt(startMs + (index % 100 === 0 ? Math.random() * PHASE_MS : MONTH_MS)));
-  while ((await queue.describe()).delayed < count * 0.99) await Bun.sleep(100);
-  if (restarts) await node.restart();
-  await Bun.sleep(Math.max(0, startMs - Date.now()));
-  await measure(node, () => finish(count / 100).then(() => `${count / 100} due jobs`));
 }
 
 /** Each queue has a worker with a long poll. It is idle at first, and then gets one job. */
@@ -139,33 +100,11 @@ async function manyQueues(node: BucketNode, count: number): Promise<void> {
   agent.destroy();
 }
 
-async function heldBytes(node: BucketNode, count: number): Promise<void> {
-  const { queue, stream, send, finish } = await createQueue(node);
-  await stream.append([jobDueAt(Date.now() + MONTH_MS)]);
-  await send(count, () => jobDueAt(Date.now()));
-  await finish(count);
-  await measure(node, async () => `held: ${JSON.stringify((await queue.describe()).held)}`);
-}
-
-/** One job of another key follows the backlog of a key whose first job is leased. */
-async function busyKey(node: BucketNode, count: number): Promise<void> {
-  const { queue, stream, send } = await createQueue(node, true);
-  await send(count, () => ({ key: "busy", body: "job" }));
-  await stream.append([{ key: "other", body: "job" }]);
-  await queue.receive({ max: 1, leaseMs: 600_000 });
-  await measure(node, async () => {
-    while ((await queue.receive({ max: 1, waitMs: 1000 })).length === 0) {
-      const { stalled } = await queue.describe();
-      if (stalled !== null) return `stalled: ${stalled}`;
-    }
-    return "the other key was served";
-  });
-}
-
 /** Many clients append faster than the bucket takes uploads, while a worker receives one job after another. */
 async function flood(node: BucketNode): Promise<void> {
-  const { client, send } = await createQueue(node);
-  await send(4 * BATCH, () => jobDueAt(Date.now()));
+  const client = new PicoClient({ url: node.picoUrl });
+  await client.queue("jobs").create();
+  await client.stream("/jobs").append(Array.from({ length: FLOOD_JOBS }, () => ({ body: randomBytes(1000) })));
   await client.stream("/flood").create();
   const endMs = performance.now() + FLOOD_MS;
   const repeat = async (path: string, body: string | Uint8Array<ArrayBuffer>, clients: number): Promise<string> => {
