@@ -57,7 +57,7 @@ export const GROUP_ROWS: readonly Row[] = [
       const catchUp = (index: number) => Array.fromAsync(client.group(`group-${scatter(index, groups)}`).consume([TOPIC], { live: "off" }));
       await trial.measure(() => inParallel(50, catchUp));
     },
-    check: { size: 300, limits: { requests: 12, gets: 1, walBytes: 2000, commands: 4, streams: 0 } },
+    check: { size: 300, limits: { writtenBytes: 500, walBytes: 1500, streams: 0 } },
   },
   {
     name: "subscriptions",

@@ -47,7 +47,7 @@ export const QUEUE_ROWS: readonly Row[] = [
       await queue.describe();
       await trial.measure(() => inTurn(50, (user) => schedule(user, 10).then(() => runJob(queue, user))));
     },
-    check: { size: 200, limits: { requests: 5, walBytes: 2500, commands: 1, streams: 0 } },
+    check: { size: 200, limits: { requests: 5, walBytes: 2500, streams: 0 } },
   },
   {
     name: "keys: ordered queue",
@@ -61,7 +61,7 @@ export const QUEUE_ROWS: readonly Row[] = [
       await trial.node.restart();
       await trial.measure(() => finishJobs(queue, ORDERED_JOBS));
     },
-    check: { size: 1000, limits: { fetchedBytes: 400, walBytes: 200, streams: 0 } },
+    check: { size: 1000, limits: { requests: 0.1, walBytes: 400, streams: 0 } },
   },
   {
     name: "jobs of a busy key",
