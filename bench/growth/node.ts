@@ -144,7 +144,18 @@ export class GrowthNode implements AsyncDisposable {
     const storage = ["--data-dir", this.#directory, "--storage", this.bucket.uri, "--wal", `1@file://${join(this.#directory, "wal")}`];
     const auth = this.#token === undefined ? [] : ["--auth", "required", "--auth-bootstrap-token", this.#token];
     const environment = { ...cleanEnvironment(), ...CloudBucket.environment, BUN_OPTIONS: "--preload ./heap-probe.ts" };
-    const command = [...this.program, "serve", ...STEADY_FLAGS, ...this.flags, ...flags, ...listeners, ...storage, ...auth, "--log-level", "warn"];
+    const command = [
+      ...this.program,
+      "serve",
+      ...STEADY_FLAGS,
+      ...this.flags,
+      ...flags,
+      ...listeners,
+      ...storage,
+      ...auth,
+      "--log-level",
+      "warn",
+    ];
     return new ChildServer(command, { environment, workingDirectory: import.meta.dir });
   }
 

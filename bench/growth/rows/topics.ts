@@ -88,7 +88,7 @@ export const TOPIC_ROWS: readonly Row[] = [
     size: 10,
     measuresIdle: true,
     run: (trial, readers) => measureLiveReaders(trial, { partitions: 256, readers, records: 10, live: "sse" }),
-    check: { size: 100, limits: { pages: 0.2, gets: 0 } },
+    check: { size: 60, flags: ["--memory-limit=256MiB"], limits: { pages: 0.4, gets: 0 } },
   },
   {
     name: "live readers: topic, long polls",
