@@ -27,6 +27,7 @@ const COMMANDS: Partial<Record<Feature | number, Command>> = {
   11: { type: "enable_version_11" },
   12: { type: "enable_version_12" },
   13: { type: "enable_version_13" },
+  14: { type: "enable_version_14" },
 };
 
 /** Each node's proposals in flight, so that a thousand requests during a database outage add one command to its queue. */

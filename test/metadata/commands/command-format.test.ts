@@ -229,6 +229,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_version_11" }, "c0"],
   [{ type: "enable_version_12" }, "c2"],
   [{ type: "enable_version_13" }, "c3"],
+  [{ type: "enable_version_14" }, "c4"],
   [{ type: "acquire_expired_stream", streamId: 7 }, "c107"],
   [{ type: "end_final_export", streamId: 7, isAbandoned: true }, "dc0701"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],

@@ -42,6 +42,7 @@ describe.each<Feature>([
   "version11",
   "version12",
   "version13",
+  "version14",
 ])("%s", (feature) => {
   test("stays off while an older node is live", async () => {
     const { metadata, registerOlderNode } = await start(feature);

@@ -7,10 +7,12 @@
  *   duplicate until ownership is verified, and a declined entry reports no state of its stream.
  * - Once the first entry is decided, nothing may fail the request: its sender would take that to mean that nothing was stored.
  */
+
 import type { NewRecords } from "../../../engine/records/packed-records.ts";
 import { InvariantError } from "../../../lib/assert.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody } from "../../../lib/async/work-queue.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { toRejection } from "../../../wire/error-table.ts";
@@ -94,7 +96,8 @@ export class SharedAppend {
     if (route.kind === "here") return null;
     if (route.kind === "unavailable") return DECLINED;
     // An older node may lack this route.
-    return this.sender.mayBeRedirected && route.olderVersion === undefined ? { declined: true, owner: route.address } : LASTING;
+    const canOwnerShare = route.olderVersion === undefined || supports({ commandVersion: route.olderVersion }, "sharedAppends");
+    return this.sender.mayBeRedirected && canOwnerShare ? { declined: true, owner: route.address } : LASTING;
   }
 
   /** The entry has been counted against its token. The callbacks must not capture the records, which take far more memory than the body. */

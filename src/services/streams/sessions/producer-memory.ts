@@ -16,7 +16,7 @@ import { unavailable } from "../../../lib/errors.ts";
 import type { LogFields, Logger } from "../../../lib/telemetry/log.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { AppendRequest } from "../stream-service.ts";
-import type { StreamSession } from "./session.ts";
+import type { ProducerAccount, StreamSession } from "./session.ts";
 
 /** A stream with fewer producers always takes another, so that one crowded topic does not block the node's other streams. */
 const MANY_PRODUCERS = 100;
@@ -35,7 +35,7 @@ export function hasManyProducers({ tail }: StreamSession): boolean {
   return tail.producerSlots >= MANY_PRODUCERS;
 }
 
-export class ProducerMemory {
+export class ProducerMemory implements ProducerAccount {
   /** The sessions that have producers, oldest first, with their part of `#bytes`. */
   readonly #sessions = new Map<StreamSession, number>();
   #bytes = 0;

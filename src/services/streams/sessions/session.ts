@@ -32,7 +32,6 @@ import { appendPurposeOf } from "./append-purpose.ts";
 import { placeRuns } from "./copy-rule.ts";
 import { deadlineAfter } from "./expiry.ts";
 import { checkPayloads } from "./payload-rule.ts";
-import type { ProducerMemory } from "./producer-memory.ts";
 import type { AppendState } from "./producer-rule.ts";
 import { SessionReader } from "./session-reader.ts";
 import { checkSequenceUnused, decideTransaction } from "./transaction-rule.ts";
@@ -50,6 +49,12 @@ export interface SessionEvents {
   waitEnded(session: StreamSession): void;
   /** An append became durable. */
   appended(session: StreamSession): void;
+}
+
+/** What a session needs of the node's `ProducerMemory`. */
+export interface ProducerAccount {
+  checkAppend(session: StreamSession, request: AppendRequest, nowMs: number): void;
+  update(session: StreamSession): void;
 }
 
 /** Shared by all sessions that have no waiting requests. */
@@ -80,7 +85,7 @@ export class StreamSession implements AppendState {
     /** Holds back responses until ownership is verified. */
     private readonly gate: OwnershipGate,
     private readonly events: SessionEvents,
-    private readonly producerMemory: ProducerMemory,
+    private readonly producerMemory: ProducerAccount,
   ) {
     this.mimeType = mimeOf(entry.settings.contentType);
     this.#isDurablyClosed = tail.isClosed || this.isSealed;

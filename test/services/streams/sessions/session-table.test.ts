@@ -2,8 +2,6 @@ import { describe, expect, spyOn, test } from "bun:test";
 import type { RegistrationName } from "../../../../src/domain/identity/registration.ts";
 import { PRODUCERS_MAX, PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
-import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
-import { collectedLog } from "../../../support/node-logs.ts";
 import { PRODUCER_MEMORY_BYTES, TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import type { TailState } from "../../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
@@ -11,6 +9,7 @@ import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-stor
 import { PicoError } from "../../../../src/lib/errors.ts";
 import type { Command, ForkOrigin } from "../../../../src/metadata/commands/command.ts";
 import { OPEN_GATE } from "../../../../src/services/streams/ownership-gate.ts";
+import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
 import type { StreamSession } from "../../../../src/services/streams/sessions/session.ts";
 import {
   initialTailState,
@@ -21,6 +20,7 @@ import {
 import { codeOf } from "../../../support/code-of.ts";
 import { gate } from "../../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";
+import { collectedLog } from "../../../support/node-logs.ts";
 import { record, TestNode, type TestNodeOptions } from "../../../support/test-node.ts";
 
 const FIXTURE_SESSIONS_MAX = 300;
