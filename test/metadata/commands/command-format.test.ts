@@ -339,6 +339,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [192],
     [193, 194, 200, 201, 202, 210, 211, 212],
     [124, 195, 220],
+    [196],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;
