@@ -104,7 +104,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its memory for remembered producers."
-          remedy: At the limit it rejects new producers. Give the node more memory, add nodes, or use fewer producers that live longer.
+          remedy: Above the limit it forgets idle producers. Give the node more memory, add nodes, or use fewer producers that live longer.
           runbook: docs/operate/recovery/alerts.md#picomanyproducers
 
       - alert: PicoCertificateExpiring

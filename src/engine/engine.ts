@@ -386,7 +386,7 @@ export class Engine {
   }
 
   /**
-   * Writes one append after `tail` and advances `tail`. The upload reads `tail` too, so nothing else may change it.
+   * Writes one append after `tail` and advances `tail`. The upload reads `tail` too, so nothing else may advance it.
    *
    * `completion` is called with null once the append is durable, or with an error if it never will be. While the WAL is
    * stalled it may also be called earlier with a `durability` error, to bound the client's wait; the outcome is then

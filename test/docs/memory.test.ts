@@ -13,8 +13,7 @@ const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
   "the cache of recent records": "logCacheBytes",
   "the cache of data objects": "blockCacheBytes",
   "an exported file": "fileBytes",
-  "[producers](#producers), before the node saves memory": "producerCacheBytes",
-  "producers, at most": "producersBytesMax",
+  "remembered [producers](#producers)": "producersBytesMax",
 };
 
 const COUNTS: typeof ROWS = {

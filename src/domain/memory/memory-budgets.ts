@@ -86,8 +86,6 @@ const SIZES = {
   compactionKeys: count(125_000, 300_000, 1_250_000),
   /** Above this many open streams, opening one drops others that are briefly idle. */
   sessions: count(10_000, 20_000, 50_000),
-  /** Above this much for the producers of open streams, the streams that are briefly idle are dropped. */
-  producerCacheBytes: mebibytes(48, 96, 336),
   /** A takeover reads this much of a WAL at a time, and keeps as much again for the replay. */
   takeoverBytes: mebibytes(8, 16, 64),
   /** The part of a recovered WAL that is uploaded together, on top of the node's own backlog. */
@@ -121,7 +119,7 @@ const SIZES = {
 export interface MemoryBudgets extends Readonly<Record<keyof typeof SIZES, number>> {
   /** The memory that the budgets are for, or null if it is ample. */
   readonly scarceBytes: number | null;
-  /** At this much for the producers of open streams, new ones are rejected. It keeps growing with the memory, so that there is a remedy. */
+  /** The producers that the open streams remember. Unlike the other budgets, it keeps growing with the memory, so that there is a remedy. */
   readonly producersBytesMax: number;
 }
 

@@ -91,11 +91,11 @@ export class Backlog {
   }
 
   /**
-   * Adds a large tail state in `segment`, whose producers take `producerBytes` of memory. Beyond the limit for producers, it counts like
+   * Adds a large tail state in `segment`, whose producers take `producerBytes` of memory. At twice the budget for producers, it counts like
    * any other bytes, because only an upload lets the node drop streams from its memory.
    */
   addState(segment: CachedSegment, stateBytes: number, producerBytes: number): void {
-    if (this.#uncutProducerBytes >= this.producersBytesMax) {
+    if (this.#uncutProducerBytes >= 2 * this.producersBytesMax) {
       this.add(stateBytes, stateBytes);
       return;
     }

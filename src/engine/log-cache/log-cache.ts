@@ -199,7 +199,7 @@ export class LogCache {
 
   /**
    * Adds the next entry of the newest segment, which is in `interval`, and applies its `change` to `tail`. `batchStart` (null without records) and
-   * `end` count from the start of the segment. The cache keeps `tail` until the upload, so nothing else may change it.
+   * `end` count from the start of the segment. The cache keeps `tail` until the upload, so nothing else may advance it.
    */
   addEntry(interval: WalInterval, log: StreamLog, tail: TailFold, change: TailChange, batchStart: number | null, end: number): void {
     const cached = interval.segments[interval.segments.length - 1];

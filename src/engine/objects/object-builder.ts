@@ -1,7 +1,9 @@
 /** One data object while it is built: its blocks, and then its index and footer. `writer.ts` decides what goes into it. */
+
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import { KIB } from "../../lib/units.ts";
 import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
 import type { BlockCompressor } from "./block-codec.ts";
@@ -108,6 +110,7 @@ export class ObjectBuilder {
     const version = records.entries.some(isCompressed) ? COMPRESSION_VERSION : this.version;
     const statesStart = out.length;
     out.bytes(states.out.written());
+    freeBuffer(states.out.buffer);
     const stateEntries = states.entries.map((entry) => ({ ...entry, position: entry.position + statesStart }));
     const recordLeaves = writeLeaves(out, records.entries, leafBytes, version);
     const stateLeaves = writeLeaves(out, stateEntries, leafBytes, version);

@@ -44,7 +44,7 @@ const PRODUCER_FORMAT: ValueFormat<KafkaProducer> = { encode: encodeProducer, de
 export const NO_KAFKA_PRODUCERS: KafkaProducers = new PackedTable(PRODUCER_FORMAT);
 
 /**
- * Notes a batch that ends at `nextOffset`. A new producer evicts those that are idle or over the limit, except for
+ * Notes a batch that ends at `nextOffset`. A new producer is never refused: it evicts those that are idle or over the limit, except for
  * those with an `open` transaction.
  */
 export function noteKafkaBatch(
@@ -68,12 +68,6 @@ export function noteKafkaBatch(
 /** Whether a new producer evicts the least recently used one, in a stream that has `count` of them. */
 export function isEvictedByNewProducer(idleMs: number, count: number): boolean {
   return count >= KAFKA_PRODUCERS_MAX || idleMs >= KAFKA_PRODUCER_IDLE_MS;
-}
-
-/** Whether a new producer would take the place of another. */
-export function hasExpiredKafkaProducer(producers: KafkaProducers, nowMs: number): boolean {
-  for (const [, oldest] of producers.entries()) return isEvictedByNewProducer(nowMs - oldest.lastUsedMs, producers.size);
-  return false;
 }
 
 export function encodeKafkaStamp(out: ByteWriter, stamp: KafkaStamp): void {

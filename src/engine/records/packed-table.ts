@@ -74,6 +74,15 @@ export class PackedTable<Value> {
     return new PackedTable(this.format, writerWith(this.rows.written()), writerWith(this.rowLengths.written()));
   }
 
+  /** Like `deleteOldest`, but leaves this table unchanged. The result has no unused memory, or is this table if no row is old enough. */
+  withoutOldest(shouldDelete: (value: Value) => boolean, spared: ReadonlySet<bigint>): PackedTable<Value> {
+    const [oldest] = this.entries();
+    if (oldest === undefined || !shouldDelete(oldest[1])) return this;
+    const rest = this.copy();
+    rest.deleteOldest(shouldDelete, spared);
+    return rest.copy();
+  }
+
   has(producerId: bigint): boolean {
     return this.#find(producerId) !== null;
   }

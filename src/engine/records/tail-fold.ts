@@ -7,12 +7,11 @@
  *   `corrupt`.
  * - States passed in or returned are never mutated. Each producer map is copied at most once between two `state` calls.
  */
-import { PRODUCER_IDLE_MS } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { DisplacedSenders } from "./displaced-senders.ts";
 import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
 import type { PackedTable } from "./packed-table.ts";
-import { evictionsFor, isFull, isLastingId, producerSlots } from "./producer-slots.ts";
+import { evictionsFor, isFull, producerSlots } from "./producer-slots.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 import { withDisplacedSenders, withKafkaState, withTransactions } from "./tail-state-format.ts";
 import { NO_FINISHED_TRANSACTIONS } from "./transaction-format.ts";
@@ -181,19 +180,24 @@ export class TailFold {
   }
 
   /**
-   * Forgets the producers that write to a topic's partitions by key and have been idle for `PRODUCER_IDLE_MS`, and returns their number.
-   * Their sequences have gaps anyway, so they can continue if they return. Other producers could not.
+   * Forgets the producers that were last used before `sinceMs`, and returns their number. It keeps the HTTP producers for which `mayForget`
+   * is false, and the Kafka producers that have an open transaction.
    *
    * No entry records this, so a replay of the WAL may keep them. That is safe, because it then recognizes more retries.
    */
-  forgetIdleProducers(nowMs: number): number {
-    const idle: string[] = [];
-    for (const [producerId, { lastUsedMs, partitionCount = 1 }] of this.#producers) {
-      if (partitionCount > 1 && nowMs - lastUsedMs >= PRODUCER_IDLE_MS && !isLastingId(producerId)) idle.push(producerId);
+  forgetProducers(sinceMs: number, mayForget: (producerId: string, producer: ProducerState) => boolean): number {
+    const countBefore = this.#producers.size + this.#kafkaProducers.size;
+    for (const [producerId, producer] of this.#producers) {
+      if (producer.lastUsedMs >= sinceMs || !mayForget(producerId, producer)) continue;
+      this.#writableProducers().delete(producerId);
+      this.#producerSlots -= producerSlots([producerId]);
     }
-    for (const producerId of idle) this.#writableProducers().delete(producerId);
-    this.#producerSlots -= producerSlots(idle);
-    return idle.length;
+    const spared = new Set(this.#transactions?.open.map(({ producerId }) => producerId));
+    this.#kafkaProducers = this.#kafkaProducers.withoutOldest(({ lastUsedMs }) => lastUsedMs < sinceMs, spared);
+    this.#ownKafkaProducers = null;
+    this.#finished = this.#finished?.withoutOldest(({ endedMs }) => endedMs < sinceMs, spared);
+    this.#ownFinished = null;
+    return countBefore - this.#producers.size - this.#kafkaProducers.size;
   }
 
   /** Throws `corrupt` unless the change directly follows the previous one. */

@@ -138,8 +138,13 @@ const STREAMS: readonly MetricDefinition[] = [
   coreGauge("pico_producers_bytes", "Estimated memory of the remembered producers", ({ producers }) => producers.bytes),
   coreGauge(
     "pico_producers_limit_bytes",
-    "Memory of the remembered producers at which new ones are rejected",
+    "Memory of the remembered producers above which idle ones are forgotten",
     ({ producers }) => producers.bytesMax,
+  ),
+  coreCounter(
+    "pico_producers_forgotten_total",
+    "Idle producers that were forgotten to save memory",
+    ({ producers }) => producers.forgottenCount,
   ),
   coreGauge("pico_expiring_streams", "Streams whose expiry deadlines this node tracks", ({ watchedCount }) => watchedCount),
   coreGauge("pico_retention_streams", "Streams with retention that this node trims", ({ retention }) => retention.watchedCount),

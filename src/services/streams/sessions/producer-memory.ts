@@ -2,50 +2,55 @@
  * Counts the memory of the producers that the open streams remember, and keeps it within the node's budget. Each partition of a topic
  * remembers each of its producers, so the limit for one stream does not protect a node.
  *
- * - Above `producerCacheBytes`, the session table drops idle sessions early. Their producers stay in the data objects. Also, a new producer
- *   makes a partition forget those that have not written to it for a week.
- * - At `producersBytesMax`, a stream with many producers rejects a new one, unless that replaces another.
+ * Over the budget, the session table first drops idle sessions, whose producers stay in the data objects. If that is not enough, the
+ * streams forget the producers that have been idle longest, and the node says so. A producer that has written within an hour is never
+ * forgotten, even if the node stays over its budget.
  *
- * A producer that may still retry is never forgotten here, and a known producer is never rejected.
+ * No append is rejected instead. That would fail only some partitions of a request, and stop producers that are already running.
  */
-import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
-import { hasExpiredKafkaProducer } from "../../../engine/records/kafka-producers.ts";
+import { hashKey } from "../../../domain/key-hash.ts";
+import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS } from "../../../domain/limits.ts";
 import { isLastingId } from "../../../engine/records/producer-slots.ts";
+import type { ProducerState } from "../../../engine/records/tail-state.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { unavailable } from "../../../lib/errors.ts";
-import type { LogFields, Logger } from "../../../lib/telemetry/log.ts";
-import { MIB } from "../../../lib/units.ts";
-import type { AppendRequest } from "../stream-service.ts";
-import type { ProducerAccount, StreamSession } from "./session.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { StreamSession } from "./session.ts";
 
-/** A stream with fewer producers always takes another, so that one crowded topic does not block the node's other streams. */
+const HOUR_MS = 3600 * 1000;
+/** Each step is taken only if the previous ones have not freed enough. */
+const IDLE_STEPS_MS = [PRODUCER_IDLE_MS, KAFKA_PRODUCER_IDLE_MS, 6 * HOUR_MS, HOUR_MS];
+/** A stream with fewer producers forgets none, so that one crowded topic does not affect the node's other streams. */
 const MANY_PRODUCERS = 100;
-const WARNING_INTERVAL_MS = 60_000;
-
-export type ProducerBudgets = Pick<MemoryBudgets, "producerCacheBytes" | "producersBytesMax">;
+/** Looking for idle producers visits them all, so it happens no more often than this. */
+const FORGET_INTERVAL_MS = 60_000;
+const REMEDY = "give the node more memory, add nodes, or use fewer producers that live longer";
 
 export interface ProducerStats {
   /** A producer counts once for each open stream that remembers it. */
   readonly count: number;
   readonly bytes: number;
   readonly bytesMax: number;
+  /** Those that were forgotten to save memory. */
+  readonly forgottenCount: number;
 }
 
 export function hasManyProducers({ tail }: StreamSession): boolean {
   return tail.producerSlots >= MANY_PRODUCERS;
 }
 
-export class ProducerMemory implements ProducerAccount {
+export class ProducerMemory {
   /** The sessions that have producers, oldest first, with their part of `#bytes`. */
   readonly #sessions = new Map<StreamSession, number>();
   #bytes = 0;
-  /** When each warning was last logged. */
-  readonly #warnedAtMs = new Map<string, number>();
+  #forgottenCount = 0;
+  #mayForgetAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly clock: Clock,
     private readonly log: Logger,
-    private readonly budgets: ProducerBudgets,
+    private readonly bytesMax: number,
   ) {}
 
   get bytes(): number {
@@ -53,20 +58,20 @@ export class ProducerMemory implements ProducerAccount {
   }
 
   get isOverBudget(): boolean {
-    return this.#bytes > this.budgets.producerCacheBytes;
+    return this.#bytes > this.bytesMax;
   }
 
   get stats(): ProducerStats {
     let count = 0;
     for (const { tail } of this.#sessions.keys()) count += tail.producers.size + tail.kafkaProducers.size;
-    return { count, bytes: this.#bytes, bytesMax: this.budgets.producersBytesMax };
+    return { count, bytes: this.#bytes, bytesMax: this.bytesMax, forgottenCount: this.#forgottenCount };
   }
 
   sessions(): Iterable<StreamSession> {
     return this.#sessions.keys();
   }
 
-  /** Call when a session is opened, and after its producers may have changed. */
+  /** Call when a session is opened, and regularly from then on. */
   update(session: StreamSession): void {
     const bytes = session.tail.producerBytes;
     if (bytes === 0) {
@@ -82,47 +87,40 @@ export class ProducerMemory implements ProducerAccount {
     this.#sessions.delete(session);
   }
 
-  /** Call before an append is written. Throws `unavailable` if its producer is new to the stream, and there is no memory for it. */
-  checkAppend(session: StreamSession, request: AppendRequest, nowMs: number): void {
-    if (!this.isOverBudget || !hasManyProducers(session)) return;
-    const { tail } = session;
-    const { kafka, producer } = request;
-    if (kafka !== undefined) {
-      if (tail.kafkaProducers.has(kafka.stamp.producerId) || hasExpiredKafkaProducer(tail.kafkaProducers, nowMs)) return;
-    } else {
-      if (producer === null || tail.producer(producer.producerId) !== undefined) return;
-      if (this.#forgetIdleProducers(session, nowMs)) return;
-      // In a full stream, the new producer replaces another. The ids of senders and of the server come from small pools.
-      if (tail.isFullOfProducers || producer.isSender === true || isLastingId(producer.producerId)) return;
+  /** Call regularly, after dropping the idle sessions. Does nothing within the budget. */
+  forgetIdleProducers(databaseNowMs: number): void {
+    const { clock, log, bytesMax: limitBytes } = this;
+    if (!this.isOverBudget || clock.monotonicMs() < this.#mayForgetAtMs) return;
+    this.#mayForgetAtMs = clock.monotonicMs() + FORGET_INTERVAL_MS;
+    for (const idleMs of IDLE_STEPS_MS) {
+      const count = this.#forgetUnusedSince(databaseNowMs - idleMs);
+      this.#forgottenCount += count;
+      if (count > 0) {
+        const fields = { count, idleHours: idleMs / HOUR_MS, limitBytes };
+        log.warn(`forgot idle producers to save memory, so their retries would be stored again; ${REMEDY}`, fields);
+      }
+      if (!this.isOverBudget) return;
     }
-    if (this.#bytes >= this.budgets.producersBytesMax) this.#reject(session);
+    log.warn(`the remembered producers exceed their memory budget; ${REMEDY}`, { bytes: this.#bytes, limitBytes });
   }
 
-  /** Returns true if it forgot any. */
-  #forgetIdleProducers(session: StreamSession, nowMs: number): boolean {
-    const count = session.tail.forgetIdleProducers(nowMs);
-    if (count === 0) return false;
-    this.update(session);
-    this.#warn("forgetting a topic's producers that have been idle for a week, to save memory; reuse producer ids to avoid this", {
-      stream: session.entry.name,
-      count,
-    });
-    return true;
+  #forgetUnusedSince(sinceMs: number): number {
+    let count = 0;
+    for (const session of this.#sessions.keys()) {
+      if (!hasManyProducers(session)) continue;
+      count += session.tail.forgetProducers(sinceMs, (producerId, producer) => mayForget(session.entry, producerId, producer));
+      this.update(session);
+    }
+    return count;
   }
+}
 
-  #reject({ entry }: StreamSession): never {
-    const limit = `${Math.round(this.budgets.producersBytesMax / MIB)} MiB`;
-    const remedy = "give the node more memory, add nodes, or use fewer producers that live longer";
-    const reason = `the producers that this node remembers have reached their limit of ${limit}, so it takes no new ones; ${remedy}`;
-    this.#warn(reason, { stream: entry.name, bytes: this.#bytes });
-    throw unavailable(reason);
-  }
-
-  #warn(message: string, fields: LogFields): void {
-    const nowMs = this.clock.monotonicMs();
-    const warnedAtMs = this.#warnedAtMs.get(message);
-    if (warnedAtMs !== undefined && nowMs - warnedAtMs < WARNING_INTERVAL_MS) return;
-    this.#warnedAtMs.set(message, nowMs);
-    this.log.warn(message, fields);
-  }
+/** An HTTP producer can continue after being forgotten only if it writes to a topic by key, because its sequences then have gaps anyway. */
+function mayForget({ segment }: StreamEntry, producerId: string, { partitionCount = 1 }: ProducerState): boolean {
+  if (isLastingId(producerId)) return false;
+  if (partitionCount > 1) return true;
+  if (segment === undefined) return false;
+  // In an elastic topic, only a Durable Streams producer has no gaps. It writes to the one segment that has the hash of its id.
+  const hash = hashKey(utf8Encoder.encode(producerId));
+  return hash < segment.lo || hash >= segment.hi;
 }

@@ -277,7 +277,7 @@ export class SessionTable {
     const log = this.engine.openLog(entry.streamId, tailState);
     // A log that is still cached may have skipped ahead to the offset of a fork that has since been deleted.
     const tail = log.durableOffset > tailState.nextOffset ? { ...tailState, nextOffset: log.durableOffset } : tailState;
-    const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, this.events, this.producers);
+    const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, this.events);
     session.lastUsedMs = this.clock.monotonicMs();
     this.#byName.set(entry.name, session);
     this.#byId.set(entry.streamId, session);
@@ -318,6 +318,7 @@ export class SessionTable {
       if (!this.#dropIfIdle(session, SESSION_IDLE_MS)) this.producers.update(session);
     }
     this.#freeProducerMemory();
+    this.producers.forgetIdleProducers(this.metadata.databaseNowMs());
   }
 
   /**

@@ -51,12 +51,6 @@ export interface SessionEvents {
   appended(session: StreamSession): void;
 }
 
-/** What a session needs of the node's `ProducerMemory`. */
-export interface ProducerAccount {
-  checkAppend(session: StreamSession, request: AppendRequest, nowMs: number): void;
-  update(session: StreamSession): void;
-}
-
 /** Shared by all sessions that have no waiting requests. */
 const NO_WAITS: DurabilityWait[] = [];
 
@@ -85,7 +79,6 @@ export class StreamSession implements AppendState {
     /** Holds back responses until ownership is verified. */
     private readonly gate: OwnershipGate,
     private readonly events: SessionEvents,
-    private readonly producerMemory: ProducerAccount,
   ) {
     this.mimeType = mimeOf(entry.settings.contentType);
     this.#isDurablyClosed = tail.isClosed || this.isSealed;
@@ -275,7 +268,7 @@ export class StreamSession implements AppendState {
 
   /**
    * `closedBelow` is the lowest period whose payloads the stream still accepts. `onWritten` is called once the append is durable, unless
-   * it wrote nothing. Throws at once if the WAL refuses the append, or if there is no memory for its producer.
+   * it wrote nothing. Throws at once if the WAL refuses the append.
    */
   append(request: AppendRequest, closedBelow = 0, onWritten?: () => void): Promise<AppendResult> {
     const { routed, payloads } = request;
@@ -293,7 +286,6 @@ export class StreamSession implements AppendState {
         if (!this.#hasProducerCapacity(request.producer, timestampMs)) return this.reject(tooManyProducers());
         const transaction = request.kafka === undefined ? undefined : decideTransaction(this.tail, request.kafka);
         if (transaction instanceof PicoError) return this.reject(transaction);
-        this.producerMemory.checkAppend(this, request, timestampMs);
         const accepted = decision.records === undefined ? request : { ...request, records: decision.records };
         return this.#write(accepted, timestampMs, transaction, onWritten);
       }
@@ -369,7 +361,6 @@ export class StreamSession implements AppendState {
     const runs = copy === undefined ? undefined : placeRuns(copy, this.tail, timestampMs);
     const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, purpose, runs };
     this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
-    if (producer !== null || kafkaStamp !== undefined) this.producerMemory.update(this);
     const positions = producer?.isSender === true && request.routed !== undefined ? this.tail.sender(producer)?.positions : undefined;
     return positions === undefined ? ack.promise : withPositions(ack.promise, positions);
   }

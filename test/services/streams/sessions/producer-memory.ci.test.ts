@@ -1,21 +1,24 @@
 import { describe, expect, test } from "bun:test";
-import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS } from "../../../../src/domain/limits.ts";
+import { HASH_SPACE, hashKey } from "../../../../src/domain/key-hash.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
-import { PRODUCER_MEMORY_BYTES } from "../../../../src/engine/records/tail-fold.ts";
+import { TailFold } from "../../../../src/engine/records/tail-fold.ts";
+import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
 import { KIB } from "../../../../src/lib/units.ts";
-import { codeOf } from "../../../support/code-of.ts";
+import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
 import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";
 import { TestNode } from "../../../support/test-node.ts";
 
 const PRODUCER_COUNT = 100;
+const SWEEP_MS = 10_000;
+const HOUR_MS = 3_600_000;
 
 const plain = (id, seq = 0) => ({ producer: { producerId: `${id}`, producerEpoch: 0n, seq: BigInt(seq) } });
 const keyed = (id, seq = 0) => ({ producer: { ...plain(id, seq).producer, partitionCount: 8 }, routed: { hashes: [0] } });
 const kafka = (id, baseSequence = 0) => ({
-  kafka: { stamp: { producerId: BigInt(id), producerEpoch: 0, baseSequence, recordCount: 1 }, ifUnknown: "retry" },
+  kafka: { stamp: { producerId: BigInt(id), producerEpoch: 0, baseSequence, recordCount: 1 }, ifUnknown: "accept" },
 });
-const limitedTo = (bytes) => ({ budgets: { ...AMPLE_BUDGETS, producerCacheBytes: bytes - 1, producersBytesMax: bytes } });
+const limitedTo = (bytes) => ({ budgets: { ...AMPLE_BUDGETS, producersBytesMax: bytes } });
 
 async function append(node, name, { routed, ...stamp }) {
   const { streamId } = node.metadata.view.streamByName(name);
@@ -74,56 +77,77 @@ describe.each([
     expect(next.engine.cache.pendingStreamIds()).toHaveLength(names.length);
   });
 
-  test("at the limit, only a new one in a crowded stream is rejected, with one warning", async () => {
-    const { node, lines } = await crowded(["/a"], stampOf, limitedTo(KIB));
-    for (const id of [500, 501]) expect(await codeOf(() => append(node, "/a", stampOf(id)))).toBe("unavailable");
-    expect(lines.map(({ text }) => text)).toEqual([expect.stringMatching(/^warn: .*give the node more memory/)]);
-    expect(await append(node, "/a", stampOf(0))).toBe("duplicate");
-    expect(await append(node, "/a", stampOf(0, 1))).toBe("appended");
-    expect(await append(node, "/a", {})).toBe("appended");
-    expect(await append(node, "/a", plain("pico-schedules-1"))).toBe("appended");
-    await settled(node.create("/b"));
-    expect(await append(node, "/b", stampOf(500))).toBe("appended");
-  });
-
   test("leave the memory with an idle stream, and are still known afterwards", async () => {
     const { node, clock } = await crowded(["/a"], stampOf, limitedTo(KIB));
+    await clock.advance(SWEEP_MS);
     const { count, bytes } = node.streams.producerStats;
     expect(count).toBe(PRODUCER_COUNT);
     await settled(node.engine.uploadNow());
-    await clock.advance(10_000);
+    await clock.advance(SWEEP_MS);
     expect(node.streams.producerStats).toMatchObject({ count: 0, bytes: 0 });
     expect(await append(node, "/a", stampOf(7))).toBe("duplicate");
     expect(node.streams.producerStats).toMatchObject({ count, bytes });
   });
 });
 
-describe("at the limit of memory", () => {
-  test("a new Kafka producer replaces those that have been idle for a day", async () => {
-    const { node, clock } = await crowded(["/a"], kafka, limitedTo(KIB));
-    clock.stepWall(KAFKA_PRODUCER_IDLE_MS);
-    expect(await append(node, "/a", kafka(500))).toBe("appended");
-    expect(node.streams.producerStats.count).toBe(1);
-  });
-
-  test("a partition forgets the producers that have been idle for a week and says so, and they can continue", async () => {
-    const { node, clock, lines } = await crowded(["/a"], keyed, limitedTo(PRODUCER_COUNT * PRODUCER_MEMORY_BYTES));
-    clock.stepWall(PRODUCER_IDLE_MS - 1);
-    await append(node, "/a", keyed(0, 1));
-    expect(await codeOf(() => append(node, "/a", keyed(500)))).toBe("unavailable");
-    clock.stepWall(1);
-    expect(await append(node, "/a", keyed(500))).toBe("appended");
-    expect(lines.at(-1)).toMatchObject({ text: expect.stringContaining("idle for a week"), fields: { count: PRODUCER_COUNT - 1 } });
-    expect(node.streams.producerStats).toMatchObject({ count: 2, bytes: 2 * PRODUCER_MEMORY_BYTES });
-    expect(await append(node, "/a", keyed(1, 9))).toBe("appended");
+describe("over the budget", () => {
+  test.each([
+    ["Kafka", kafka],
+    ["keyed", keyed],
+  ])("the longest idle %s producers are forgotten with a warning, and can continue", async (_, stampOf) => {
+    const { node, clock, lines } = await crowded(["/a"], stampOf, limitedTo(KIB));
+    clock.stepWall(30 * HOUR_MS);
+    await append(node, "/a", stampOf(0, 1));
+    clock.stepWall(2 * HOUR_MS);
+    await clock.advance(SWEEP_MS);
+    expect(lines).toMatchObject([
+      { text: expect.stringContaining("warn: forgot idle"), fields: { count: PRODUCER_COUNT - 1, idleHours: 24 } },
+    ]);
+    expect(node.streams.producerStats).toMatchObject({ count: 1, forgottenCount: PRODUCER_COUNT - 1 });
+    expect(await append(node, "/a", stampOf(0, 1))).toBe("duplicate");
+    expect(await append(node, "/a", stampOf(1, 1))).toBe("appended");
     const next = await settled(node.restart());
-    for (const stamp of [keyed(0, 1), keyed(1, 9), keyed(500)]) expect(await append(next, "/a", stamp)).toBe("duplicate");
+    for (const id of [0, 1]) expect(await append(next, "/a", stampOf(id, 1))).toBe("duplicate");
   });
 
-  test("a plain stream forgets no producer, because that could not continue", async () => {
-    const { node, clock } = await crowded(["/a"], plain, limitedTo(KIB));
-    clock.stepWall(PRODUCER_IDLE_MS);
-    expect(await codeOf(() => append(node, "/a", plain(500)))).toBe("unavailable");
-    expect(await append(node, "/a", plain(0, 1))).toBe("appended");
+  test.each([
+    ["Kafka producers that wrote within an hour", kafka, HOUR_MS - 60_000],
+    ["keyed producers that wrote within an hour", keyed, HOUR_MS - 60_000],
+    ["the producers of a plain stream", plain, 1000 * HOUR_MS],
+    ["the ids of imports", (id) => keyed(`pico-import-${id}`), 1000 * HOUR_MS],
+  ])("%s are kept with a warning, and a new one is accepted", async (_, stampOf, idleMs) => {
+    const { node, clock, lines } = await crowded(["/a"], stampOf, limitedTo(KIB));
+    clock.stepWall(idleMs);
+    await clock.advance(2 * SWEEP_MS);
+    expect(lines.map(({ text }) => text)).toEqual([expect.stringMatching(/^warn: .*exceed.*give the node more memory/)]);
+    expect(await append(node, "/a", stampOf(7))).toBe("duplicate");
+    expect(await append(node, "/a", stampOf(500))).toBe("appended");
+  });
+
+  /** Returns the tail of a stream after a node without any budget has forgotten what it may. Each change is weeks old. */
+  function afterForgetting(entry, changeOf) {
+    const tail = new TailFold(emptyTailState());
+    for (let at = 0; at < PRODUCER_COUNT; at++) {
+      const position = { changeNumber: at + 1, baseOffset: at, nextOffset: at + 1, timestampMs: 0 };
+      tail.apply({ ...position, producer: null, streamSeq: null, closes: false, ...changeOf(at) });
+    }
+    const earlier = tail.state();
+    const memory = new ProducerMemory(new ManualClock(), noted().log, 0);
+    memory.update({ entry, tail });
+    memory.forgetIdleProducers(1000 * HOUR_MS);
+    expect(earlier.kafkaProducers?.size ?? earlier.producers.size).toBe(PRODUCER_COUNT);
+    return tail;
+  }
+
+  test("an elastic topic's segment keeps the ids that a Durable Streams producer could use there", () => {
+    const tail = afterForgetting({ segment: { lo: 0, hi: HASH_SPACE / 2 } }, plain);
+    const ids = Array.from({ length: PRODUCER_COUNT }, (_, id) => String(id));
+    expect([...tail.producers.keys()]).toEqual(ids.filter((id) => hashKey(Buffer.from(id)) < HASH_SPACE / 2));
+  });
+
+  test("a Kafka producer with an open transaction is kept", () => {
+    const open = { kind: "open", transactionalId: "t", transactionNumber: 1 };
+    const tail = afterForgetting({}, (id) => ({ kafkaStamp: kafka(id).kafka.stamp, transaction: id === 7 ? open : undefined }));
+    expect(tail.kafkaProducers.keys()).toEqual([7n]);
   });
 });

@@ -77,7 +77,7 @@ class TableFixture {
           return this.onExpire(session);
         },
       },
-      new ProducerMemory(clock, collectedLog, AMPLE_BUDGETS),
+      new ProducerMemory(clock, collectedLog, AMPLE_BUDGETS.producersBytesMax),
       FIXTURE_SESSIONS_MAX,
     );
     const { metadata } = node;
@@ -705,7 +705,7 @@ describe("a stream's initial tail state", () => {
 });
 
 describe("sessions with many producers", () => {
-  const fitting = Math.floor(AMPLE_BUDGETS.producerCacheBytes / (PRODUCERS_MAX * PRODUCER_MEMORY_BYTES));
+  const fitting = Math.floor(AMPLE_BUDGETS.producersBytesMax / (PRODUCERS_MAX * PRODUCER_MEMORY_BYTES));
 
   /** Creates `count` streams named `/0` and up, each at the producer limit, and opens `/small`, which has no producers. */
   async function filled(count: number) {
