@@ -31,7 +31,8 @@ export const TOPIC_ROWS: readonly Row[] = [
       const group = trial.client.group("billing");
       await trial.measure(() => readBacklog(group.consume([TOPIC], { live: "off", sessionTimeoutMs: WAIT_MS_MAX }), records));
     },
-    check: { size: 100, limits: { fetchedBytes: 1500, gets: 0.05, commands: 0.01 } },
+    // The order of concurrent reads decides which blocks are evicted and fetched again, so the pages have the tighter limit.
+    check: { size: 100, limits: { pages: 0.015, fetchedBytes: 2500, gets: 0.05, commands: 0.01 } },
   },
   {
     name: "partitions: live reader",
