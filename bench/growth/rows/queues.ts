@@ -4,7 +4,8 @@ import type { PicoQueue } from "../../../src/client/index.ts";
 import { UPKEEP_MS } from "../../../src/services/queues/coordinator/upkeep.ts";
 import type { Row } from "../row.ts";
 import type { Trial } from "../trial.ts";
-import { awaitQuietBucket, Deliveries, inBatches, inParallel, inTurn, keyedRecord, range, scatter } from "../work.ts";
+import { awaitQuietBucket, Deliveries, inBatches, inParallel, inTurn, keyedRecord, range, scatter, TOPIC } from "../work.ts";
+import { BACKLOG_RECORDS, createColdBacklog } from "./topics.ts";
 
 const DAY_MS = 86_400_000;
 /** No lease expires, however slow the machine is. */
@@ -13,6 +14,21 @@ const ORDERED_JOBS = 10_000;
 const DUE_JOBS = 300;
 
 export const QUEUE_ROWS: readonly Row[] = [
+  {
+    name: "partitions: cold queue",
+    unit: "job of 1,000 B",
+    size: 10,
+    async run(trial, partitions) {
+      await createColdBacklog(trial, partitions, BACKLOG_RECORDS);
+      const queue = trial.client.queue("jobs");
+      await trial.measure(async () => {
+        await queue.create({ source: TOPIC, leaseMs: LEASE_MS });
+        return finishJobs(queue, BACKLOG_RECORDS);
+      });
+    },
+    // On a slow machine, the upkeep drops the records that the queue has cached, and some are fetched again.
+    check: { size: 300, limits: { fetchedBytes: 2500, gets: 0.1 } },
+  },
   {
     name: "queues for each worker",
     unit: "job",

@@ -6,7 +6,7 @@ import type { Row } from "../row.ts";
 import type { Trial } from "../trial.ts";
 import { createTopic, Deliveries, inBatches, inTurn, keyedRecord, range, TOPIC } from "../work.ts";
 
-const BACKLOG_RECORDS = 20_000;
+export const BACKLOG_RECORDS = 20_000;
 
 export const TOPIC_ROWS: readonly Row[] = [
   {
@@ -100,7 +100,7 @@ export const TOPIC_ROWS: readonly Row[] = [
 ];
 
 /** The node restarts with so little memory that the backlog outgrows its cache. */
-async function createColdBacklog(trial: Trial, partitions: number, records: number): Promise<void> {
+export async function createColdBacklog(trial: Trial, partitions: number, records: number): Promise<void> {
   const topic = await createTopic(trial, partitions);
   await inBatches(records, (keys) => topic.append(keys.map((key) => keyedRecord(key, 1000))));
   await trial.node.restart(["--memory-limit=256MiB"]);

@@ -73,7 +73,7 @@ export class MessageIds {
   /** The jobs that were passed to `freeOfJob`, and whose ids the next scan will remove. */
   readonly #endedJobs: PartialOrigin[] = [];
 
-  constructor(private readonly idsMax: number = AMPLE_BUDGETS.queueIds) {}
+  constructor(readonly idsMax: number = AMPLE_BUDGETS.queueIds) {}
 
   get size(): number {
     return this.#rows.size;

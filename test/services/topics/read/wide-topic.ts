@@ -1,6 +1,7 @@
 /** A topic with many segments on whole nodes in simulated time, and a reader that checks each segment's order. */
 import { expect } from "bun:test";
 import { PAGE_BYTES_MAX } from "../../../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import type { TopicPage, TopicReadRequest, TopicStart } from "../../../../src/services/topics/topic-service.ts";
@@ -15,9 +16,9 @@ const SETTINGS = { blockCacheBytes: 6 * MIB, uploadBytes: 16 * MIB };
 export class WideTopic extends NodeGroup {
   declare readonly store: CountingStore;
 
-  static async of(segmentCount: number, { nodeCount = 1, isElastic = false } = {}): Promise<WideTopic> {
+  static async of(segmentCount: number, { nodeCount = 1, isElastic = false, budgets = AMPLE_BUDGETS } = {}): Promise<WideTopic> {
     const topic = new WideTopic((clock) => new CountingStore(clock));
-    for (let nodeId = 1; nodeId <= nodeCount; nodeId++) await topic.startReachable(nodeId, SETTINGS);
+    for (let nodeId = 1; nodeId <= nodeCount; nodeId++) await topic.startReachable(nodeId, { ...SETTINGS, budgets });
     await topic.clock.advance(2000);
     const shape = isElastic ? { minSegments: segmentCount, maxSegments: 2 * segmentCount } : { partitions: segmentCount };
     await settled(topic.node(1).topics.create({ name: NAME, contentType: "text/plain", retention: undefined, shape }));
