@@ -10,7 +10,7 @@
 
 import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { GROUP_UNITS_MAX } from "../../domain/limits.ts";
-import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
@@ -33,6 +33,7 @@ import type {
   GroupProtocol,
   HeldUnits,
   JoinRequest,
+  JoinResponse,
   KafkaProtocol,
   MemberClaim,
   OffsetChanges,
@@ -53,6 +54,7 @@ import {
   type StoredTotal,
 } from "./record-format.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
+import { Waiters } from "./waiters.ts";
 
 /** Keeps a client that retries immediately from spinning. */
 const DEPARTURE_WAIT_MS = 1000;
@@ -73,8 +75,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   #hasLoggedThinnedRewind = false;
   /** As of the last `reconcile`. */
   #isMixed = false;
-  /** Resolves at the next change of the membership, or when the coordinator ends. */
-  #change = Promise.withResolvers<void>();
+  readonly #waiters: Waiters;
 
   private constructor(
     private readonly deps: CoordinatorDeps,
@@ -87,6 +88,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     readonly former: FormerNames,
   ) {
     super(deps.clock, log);
+    this.#waiters = new Waiters(deps.clock);
   }
 
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
@@ -144,7 +146,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 
   protected onEnd(): void {
     this.#timer?.cancel();
-    this.#change.resolve();
+    this.#waiters.wakeReady();
     this.classic.interrupt(changed(this.log.name));
   }
 
@@ -233,7 +235,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     return [...new Set([...subscribed, ...ofBothSides, ...committed.map((entry) => sourceName(view, entry))])].sort();
   }
 
-  async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {
+  async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<JoinResponse> {
     const { membership } = this;
     const member = await this.respond((nowMs) => {
       // A member with an id learns first that it is no longer in the group.
@@ -245,7 +247,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     return this.respond(() => {
       membership.check({ memberId: member.stored.memberId, instanceId: null, generation: null });
       if (!isCurrent()) throw new PicoError("rebalance_in_progress", "a later join of the same member has replaced this one");
-      if (!member.isJoining) return this.assignmentOf(member);
+      if (!member.isJoining) return { ...this.assignmentOf(member), memberIds: [...membership.members.keys()].sort() };
       membership.abandonJoin(member, this.deps.clock.monotonicMs());
       this.reconcile();
       throw unavailable("the join was interrupted");
@@ -383,7 +385,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       return [{ unit: unitName(view, entry), streamId, position, skippedCount }];
     });
     units.sort((left, right) => (left.unit < right.unit ? -1 : 1));
-    return { memberId, generation, revision, units, memberIds: [...this.membership.members.keys()].sort() };
+    return { memberId, generation, revision, units };
   }
 
   /** Works out the units again from the view and the offsets. Kafka clients cannot read an elastic topic. */
@@ -419,8 +421,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       this.write(this.former.addChangesTo(change));
     }
     this.#noteMixture();
-    this.#change.resolve();
-    this.#change = Promise.withResolvers();
+    this.#waiters.wakeReady();
     this.#timer?.cancel();
     const dueAtMs = this.memberCount === 0 ? this.idleAtMs : Math.min(this.membership.dueAtMs, this.classic.dueAtMs);
     this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
@@ -446,19 +447,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */
-  async #until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<void> {
-    const { clock } = this.deps;
-    const endMs = clock.monotonicMs() + timeoutMs;
-    // This wakes the other waiting requests too, which then wait again.
-    const wake = () => {
-      this.#change.resolve();
-      this.#change = Promise.withResolvers();
-    };
-    signal.addEventListener("abort", wake, { once: true });
-    while (!condition() && !this.ended.aborted && !signal.aborted && endMs - clock.monotonicMs() >= 1) {
-      await settlesWithin(clock, this.#change.promise, Math.min(IDLE_MS, endMs - clock.monotonicMs()));
-    }
-    signal.removeEventListener("abort", wake);
+  #until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    return this.#waiters.until(() => condition() || this.ended.aborted, timeoutMs, signal);
   }
 }
 

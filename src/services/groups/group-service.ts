@@ -100,6 +100,9 @@ export interface Assignment {
   readonly revision: number;
   /** Sorted by name. */
   readonly units: readonly AssignedUnit[];
+}
+
+export interface JoinResponse extends Assignment {
   readonly memberIds: readonly string[];
 }
 
@@ -289,7 +292,7 @@ export interface GroupService {
   /** Returns the same service for one request, which throws `unavailable` if `clientGone` aborts while its group is being loaded. */
   forClient(clientGone: AbortSignal): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */
-  join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment>;
+  join(group: string, request: JoinRequest, signal: AbortSignal): Promise<JoinResponse>;
   assignment(group: string, claim: MemberClaim): Promise<Assignment>;
   /** Renews the member's session, even if it then throws `rebalance_in_progress`. */
   heartbeat(group: string, claim: MemberClaim): Promise<void>;

@@ -26,6 +26,7 @@ import type {
   GroupsByUse,
   HeldUnits,
   JoinRequest,
+  JoinResponse,
   MemberClaim,
   UnitCommit,
 } from "./group-service.ts";
@@ -70,7 +71,7 @@ export class Groups implements GroupService {
     return new Groups(this.deps, this.hosted, this.lookup.forClient(clientGone));
   }
 
-  async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment> {
+  async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<JoinResponse> {
     // The first assignment should include a stream that was just created on another node.
     await refreshView(this.deps.metadata);
     const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);

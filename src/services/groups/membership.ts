@@ -44,12 +44,15 @@ export class Membership {
   isKafka: boolean;
   /** When the current rebalance began, or null if there is none. */
   #rebalanceSinceMs: number | null = null;
-  /** Where each unit should be. Null if it has to be worked out again. */
-  #target: ReadonlyMap<number, string> | null = null;
-  /** The last target, for stickiness. */
-  readonly #previous = new Map<number, string>();
-  /** As of the last `reconcile`, by member: its target, and the part of that which no other member holds. Both ascend. */
-  #shares = new Map<string, { readonly target: number[]; readonly grants: number[] }>();
+  /** Where each unit should be. The next target starts from this one, so that few units move. */
+  #target = new Map<number, string>();
+  #isTargetOutdated = true;
+  /** The target by member, ascending. */
+  readonly #shares = new Map<string, number[]>();
+  /** The id of the member that holds each unit. */
+  readonly #holders = new Map<number, string>();
+  /** The units that belong to classic members, as of the last `reconcile`. */
+  #withheld: ReadonlySet<number> = new Set();
   /** The members as of the last `changeRecord`. */
   #saved = new Map<string, StoredMember>();
   #units: UnitsByName = new Map();
@@ -72,7 +75,8 @@ export class Membership {
     this.matches = new MatchTable(matches);
     for (const stored of members.map((member) => this.matches.expand(member))) {
       this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, handOverSinceMs: nowMs });
-      for (const streamId of stored.assigned) this.#previous.set(streamId, stored.memberId);
+      for (const streamId of stored.assigned) this.#target.set(streamId, stored.memberId);
+      for (const streamId of heldBy(stored)) this.#holders.set(streamId, stored.memberId);
     }
   }
 
@@ -120,20 +124,24 @@ export class Membership {
   }
 
   targetOf({ stored }: Member): readonly number[] {
-    return this.#shares.get(stored.memberId)?.target ?? [];
+    return this.#shares.get(stored.memberId) ?? [];
   }
 
-  grantsOf({ stored }: Member): readonly number[] {
-    return this.#shares.get(stored.memberId)?.grants ?? [];
+  /** The part of the member's target that no other member holds. */
+  grantsOf(member: Member): readonly number[] {
+    const { memberId } = member.stored;
+    return this.targetOf(member).filter(
+      (streamId) => !this.#withheld.has(streamId) && (this.#holders.get(streamId) ?? memberId) === memberId,
+    );
   }
 
   /** Whether the unit is in any member's target. */
   isWanted(streamId: number): boolean {
-    return this.#previous.has(streamId);
+    return this.#target.has(streamId);
   }
 
   isSettled(member: Member): boolean {
-    return member.stored.revoked.length === 0 && member.stored.assigned.join() === this.targetOf(member).join();
+    return member.stored.revoked.length === 0 && isSameList(member.stored.assigned, this.targetOf(member));
   }
 
   withInstanceId(instanceId: string | null): Member | undefined {
@@ -158,8 +166,9 @@ export class Membership {
   }
 
   setUnits(units: UnitsByName): void {
+    if (Bun.deepEquals(units, this.#units)) return;
     this.#units = units;
-    this.#target = null;
+    this.#isTargetOutdated = true;
   }
 
   /** Returns the HTTP member that made the request. Throws if the claim does not hold. */
@@ -211,7 +220,9 @@ export class Membership {
     const member: Member = { stored, lastSeenMs: nowMs, isJoining: !isIncremental, handOverSinceMs: nowMs };
     this.#share(request.sharedMatches);
     this.members.set(memberId, member);
-    this.#target = null;
+    // In a rebalance every member joins again, and most of them are unchanged.
+    const isUnchanged = known !== null && known.stored.zone === stored.zone && isSameList(known.stored.subscription, subscription);
+    if (!isUnchanged) this.#isTargetOutdated = true;
     this.#hasUnsavedChange ||= isIncremental;
     if (!isIncremental) this.#rebalanceSinceMs ??= nowMs;
     return member;
@@ -225,7 +236,7 @@ export class Membership {
     this.#checkCapacity(profile, member);
     this.#share(sharedMatches);
     this.update(member, change);
-    this.#target = null;
+    this.#isTargetOutdated = true;
     return true;
   }
 
@@ -278,15 +289,18 @@ export class Membership {
   #remove({ stored }: Member, successorId: string | null): void {
     this.members.delete(stored.memberId);
     this.#lastSubscription = stored.subscription;
-    for (const [streamId, memberId] of this.#previous) {
-      if (memberId === stored.memberId && successorId !== null) this.#previous.set(streamId, successorId);
-    }
-    this.#target = null;
     this.#hasUnsavedChange = true;
+    for (const streamId of heldBy(stored)) this.#holders.delete(streamId);
+    if (successorId === stored.memberId) return;
+    this.#isTargetOutdated = true;
+    if (successorId === null) return;
+    for (const [streamId, memberId] of this.#target) if (memberId === stored.memberId) this.#target.set(streamId, successorId);
   }
 
   update(member: Member, change: Partial<StoredMember>): void {
+    for (const streamId of heldBy(member.stored)) this.#holders.delete(streamId);
     member.stored = { ...member.stored, ...change };
+    for (const streamId of heldBy(member.stored)) this.#holders.set(streamId, member.stored.memberId);
     this.#hasUnsavedChange = true;
   }
 
@@ -309,12 +323,15 @@ export class Membership {
   /** Removes the members that have timed out, and hands out the units that are free. Those that belong to classic members are not. */
   reconcile(nowMs: number, isClassicTopic: TopicFilter | null = null): void {
     this.removeExpired(nowMs);
+    if (this.#isTargetOutdated || nowMs >= this.#zonesDueMs) this.#refreshZones(nowMs);
+    if (this.#isTargetOutdated) this.#refreshTarget();
+    this.#withheld = new Set(
+      isClassicTopic && this.#units.entries().flatMap(([name, streamIds]) => (isClassicTopic(name) ? streamIds : [])),
+    );
+    if (this.isKafka) return;
     const members = [...this.members.values()];
     const rejoining = members.filter(({ stored }) => !stored.isIncremental);
-    if (this.#target === null || nowMs >= this.#zonesDueMs) this.#refreshZones(nowMs);
-    this.#refreshShares(isClassicTopic);
-    if (this.isKafka) return;
-    const hasNews = (member: Member) => member.stored.assigned.join() !== this.grantsOf(member).join();
+    const hasNews = (member: Member) => !this.isSettled(member) && !isSameList(member.stored.assigned, this.grantsOf(member));
     for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, nowMs);
     if (rejoining.length === 0) this.#rebalanceSinceMs = null;
     else if (rejoining.some(hasNews)) this.#rebalanceSinceMs ??= nowMs;
@@ -335,33 +352,21 @@ export class Membership {
     for (const streamId of hasZones ? [...this.#units.values()].flat() : []) {
       const zone = this.zoneOfUnit(streamId) ?? this.#zones.get(streamId);
       if (zone !== undefined) zones.set(streamId, zone);
-      if (zone !== this.#zones.get(streamId)) this.#target = null;
+      if (zone !== this.#zones.get(streamId)) this.#isTargetOutdated = true;
     }
     this.#zones = zones;
     this.#zonesDueMs = hasZones ? nowMs + ZONE_CHECK_MS : Number.POSITIVE_INFINITY;
   }
 
-  #refreshShares(isClassicTopic: TopicFilter | null): void {
+  #refreshTarget(): void {
     const members = Array.from(this.members.values(), ({ stored }) => stored);
-    if (this.#target === null) {
-      this.#target =
-        this.assignor === "range" ? assignRanges(members, this.#units) : assignUnits(members, this.#units, this.#previous, this.#zones);
-      this.#previous.clear();
-      for (const [streamId, memberId] of this.#target) this.#previous.set(streamId, memberId);
-    }
-    const holders = new Map(members.flatMap((member) => heldBy(member).map((streamId) => [streamId, member.memberId] as const)));
-    const withheld = new Set(
-      isClassicTopic && this.#units.entries().flatMap(([name, streamIds]) => (isClassicTopic(name) ? streamIds : [])),
-    );
-    this.#shares = new Map(members.map(({ memberId }) => [memberId, { target: [], grants: [] }]));
-    for (const [streamId, memberId] of this.#target) this.#shares.get(memberId)?.target.push(streamId);
-    for (const [memberId, { target, grants }] of this.#shares) {
-      target.sort((left, right) => left - right);
-      for (const streamId of target) {
-        const isFree = !withheld.has(streamId) && (holders.get(streamId) ?? memberId) === memberId;
-        if (isFree) grants.push(streamId);
-      }
-    }
+    this.#target =
+      this.assignor === "range" ? assignRanges(members, this.#units) : assignUnits(members, this.#units, this.#target, this.#zones);
+    this.#isTargetOutdated = false;
+    this.#shares.clear();
+    for (const { memberId } of members) this.#shares.set(memberId, []);
+    for (const [streamId, memberId] of this.#target) this.#shares.get(memberId)?.push(streamId);
+    for (const share of this.#shares.values()) share.sort((left, right) => left - right);
   }
 
   #assign(member: Member, nowMs: number): void {
@@ -387,6 +392,10 @@ export function explicitNames({ subscription, kafka }: Pick<StoredMember, "subsc
 
 export function heldBy({ assigned, revoked }: Pick<StoredMember, "assigned" | "revoked">): number[] {
   return [...assigned, ...revoked];
+}
+
+function isSameList<Item>(left: readonly Item[], right: readonly Item[]): boolean {
+  return left.length === right.length && left.every((item, at) => item === right[at]);
 }
 
 /** A member is removed when its session ends, or when it has not rejoined or given up its revoked units in time. */
