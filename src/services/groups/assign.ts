@@ -62,6 +62,7 @@ export function assignUnits(
     if (share !== null) add(share, name, streamId);
   }
   while (moveOne(shares, emptiest));
+  if (zones.size === 0) return membersByUnit(shares);
   const placed = shares.flatMap((share) =>
     [...share.units].flatMap(([name, streamIds]) => {
       const candidates = subscribers.get(name) ?? new Map<string, Share>();
@@ -76,7 +77,7 @@ export function assignUnits(
       );
     }),
   );
-  while (zones.size > 0 && localize(placed, shares));
+  while (localize(placed, shares));
   return new Map(placed.map(({ streamId, share }) => [streamId, share.memberId]));
 }
 
@@ -160,6 +161,14 @@ function moveOne(shares: Share[], emptiest: (name: string) => Share | null): boo
     }
   }
   return false;
+}
+
+function membersByUnit(shares: readonly Share[]): Map<number, string> {
+  const target = new Map<number, string>();
+  for (const { memberId, units } of shares) {
+    for (const streamIds of units.values()) for (const streamId of streamIds) target.set(streamId, memberId);
+  }
+  return target;
 }
 
 function leastLoaded(shares: Iterable<Share>): Share | null {

@@ -2,6 +2,7 @@
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
+import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
@@ -76,6 +77,8 @@ export class Groups implements GroupService {
     await refreshView(this.deps.metadata);
     const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
     this.lookup.checkGuard(coordinator);
+    // Until the feature is enabled, each change stores all members.
+    if (coordinator.memberCount > 1) void tryEnableFeature(this.deps.metadata, "httpMemberChanges");
     const assignment = await coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
     this.lookup.checkGuard(coordinator);
     return assignment;

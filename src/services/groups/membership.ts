@@ -11,11 +11,13 @@
 
 import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { supports } from "../../metadata/commands/features.ts";
+import type { View } from "../../metadata/state/view.ts";
 import { type Assignor, assignRanges, assignUnits, type UnitsByName } from "./assign.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { TopicFilter } from "./classic/protocol.ts";
 import type { GroupState, HeldUnits, JoinRequest, MemberClaim, SharedMatches } from "./group-service.ts";
-import type { GroupRecord, StoredMember, StoredMembership } from "./record-format.ts";
+import type { GroupRecord, MemberChanges, StoredMember, StoredMembership } from "./record-format.ts";
 import { MatchTable } from "./shared-matches.ts";
 
 /** How often the units' zones are looked up. They come with the nodes' heartbeats, so no event announces them. */
@@ -53,8 +55,14 @@ export class Membership {
   readonly #holders = new Map<number, string>();
   /** The units that belong to classic members, as of the last `reconcile`. */
   #withheld: ReadonlySet<number> = new Set();
-  /** The members as of the last `changeRecord`. */
-  #saved = new Map<string, StoredMember>();
+  /** Includes every HTTP member that is not settled, so that `reconcile` need not look at the others' units. */
+  #unsettled = new Set<Member>();
+  /** The members that have joined, changed or left since the last `changeRecord`. */
+  readonly #unsavedIds = new Set<string>();
+  /** Whether the group had members at the last `changeRecord`. */
+  #hadMembers = false;
+  /** Null if they have to be collected again. */
+  #subscribedNames: ReadonlySet<string> | null = null;
   #units: UnitsByName = new Map();
   /** The last known zone of each unit. Empty unless a member has a zone. */
   #zones = new Map<number, string>();
@@ -85,16 +93,11 @@ export class Membership {
     return this.members.size === 0 ? "Empty" : this.#rebalanceSinceMs === null ? "Stable" : "PreparingRebalance";
   }
 
-  /** A member that has never been given its id need not be remembered. */
-  get #remembered(): StoredMember[] {
-    return Array.from(this.members.values(), ({ stored }) => stored).filter(({ generation }) => generation > 0);
-  }
-
   get stored(): StoredMembership {
     return {
       ...(this.isKafka && { isKafka: true }),
       generation: this.generation,
-      ...this.matches.compact(this.#remembered),
+      ...this.matches.compact(rememberedOf(this.members.values())),
       ...(this.members.size === 0 ? { lastSubscription: this.#lastSubscription } : {}),
     };
   }
@@ -106,15 +109,21 @@ export class Membership {
     return hasChange;
   }
 
-  /** Returns the record for a change. Kafka members change one at a time, so storing all of them each time would be quadratic. */
-  changeRecord(): GroupRecord {
-    const members = this.#remembered;
-    const saved = this.#saved;
-    this.#saved = new Map(members.map((member) => [member.memberId, member]));
-    const changed = members.filter((member) => saved.get(member.memberId) !== member);
-    const changes = this.matches.takeChanges(changed, members);
-    if (!this.isKafka || saved.size === 0 || this.#saved.size === 0) return { membership: this.stored };
-    return { memberChanges: { generation: this.generation, ...changes, left: [...saved.keys()].filter((id) => !this.#saved.has(id)) } };
+  /** Returns the record for a change. Members change a few at a time, so storing all of them each time would be quadratic. */
+  changeRecord(view: Pick<View, "commandVersion">): GroupRecord {
+    const unsavedIds = [...this.#unsavedIds];
+    this.#unsavedIds.clear();
+    const changed = rememberedOf(unsavedIds.flatMap((memberId) => this.members.get(memberId) ?? []));
+    const left = unsavedIds.filter((memberId) => !this.members.has(memberId));
+    const changes = this.matches.takeChanges(
+      changed,
+      this.members.values().map(({ stored }) => stored),
+    );
+    const isFirstOrLast = !this.#hadMembers || this.members.size === 0;
+    this.#hadMembers = this.members.size > 0;
+    const canStoreChanges = this.isKafka || supports(view, "httpMemberChanges");
+    if (isFirstOrLast || !canStoreChanges) return { membership: this.stored };
+    return { memberChanges: { ...(!this.isKafka && { isHttp: true }), generation: this.generation, ...changes, left } };
   }
 
   /** The one that most members ask for. */
@@ -148,13 +157,15 @@ export class Membership {
     return instanceId === null ? undefined : this.members.values().find(({ stored }) => stored.instanceId === instanceId);
   }
 
-  subscribedNames(): Set<string> {
+  subscribedNames(): ReadonlySet<string> {
+    if (this.#subscribedNames !== null) return this.#subscribedNames;
     const subscriptions = new Set(this.members.values().map(({ stored }) => stored.subscription));
-    return new Set([...subscriptions].flat());
+    this.#subscribedNames = new Set([...subscriptions].flat());
+    return this.#subscribedNames;
   }
 
   /** Like `subscribedNames`, but without members those of the last one. */
-  latestNames(): Set<string> {
+  latestNames(): ReadonlySet<string> {
     return this.members.size === 0 ? new Set(this.#lastSubscription) : this.subscribedNames();
   }
 
@@ -220,6 +231,9 @@ export class Membership {
     const member: Member = { stored, lastSeenMs: nowMs, isJoining: !isIncremental, handOverSinceMs: nowMs };
     this.#share(request.sharedMatches);
     this.members.set(memberId, member);
+    this.#unsettled.add(member);
+    this.#unsavedIds.add(memberId);
+    this.#subscribedNames = null;
     // In a rebalance every member joins again, and most of them are unchanged.
     const isUnchanged = known !== null && known.stored.zone === stored.zone && isSameList(known.stored.subscription, subscription);
     if (!isUnchanged) this.#isTargetOutdated = true;
@@ -286,8 +300,12 @@ export class Membership {
   }
 
   /** `successorId` is the member that should get the same units. */
-  #remove({ stored }: Member, successorId: string | null): void {
+  #remove(member: Member, successorId: string | null): void {
+    const { stored } = member;
     this.members.delete(stored.memberId);
+    this.#unsettled.delete(member);
+    this.#unsavedIds.add(stored.memberId);
+    this.#subscribedNames = null;
     this.#lastSubscription = stored.subscription;
     this.#hasUnsavedChange = true;
     for (const streamId of heldBy(stored)) this.#holders.delete(streamId);
@@ -301,6 +319,8 @@ export class Membership {
     for (const streamId of heldBy(member.stored)) this.#holders.delete(streamId);
     member.stored = { ...member.stored, ...change };
     for (const streamId of heldBy(member.stored)) this.#holders.set(streamId, member.stored.memberId);
+    if (change.subscription !== undefined) this.#subscribedNames = null;
+    this.#unsavedIds.add(member.stored.memberId);
     this.#hasUnsavedChange = true;
   }
 
@@ -311,8 +331,9 @@ export class Membership {
   }
 
   #rebalanceEndMs(): number {
+    if (this.#rebalanceSinceMs === null) return Number.POSITIVE_INFINITY;
     const timeouts = Array.from(this.members.values(), ({ stored }) => (stored.isIncremental ? 0 : stored.rebalanceTimeoutMs));
-    return (this.#rebalanceSinceMs ?? Number.POSITIVE_INFINITY) + Math.max(0, ...timeouts);
+    return this.#rebalanceSinceMs + Math.max(0, ...timeouts);
   }
 
   removeExpired(nowMs: number): void {
@@ -329,15 +350,26 @@ export class Membership {
       isClassicTopic && this.#units.entries().flatMap(([name, streamIds]) => (isClassicTopic(name) ? streamIds : [])),
     );
     if (this.isKafka) return;
-    const members = [...this.members.values()];
-    const rejoining = members.filter(({ stored }) => !stored.isIncremental);
-    const hasNews = (member: Member) => !this.isSettled(member) && !isSameList(member.stored.assigned, this.grantsOf(member));
-    for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, nowMs);
-    if (rejoining.length === 0) this.#rebalanceSinceMs = null;
-    else if (rejoining.some(hasNews)) this.#rebalanceSinceMs ??= nowMs;
-    if (this.#rebalanceSinceMs === null || !rejoining.every(({ isJoining }) => isJoining)) return;
+    for (const member of this.#unsettled) {
+      if (this.isSettled(member)) this.#unsettled.delete(member);
+      else this.#moveTowardsTarget(member, nowMs);
+    }
+    if (this.#rebalanceSinceMs !== null) this.#tryToEndRebalance(nowMs);
+  }
+
+  #moveTowardsTarget(member: Member, nowMs: number): void {
+    const { isIncremental, assigned } = member.stored;
+    const awaitsRebalance = !isIncremental && this.#rebalanceSinceMs !== null;
+    if (awaitsRebalance || isSameList(assigned, this.grantsOf(member))) return;
+    if (isIncremental) this.#assign(member, nowMs);
+    else this.#rebalanceSinceMs = nowMs;
+  }
+
+  #tryToEndRebalance(nowMs: number): void {
+    const rejoining = [...this.members.values()].filter(({ stored }) => !stored.isIncremental);
+    if (!rejoining.every(({ isJoining }) => isJoining)) return;
     this.#rebalanceSinceMs = null;
-    this.generation += 1;
+    if (rejoining.length > 0) this.generation += 1;
     for (const member of rejoining) {
       this.#assign(member, nowMs);
       this.update(member, { generation: this.generation });
@@ -363,6 +395,7 @@ export class Membership {
     this.#target =
       this.assignor === "range" ? assignRanges(members, this.#units) : assignUnits(members, this.#units, this.#target, this.#zones);
     this.#isTargetOutdated = false;
+    this.#unsettled = new Set(this.members.values());
     this.#shares.clear();
     for (const { memberId } of members) this.#shares.set(memberId, []);
     for (const [streamId, memberId] of this.#target) this.#shares.get(memberId)?.push(streamId);
@@ -378,11 +411,14 @@ export class Membership {
   }
 }
 
-export function withChanges(stored: StoredMembership, changes: NonNullable<GroupRecord["memberChanges"]>): StoredMembership {
-  const replaced = new Set([...changes.left, ...changes.members.map(({ memberId }) => memberId)]);
-  const kept = stored.members.filter(({ memberId }) => !replaced.has(memberId));
+export function withChanges(stored: StoredMembership, changes: MemberChanges): StoredMembership {
+  const left = new Set(changes.left);
+  const changed = new Map(changes.members.map((member) => [member.memberId, member]));
+  // A member keeps its place, so that a new coordinator lists the members in the same order.
+  const kept = stored.members.filter(({ memberId }) => !left.has(memberId)).map((member) => changed.get(member.memberId) ?? member);
+  const added = changes.members.filter((member) => !kept.includes(member));
   const matches = (stored.matches ?? changes.matches) && { matches: { ...stored.matches, ...changes.matches } };
-  return { isKafka: true, generation: changes.generation, members: [...kept, ...changes.members], ...matches };
+  return { isKafka: changes.isHttp !== true, generation: changes.generation, members: [...kept, ...added], ...matches };
 }
 
 /** Leaves out a pattern's matches. Only these names can exceed a limit, because matches give way (`pattern-matches.ts`). */
@@ -392,6 +428,11 @@ export function explicitNames({ subscription, kafka }: Pick<StoredMember, "subsc
 
 export function heldBy({ assigned, revoked }: Pick<StoredMember, "assigned" | "revoked">): number[] {
   return [...assigned, ...revoked];
+}
+
+/** A member that has never been given its id need not be remembered. */
+function rememberedOf(members: Iterable<Member>): StoredMember[] {
+  return Array.from(members, ({ stored }) => stored).filter(({ generation }) => generation > 0);
 }
 
 function isSameList<Item>(left: readonly Item[], right: readonly Item[]): boolean {

@@ -38,7 +38,7 @@ export function isMixed({ membership, classic }: Sides): boolean {
 }
 
 /** The streams and topics that the current members of either side subscribe to. */
-export function namesOfMembers({ membership, classic }: Sides): Set<string> {
+export function namesOfMembers({ membership, classic }: Sides): ReadonlySet<string> {
   return classic.size === 0 ? membership.subscribedNames() : classic.subscribedNames().union(membership.subscribedNames());
 }
 
@@ -57,7 +57,7 @@ export function reconcileSides(sides: Sides, view: View, nowMs: number): GroupRe
   membership.reconcile(nowMs, division && ((name) => isClassicTopic(division, name)));
   classic.divide(division ?? (membership.members.size === 0 ? ONLY_CLASSIC : ONLY_CONSUMER), nowMs);
 
-  const memberChange = membership.takeChange() ? membership.changeRecord() : null;
+  const memberChange = membership.takeChange() ? membership.changeRecord(view) : null;
   const classicChange = classic.takeChange();
   if (memberChange === null && classicChange === null) return null;
   if (isMixed(sides)) return { ...memberChange, ...classicChange, isMixed: true };

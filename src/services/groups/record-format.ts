@@ -41,6 +41,10 @@
  *
  * - `formerNames`: a list of `[name, time]`, which replace those of the same names (`former-names.ts`). A null time removes the name.
  *
+ * Version 8 adds this:
+ *
+ * - `isHttp` in `memberChanges`: the members are those of an HTTP group.
+ *
  * A record with the members, the former names and all offsets, even pending ones, is a snapshot. The records before it are trimmed.
  */
 import type { Assignor } from "./assign.ts";
@@ -48,9 +52,9 @@ import type { ClassicGroup } from "./classic/protocol.ts";
 
 /**
  * The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, version 5 `negativeOffsets` or
- * `consumerProtocol`, version 6 `mixedGroups`, and version 7 `formerGroupNames`.
+ * `consumerProtocol`, version 6 `mixedGroups`, version 7 `formerGroupNames`, and version 8 `httpMemberChanges`.
  */
-export const GROUP_RECORD_VERSION = 7;
+export const GROUP_RECORD_VERSION = 8;
 
 /** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */
 export const EARLIEST_POSITION = -2;
@@ -96,6 +100,11 @@ export interface StoredMembership {
   readonly lastSubscription?: readonly string[];
 }
 
+export interface MemberChanges extends Pick<StoredMembership, "generation" | "members" | "matches"> {
+  readonly isHttp?: true;
+  readonly left: readonly string[];
+}
+
 export type StoredOffset = readonly [streamId: number, position: number, metadata: string | null];
 
 export type StoredTotal = readonly [topicId: number, total: number];
@@ -111,7 +120,7 @@ export interface PendingCommit {
 
 export interface GroupRecord {
   readonly membership?: StoredMembership;
-  readonly memberChanges?: Pick<StoredMembership, "generation" | "members" | "matches"> & { readonly left: readonly string[] };
+  readonly memberChanges?: MemberChanges;
   readonly offsets?: readonly StoredOffset[];
   readonly classic?: ClassicGroup;
   readonly classicLeft?: readonly string[];
@@ -127,6 +136,7 @@ export interface GroupRecord {
 export function groupRecordVersion(record: GroupRecord): number {
   const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
   const { members = [], matches } = record.membership ?? record.memberChanges ?? {};
+  if (record.memberChanges?.isHttp) return 8;
   if (record.formerNames !== undefined) return 7;
   if (record.isMixed || matches !== undefined || members.some(({ matchesKey }) => matchesKey !== undefined)) return 6;
   if (offsets.some(([, position]) => position < 0) || record.membership?.isKafka || record.memberChanges) return 5;

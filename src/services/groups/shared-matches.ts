@@ -43,8 +43,8 @@ export class MatchTable {
   }
 
   /** Returns the stored form of the changed members, with the matches that have changed since the last call. Drops unused ones. */
-  takeChanges(changed: readonly StoredMember[], all: readonly StoredMember[]): Pick<StoredMembership, "members" | "matches"> {
-    const used = keysOf(all);
+  takeChanges(changed: readonly StoredMember[], all: Iterable<StoredMember>): Pick<StoredMembership, "members" | "matches"> {
+    const used = keysOf(this.#byKey.size === 0 ? [] : [...all]);
     for (const key of this.#byKey.keys()) if (!used.has(key)) this.#byKey.delete(key);
     const changes = this.#compact(changed, this.#unsavedKeys.intersection(used));
     this.#unsavedKeys.clear();

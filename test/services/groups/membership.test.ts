@@ -1,7 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import { GROUP_MEMBERS_MAX } from "../../../src/domain/limits.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import type { JoinRequest } from "../../../src/services/groups/group-service.ts";
 import { heldBy, Membership } from "../../../src/services/groups/membership.ts";
+import { NO_MEMBERS, replaySides } from "../../../src/services/groups/protocol-change.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const REQUEST: JoinRequest = {
@@ -17,6 +19,8 @@ const REQUEST: JoinRequest = {
 /** A group with the units 1 to 4. */
 class Group {
   nowMs = 0;
+  /** What a replay of the records gives. */
+  durable = NO_MEMBERS;
   membership = new Membership({ generation: 0, members: [] }, 0);
 
   constructor() {
@@ -37,6 +41,8 @@ class Group {
   wait(ms: number) {
     this.nowMs += ms;
     this.membership.reconcile(this.nowMs);
+    if (this.membership.takeChange())
+      this.durable = replaySides(this.durable, this.membership.changeRecord({ commandVersion: COMMAND_VERSION }));
   }
 
   /** The member reports that it has given up everything that was revoked. */
@@ -48,7 +54,7 @@ class Group {
 
   /** Continues from the stored state, as a new coordinator does. */
   move(units = [1, 2, 3, 4]) {
-    this.membership = new Membership(JSON.parse(JSON.stringify(this.membership.stored)), this.nowMs);
+    this.membership = new Membership(JSON.parse(JSON.stringify(this.durable.membership)), this.nowMs);
     this.setUnits(units);
   }
 
@@ -64,6 +70,13 @@ describe("members that rejoin", () => {
     expect([group.join("b").isJoining, group.membership.state, group.shares]).toEqual([true, "PreparingRebalance", { a: "1234", b: "" }]);
     group.join("a");
     expect([group.membership.generation, group.membership.state, group.shares]).toEqual([2, "Stable", { a: "12", b: "34" }]);
+  });
+
+  test("lose the units of a name that they no longer subscribe to", () => {
+    const group = new Group();
+    group.join("a");
+    group.join("a", { subscription: ["/other"] });
+    expect(group.shares).toEqual({ a: "" });
   });
 
   test("are removed when the rebalance times out, even if their sessions are alive", () => {
@@ -152,6 +165,7 @@ test("whatever members of both kinds do, no unit has two holders, and all are as
       else cooperate(id);
       const held = [...group.membership.members.values()].flatMap(({ stored }) => heldBy(stored));
       expect(new Set(held).size).toBe(held.length);
+      expect(new Set(group.durable.membership.members)).toEqual(new Set(group.membership.stored.members));
     }
     join("a");
     for (let round = 0; round < 4; round++) for (const id of [...group.membership.members.keys()]) cooperate(id);

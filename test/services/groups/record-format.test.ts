@@ -40,13 +40,17 @@ test.each<[string, GroupRecord]>([
       ],
     },
   ],
+  [
+    '{"version":8,"memberChanges":{"isHttp":true,"generation":3,"members":[],"left":["a"]}}',
+    { memberChanges: { isHttp: true, generation: 3, members: [], left: ["a"] } },
+  ],
 ])("%s is a permanent form", (text, record) => {
   expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 
 test.each([
-  ['{"version":8}', "incompatible"],
+  ['{"version":9}', "incompatible"],
   ['{"vers', "corrupt"],
 ])("%s is %s", (text, code) => {
   expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));
