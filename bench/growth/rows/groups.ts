@@ -42,6 +42,7 @@ export const GROUP_ROWS: readonly Row[] = [
       const group = trial.client.group("billing");
       await trial.measure(() => inTurn(10, () => Array.fromAsync(group.consume([TOPIC], { live: "off" }))));
     },
+    check: { size: 16, limits: { walBytes: 6000, commands: 0.5, streams: 0 } },
   },
   {
     name: "groups",
