@@ -17,8 +17,11 @@ export const GROUP_ROWS: readonly Row[] = [
     async run(trial, partitions) {
       const topic = await createTopic(trial, partitions);
       const deliveries = await startMembers(trial, 1);
-      await trial.measure(() => deliveries.inRounds(1, 100, () => inTurn(100, (key) => topic.append(keyedRecord(key)))));
+      // The member first reads each partition once, in order.
+      await deliveries.inRounds(1, 1, (key) => topic.partition(partitions - 1).append(keyedRecord(key)));
+      await trial.measure(() => deliveries.inRounds(100, 1, (key) => topic.append(keyedRecord(key))));
     },
+    check: { size: 100, limits: { requests: 8, pages: 4, streams: 0 } },
   },
   {
     name: "group members: records",

@@ -5,11 +5,11 @@
  * - Units get their turn to read, and pages are taken, in FIFO order. A unit with a backlog therefore cannot starve the others.
  * - Units wait at the tail with long polls only if there is a permit for each. Otherwise an idle unit would block a busy one.
  * - For the same reason, there are no long polls while the token is short of connections.
+ * - Units without long polls share one request that says which of them to read (`idle-units.ts`).
  */
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
-import { Deadline } from "../core/deadline.ts";
-import { type ClientTimer, pause } from "../core/environment.ts";
+import { pause } from "../core/environment.ts";
 import { CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
@@ -17,15 +17,15 @@ import type { RequestGate, Transport } from "../http/transport.ts";
 import type { LiveSource } from "../live/live-reader.ts";
 import { ConnectionShare } from "./connection-share.ts";
 import type { HeldUnit } from "./held-unit.ts";
+import { IdleUnits } from "./idle-units.ts";
+import { LongPolls } from "./long-polls.ts";
 import type { ConsumerSettings } from "./options.ts";
 import type { UnitLocation } from "./unit-name.ts";
 
-/** The longest delay between reads of an idle unit. A long poll that took this long needs no further delay. */
+/** The longest delay after a read that found nothing. A long poll that took this long needs no further delay. */
 const POLL_MS_MAX = 1000;
 /** A deleted unit fails its reads until the coordinator revokes it. The error is reported only after this many reads. */
 const MISSING_READS_MAX = 10;
-/** How often a member with long polls checks that its token has a connection left. */
-const SPARE_CHECK_MS = 5000;
 
 export interface UnitPage<Item> extends Page<number> {
   readonly records: readonly Item[];
@@ -70,16 +70,25 @@ export class Fetcher<Item> {
   readonly #reading = new Map<HeldUnit, AbortController>();
   /** In arrival order. `resume` lets the unit read on. */
   readonly #ready = new Map<HeldUnit, { readonly fetched: FetchedPage<Item>; readonly resume: () => void }>();
-  /** Each open long poll, with a read of its unit that returns at once, without records. */
-  readonly #longPolls = new Map<Deadline, () => Promise<unknown>>();
+  readonly #longPolls: LongPolls;
   readonly #connections: ConnectionShare;
-  #spareCheck: ClientTimer | null = null;
+  readonly #idleUnits: IdleUnits;
 
   constructor(deps: FetcherDeps<Item>, settings: ConsumerSettings) {
     this.#deps = deps;
     this.#settings = settings;
     this.#permits = new Semaphore(settings.readsMax);
-    this.#connections = new ConnectionShare(deps.transport.seams.clock, () => this.#endLongPolls());
+    this.#longPolls = new LongPolls(deps.transport.seams.clock);
+    this.#connections = new ConnectionShare(deps.transport.seams.clock, () => this.#longPolls.endAll());
+    this.#idleUnits = new IdleUnits({
+      transport: deps.transport,
+      permits: this.#permits,
+      connections: this.#connections,
+      longPolls: this.#longPolls,
+      unitCount: () => this.#reading.size,
+      canEachLongPoll: () => this.#canLongPoll(),
+      onFailure: deps.onFailure,
+    });
   }
 
   get hasPage(): boolean {
@@ -101,7 +110,7 @@ export class Fetcher<Item> {
     const stopping = new AbortController();
     const { signal } = stopping;
     this.#reading.set(unit, stopping);
-    if (!this.#canLongPoll()) this.#endLongPolls();
+    if (!this.#canLongPoll()) this.#longPolls.endAll();
     const { position, skipped } = unit;
     const source = openUnit(unit, this.#connections);
     this.#read({ unit, signal, source, from: position ?? "start", skipped, isAtTail: false, hasDelivered: false }).then(
@@ -125,8 +134,7 @@ export class Fetcher<Item> {
 
   stopAll(): void {
     for (const unit of this.#reading.keys()) this.stop(unit);
-    this.#spareCheck?.cancel();
-    this.#spareCheck = null;
+    this.#longPolls.endAll();
   }
 
   /** Removes and returns the page that has waited longest, or null if there is none. */
@@ -166,6 +174,7 @@ export class Fetcher<Item> {
       const isLongPollOver = cursor.isAtTail && this.#canLongPoll() && clock.monotonicMs() - startedMs >= POLL_MS_MAX;
       if (isLongPollOver) idleReads = 0;
       if (idleReads > 1) await pause(clock, backoffMs(random, idleReads - 1, CLIENT_RETRY_MS_MIN, POLL_MS_MAX), signal);
+      if (cursor.isAtTail && !this.#canLongPoll()) await this.#waitWithOthers(cursor);
     }
   }
 
@@ -216,39 +225,18 @@ export class Fetcher<Item> {
     return this.#reading.size <= this.#settings.readsMax && !this.#connections.isLimited;
   }
 
-  #endLongPolls(): void {
-    for (const poll of this.#longPolls.keys()) poll.end(true);
-  }
-
-  /**
-   * Long polls that take exactly all of the token's connections are never refused, but its other members and its appends are. One more
-   * read finds that out. Any other error of that read is ignored, because the long poll gets it too.
-   */
-  #checkForSpareConnection(): void {
-    this.#spareCheck = null;
-    const [read] = this.#longPolls.values();
-    if (read === undefined) return;
-    read().catch(() => {});
-    this.#scheduleSpareCheck();
-  }
-
-  #scheduleSpareCheck(): void {
-    this.#spareCheck ??= this.#deps.transport.seams.clock.schedule(SPARE_CHECK_MS, () => this.#checkForSpareConnection());
+  async #waitWithOthers({ unit: { name, segment }, source, from, signal }: Cursor<Item>): Promise<void> {
+    if (from !== "start") await this.#idleUnits.wait({ name, segment, from, probe: () => source.readPage("tail", signal) }, signal);
   }
 
   /** Returns null if the poll fails or is interrupted. The plain read that follows reports any lasting error. */
   async #longPoll(source: UnitSource<Item>, from: number, signal: AbortSignal): Promise<UnitPage<Item> | null> {
-    const poll = new Deadline(this.#deps.transport.seams.clock, signal);
-    this.#longPolls.set(poll, () => source.readPage("tail", signal));
-    if (!signal.aborted) this.#scheduleSpareCheck();
+    const probe = () => source.readPage("tail", signal);
     try {
-      return await source.longPoll(from, poll.signal);
+      return await this.#longPolls.run((polling) => source.longPoll(from, polling), probe, signal);
     } catch (error) {
-      if (isStreamError(error) || poll.signal.aborted) return null;
+      if (isStreamError(error)) return null;
       throw error;
-    } finally {
-      this.#longPolls.delete(poll);
-      poll.end();
     }
   }
 }

@@ -27,8 +27,8 @@ export interface ConsumerOptions extends CallOptions {
   /** `off` ends the loop when the member's units are up to date, including the segments that its commits unlock. @default "long-poll" */
   readonly live?: "long-poll" | "off";
   /**
-   * Maximum number of pages that are being read or are waiting for the loop. A member with more units than this polls them in turn,
-   * so a record in an idle unit can wait for a second or more.
+   * Maximum number of pages that are being read or are waiting for the loop. A member with more units than this waits for all of
+   * them with one request, instead of a long poll for each.
    * @default 64, and 3 in a browser
    */
   readonly readsMax?: number;

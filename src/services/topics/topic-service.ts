@@ -127,6 +127,20 @@ export interface TopicPage {
   readonly tails: readonly { readonly streamId: number; readonly from: number }[];
 }
 
+/** A reader's next offset in one segment. A plain stream is segment 0. */
+export interface SegmentPosition {
+  readonly name: string;
+  readonly segmentId: number;
+  readonly from: number;
+}
+
+export interface ReadyRequest {
+  readonly positions: readonly SegmentPosition[];
+  readonly listener: ListenerKind;
+  readonly waitMs: number;
+  readonly signal: AbortSignal;
+}
+
 export interface TopicService {
   /** Looks the name up in this node's view, which may lag. Includes a topic that is being deleted. */
   find(name: string): TopicEntry | null;
@@ -171,6 +185,11 @@ export interface TopicService {
   append(request: TopicAppendRequest): Promise<TopicAppendResult>;
   /** Throws `offset_gone`, with the detail `position` to continue from, if records after the given position are trimmed. */
   read(request: TopicReadRequest): Promise<TopicPage>;
+  /**
+   * Returns the positions that are not known to be the tail of an open stream, so also those that are missing or unreachable. If there are
+   * none, it waits for up to `waitMs`. Renews TTLs.
+   */
+  findReady(request: ReadyRequest): Promise<readonly SegmentPosition[]>;
   /** Resolves when there may be something after an up-to-date page, after `timeoutMs`, or when `signal` aborts. */
   wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
 }

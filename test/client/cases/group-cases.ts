@@ -163,7 +163,7 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "group: units take turns, within readsMax, and an idle one is still polled",
+    name: "group: units take turns, within readsMax, and an idle one is still read",
     async run({ server, pico, name }) {
       const topic = pico.topic(name);
       await topic.create({ partitions: 6 });
@@ -171,7 +171,8 @@ export const groupCases: readonly ClientCase[] = [
       await topic.partition(4).append(numbered(30, 1));
       const reads = { open: 0, openMax: 0 };
       const counting: Fetch = (url, init) => {
-        if (url.includes("/_groups/")) return fetch(url, init);
+        // The check for a spare connection, which follows five seconds of waiting, reads no page.
+        if (url.includes("/_groups/") || url.includes("seq=now")) return fetch(url, init);
         reads.openMax = Math.max(reads.openMax, ++reads.open);
         return fetch(url, init).finally(() => reads.open--);
       };

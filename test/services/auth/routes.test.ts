@@ -108,6 +108,7 @@ const NEEDS: readonly (readonly ["pico" | "durableStreams" | "admin", string, Ca
   ["pico", "/_streams/s", {}, ["head"]],
   ["pico", "/_streams/s", { method: "PATCH", body: { retentionMs: 1 } }, ["create", "trim"]],
   ["pico", "/_sys/topics/s", { method: "POST", body: { split: 0 } }, ["create"]],
+  ["pico", "/_sys/wait", { method: "POST", body: { streams: [{ name: "/s", positions: [[0, 0]] }], waitMs: 0 } }, ["view"]],
   ["pico", "/_sys/payloads", { method: "POST", body: { stream: "/s", size: 1, sha256: "0".repeat(64) } }, ["append"]],
   ...["/_groups", "/_groups/g", "/_sys/queues/q/dead"].map((path) => ["pico", path, {}, ["view"]]),
   ["durableStreams", "/s", {}, ["view"]],

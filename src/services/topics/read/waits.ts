@@ -1,6 +1,7 @@
 /**
  * Lets live readers wait for a topic's next record. Readers at the same tails share one wait per owner. That wait is not cancelled
  * when its readers leave or another owner wakes them: they will usually be back, and cancelling would close a connection.
+ * The exception is in `waitForAny`.
  */
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -20,11 +21,14 @@ export interface TopicWaitsDeps {
   readonly view: View;
   readonly watch: ViewWatch;
   readonly dispatcher: Dispatcher;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
   readonly onFatal: (error: unknown) => void;
 }
 
 interface SharedWait {
   readonly readers: Set<() => void>;
+  readonly cancel: (() => void) | null;
   isOver: boolean;
 }
 
@@ -52,6 +56,27 @@ export class TopicWaits {
     for (const readers of joined) readers.delete(wake);
   }
 
+  /**
+   * Like `wait`, for any set of streams. A reader that gives up may never be back with the same set, so the waits that it leaves without
+   * readers are cancelled. They would otherwise pile up during rebalances.
+   */
+  async waitForAny(tails: readonly ReadPart[], listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
+    const giveUp = (): void => wake();
+    const waits = this.#waitsFor(tails, listener);
+    for (const { readers } of waits) readers.add(wake);
+    const timer = this.deps.clock.schedule(timeoutMs, giveUp);
+    signal.addEventListener("abort", giveUp, { once: true });
+    if (!signal.aborted) await woken;
+    timer.cancel();
+    signal.removeEventListener("abort", giveUp);
+    const hasGivenUp = waits.every(({ isOver }) => !isOver);
+    for (const { readers, cancel } of waits) {
+      readers.delete(wake);
+      if (hasGivenUp && readers.size === 0) cancel?.();
+    }
+  }
+
   /** Returns waits that are in flight. Routing takes a step per segment, so the readers of a shared page share its result. */
   #waitsFor(tails: readonly ReadPart[], listener: ListenerKind): readonly SharedWait[] {
     const known = this.#byPage.get(tails);
@@ -59,20 +84,31 @@ export class TopicWaits {
     const { ready, delayed } = this.deps.dispatcher.group(tails, listener);
     const waits = ready.map((group) => this.#waitFor(tails, group, listener));
     // A segment is being transferred. The next read finds out where it is.
-    if (delayed !== null) waits.push(this.#share(delayed));
+    if (delayed !== null) waits.push(this.#share(delayed, null));
     this.#byPage.set(tails, waits);
     return waits;
   }
 
   #waitFor(tails: readonly ReadPart[], group: PartGroup, listener: ListenerKind): SharedWait {
     const key = group.indexes.map((index) => `${tails[index]?.streamId}:${tails[index]?.from}`).join();
-    const wait = this.#byTails.get(key) ?? this.#share(this.#waitAtOwner(tails, group, listener).finally(() => this.#byTails.delete(key)));
+    const known = this.#byTails.get(key);
+    if (known !== undefined) return known;
+    const { stopping } = this.deps;
+    const cancelled = new AbortController();
+    const cancel = (): void => cancelled.abort();
+    stopping.addEventListener("abort", cancel, { once: true });
+    if (stopping.aborted) cancel();
+    const ended = this.#waitAtOwner(tails, group, listener, cancelled.signal).finally(() => {
+      stopping.removeEventListener("abort", cancel);
+      this.#byTails.delete(key);
+    });
+    const wait = this.#share(ended, cancel);
     this.#byTails.set(key, wait);
     return wait;
   }
 
-  #share(ended: Promise<unknown>): SharedWait {
-    const wait: SharedWait = { readers: new Set(), isOver: false };
+  #share(ended: Promise<unknown>, cancel: SharedWait["cancel"]): SharedWait {
+    const wait: SharedWait = { readers: new Set(), cancel, isOver: false };
     void ended.catch(this.deps.onFatal).then(() => {
       wait.isOver = true;
       for (const wake of wait.readers) wake();
@@ -80,8 +116,8 @@ export class TopicWaits {
     return wait;
   }
 
-  async #waitAtOwner(parts: readonly ReadPart[], group: PartGroup, listener: ListenerKind): Promise<void> {
-    const results = await this.deps.dispatcher.sendGroup("wait", { parts, timeoutMs: OWNER_WAIT_MS }, group, listener);
+  async #waitAtOwner(parts: readonly ReadPart[], group: PartGroup, listener: ListenerKind, signal: AbortSignal): Promise<void> {
+    const results = await this.deps.dispatcher.sendGroup("wait", { parts, timeoutMs: OWNER_WAIT_MS }, group, listener, null, signal);
     if (results.some(({ kind }) => kind !== "done")) await sleep(this.deps.clock, RETRY_MS);
   }
 }

@@ -99,20 +99,24 @@ export class Dispatcher {
     return { ready: groupByRoute(ready), delayed: delayed.length === 0 ? null : Promise.all(delayed).then(groupByRoute) };
   }
 
-  /** Returns one result per index of the group. `peerSignal` is given if the request came from another node. */
+  /**
+   * Returns one result per index of the group. `peerSignal` is given if the request came from another node. `signal` cancels a request
+   * of this node, and must also abort when the node stops.
+   */
   async sendGroup<Operation extends SegmentOperation>(
     operation: Operation,
     whole: SegmentRequests[Operation],
     { route, indexes }: PartGroup,
     listener: ListenerKind,
     peerSignal: AbortSignal | null = null,
+    signal?: AbortSignal,
   ): Promise<PartResults<Operation>> {
     const request = indexes.length === whole.parts.length ? whole : { ...whole, parts: indexes.map((index) => whole.parts[index]) };
-    if (route?.kind === "here") return this.deps.local[operation](request, peerSignal ?? this.deps.stopping);
+    if (route?.kind === "here") return this.deps.local[operation](request, peerSignal ?? signal ?? this.deps.stopping);
     if (route?.kind === "unavailable") return failAll(indexes, errorOfRoute(route));
     if (route === null || peerSignal !== null) return indexes.map(() => OUTDATED);
     try {
-      return await this.#call(route, { operation, request, listener, index: this.deps.metadata.view.appliedIndex });
+      return await this.#call(route, { operation, request, listener, index: this.deps.metadata.view.appliedIndex }, signal);
     } catch (error) {
       if (!isPicoError(error)) throw error;
       const isHarmless = error.code === "unknown_outcome" && operation !== "append" && operation !== "change";
@@ -120,9 +124,13 @@ export class Dispatcher {
     }
   }
 
-  async #call<Operation extends SegmentOperation>(route: RouteElsewhere, message: PeerRequest<Operation>): Promise<PartResults<Operation>> {
+  async #call<Operation extends SegmentOperation>(
+    route: RouteElsewhere,
+    message: PeerRequest<Operation>,
+    signal: AbortSignal | undefined,
+  ): Promise<PartResults<Operation>> {
     const { metadata } = this.deps;
-    const { results, index } = (await this.#sendToPeer(route, message)) as PeerReply<Operation>;
+    const { results, index } = (await this.#sendToPeer(route, message, signal)) as PeerReply<Operation>;
     if (index <= metadata.view.appliedIndex || !results.some((result, at) => this.#isNews(message.request.parts[at], result)))
       return results;
     try {

@@ -168,7 +168,7 @@ export class LocalSegments implements SegmentHandlers {
             : await this.deps.streams.read({ name: entry.name, from: { sinceMs }, recordsMax: 1, bytesMax: 1, isUncommitted });
         const info = page === null ? await this.#head(entry) : checkIdentity(page.info, entry.streamId);
         const end = isUncommitted === true ? (info.highWatermark ?? info.nextOffset) : info.nextOffset;
-        const position = { offset: page?.from ?? end, isSealed: this.#isSealed(info) };
+        const position = { offset: page?.from ?? end, isSealed: this.#isSealed(info), isClosed: info.isClosed };
         if (part.timeAt !== undefined && part.timeAt < info.nextOffset) {
           const timestampMs = await this.deps.streams.firstTimestamp(entry, Math.max(part.timeAt, entry.startOffset), info.nextOffset);
           if (timestampMs !== undefined) return { ...position, timestampMs };

@@ -83,6 +83,8 @@ export interface SegmentValues {
   readonly locate: {
     readonly offset: number;
     readonly isSealed: boolean;
+    /** True for a sealed segment too. An older owner leaves it out. */
+    readonly isClosed?: boolean;
     readonly imports?: readonly ImportProducer[];
     readonly timestampMs?: number;
     readonly hasStamp?: boolean;

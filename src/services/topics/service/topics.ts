@@ -25,6 +25,7 @@ import type { PayloadScanPage, PayloadScanRequest } from "../../streams/stream-s
 import { gone } from "../../streams/stream-service.ts";
 import { requireTopic } from "../find-topic.ts";
 import { TopicReader } from "../read/reader.ts";
+import { findReadySegments } from "../read/ready-segments.ts";
 import { TopicWaits } from "../read/waits.ts";
 import { Dispatcher } from "../segments/dispatcher.ts";
 import { LocalSegments } from "../segments/local-segments.ts";
@@ -71,6 +72,7 @@ export class Topics implements TopicService {
   readonly append: TopicService["append"];
   readonly read: TopicService["read"];
   readonly wait: TopicService["wait"];
+  readonly findReady: TopicService["findReady"];
   readonly importsOf: TopicService["importsOf"];
   /** Reaches the owner of any stream, not only of a segment. */
   readonly dispatcher: Dispatcher;
@@ -102,6 +104,7 @@ export class Topics implements TopicService {
     this.append = (request) => appender.append(request);
     this.read = (request) => reader.read(request);
     this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
+    this.findReady = (request) => findReadySegments({ view, dispatcher, waits }, request);
     this.importsOf = (name, listener) => findImportProducers({ clock, view, dispatcher }, name, listener);
   }
 
