@@ -9,8 +9,11 @@
  *
  * Exits with 1 unless the topic splits, spreads and merges, and the group gets every record once and in its key's order.
  */
+
 import { parseArgs } from "node:util";
+import { messageOf } from "../../src/lib/errors.ts";
 import type { NodesResponse } from "../../src/node/admin/schemas/cluster.ts";
+import { eventually } from "../../test/support/eventually.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { sum } from "../lib/statistics.ts";
@@ -53,7 +56,7 @@ await runPhase("two nodes removed", 15, removeNodes);
 // Evenly loaded neighbours merge only below a tenth of the split threshold, and the normal load keeps them above that.
 await runPhase("a tenth of the load", 50, () => setLoad(normalPerSec / FLOOD_FACTOR));
 await clients.stopProducers();
-await sampleDuring(waitFor(() => clients.counts.delivered >= clients.counts.written));
+await sampleDuring(isReachedInTime(() => clients.counts.delivered >= clients.counts.written));
 await Bun.write(FLOOD_RUN_FILE, JSON.stringify({ splitRecordsPerSec, phases, samples } satisfies FloodRun));
 printPhases();
 process.exitCode = checkRun() ? 0 : 1;
@@ -78,7 +81,7 @@ async function addNodes(): Promise<void> {
 async function removeNodes(): Promise<void> {
   for (const id of ADDED_NODE_IDS) await fetchJson(`${admin}/admin/nodes/${id}`, jsonRequest("POST", { slots: 0 }));
   for (const id of ADDED_NODE_IDS) {
-    const isDrained = await waitFor(async () =>
+    const isDrained = await isReachedInTime(async () =>
       (await listNodes()).some(({ nodeId, openingCount }) => nodeId === id && openingCount === 0),
     );
     if (!isDrained) throw new Error(`node ${id} was not drained within ${WAIT_SECONDS_MAX} s`);
@@ -91,12 +94,15 @@ async function listNodes(): Promise<(typeof NodesResponse.static)["nodes"]> {
   return (await fetchJson<typeof NodesResponse.static>(`${admin}/admin/nodes`)).nodes;
 }
 
-/** Returns false if the time runs out. */
-async function waitFor(condition: () => boolean | Promise<boolean>): Promise<boolean> {
-  for (const endSeconds = elapsedSeconds() + WAIT_SECONDS_MAX; elapsedSeconds() < endSeconds; await Bun.sleep(250)) {
-    if (await condition()) return true;
+/** A goal that is missed must not end the run, which still has to report its figures. */
+async function isReachedInTime(condition: () => boolean | Promise<boolean>): Promise<boolean> {
+  try {
+    await eventually(condition, WAIT_SECONDS_MAX * 1000, 250);
+    return true;
+  } catch (error) {
+    console.error(messageOf(error));
+    return false;
   }
-  return false;
 }
 
 /** Takes a sample every second, and one when the work is done. */
