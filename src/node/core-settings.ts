@@ -11,6 +11,8 @@ const UPLOAD_SEGMENTS: Readonly<Record<Settings["wal"]["kind"], number>> = { loc
 
 export function coreSettings(settings: Settings): NodeCoreSettings {
   const { parameters } = settings.wal;
+  // In a bucket, smaller segments would cost more requests.
+  const segmentBytesMax = settings.wal.kind === "local" ? budgetsOf(settings).localSegmentBytes : Number.POSITIVE_INFINITY;
   return {
     clusterId: settings.clusterId,
     nodeId: settings.nodeId,
@@ -24,7 +26,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     // A raised timeout means a slow database, in which a heartbeat may be too old to trust by the time it is accepted.
     hasFastFailover: isWalInMetadata(settings) && settings.failoverTimeoutMs <= FAILOVER_TIMEOUT_MS_DEFAULT,
     backlogBytesMax: backlogBytesOf(settings),
-    segmentBytes: parameters.batchBytesMax,
+    segmentBytes: Math.min(parameters.batchBytesMax, segmentBytesMax),
     lingerMs: parameters.lingerMs,
     walWritesPerSecond: settings.walWritesPerSecond,
     uploadBytes: settings.uploadBytes,

@@ -45,6 +45,8 @@ const SIZES = {
   requestBodiesBytes: mebibytes(16, 48, 256),
   /** Entries that are not uploaded yet, unless `maxUnflushedBytes` is given. */
   backlogBytes: mebibytes(16, 48, BACKLOG_BYTES_DEFAULT / MIB),
+  /** A segment of a local WAL, whose buffers are kept for the next one. The ample size is above any `maxBytesInBatch`. */
+  localSegmentBytes: mebibytes(1, 8, 256),
   /** The entries that start an upload, unless `--wal-upload-threshold` is given. */
   uploadBytes: mebibytes(6, 16, 48),
   /** One data object that an upload, a merge or compaction is building. */

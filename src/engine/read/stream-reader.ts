@@ -185,9 +185,15 @@ export class StreamReader {
   async readTailState(streamId: number): Promise<TailState | null> {
     for (let search = 1; ; search++) {
       const objects = this.metadata.view.liveObjectsAtTailOf(streamId);
-      const found = await mapConcurrently(objects, OBJECT_READS_MAX, (object) => this.objects.readTailState(object, streamId));
-      const missing = objects.find((_, at) => found[at] === "object_missing");
-      if (missing === undefined) return newest(found);
+      // Each older state is dropped as it arrives. A thousand partitions may open together, with all their producers in every object.
+      let best: TailState | null = null;
+      const isMissing = await mapConcurrently(objects, OBJECT_READS_MAX, async (object) => {
+        const state = await this.objects.readTailState(object, streamId);
+        if (state !== "object_missing") best = newer(best, state);
+        return state === "object_missing";
+      });
+      const missing = objects.find((_, at) => isMissing[at]);
+      if (missing === undefined) return best;
       if (search >= SEARCHES_MAX) throw this.#corruption(streamId, "its tail state", missingFromStore(this.objects.describe(missing)));
       await this.metadata.catchUp();
     }
@@ -445,12 +451,6 @@ interface Taken {
 
 function missingFromStore(object: string): string {
   return `${object} is missing from the store`;
-}
-
-function newest(states: readonly (TailState | null | "object_missing")[]): TailState | null {
-  let best: TailState | null = null;
-  for (const state of states) if (state !== "object_missing") best = newer(best, state);
-  return best;
 }
 
 function newer(best: TailState | null, other: TailState | null): TailState | null {

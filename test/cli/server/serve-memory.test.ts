@@ -34,6 +34,7 @@ test("from a machine of 2 GiB up, the limit changes only the room for producers"
 test("a smaller limit lowers the defaults, and reaches the node's core", () => {
   expect(mebibytesOf(512)).toEqual([16, 24, 16, 48, 32, 48]);
   expect(mebibytesOf(512, IN_POSTGRES)).toEqual([16, 24, 16, 48, 8, 48]);
+  expect([256, 512, 2048].map((limitMib) => coreSettings(read(limitMib)).segmentBytes / MIB)).toEqual([1, 8, 8]);
   expect(coreSettings(read(512)).budgets).toEqual(budgetsFor(512 * MIB));
 });
 
