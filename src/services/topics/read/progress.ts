@@ -46,6 +46,10 @@ export class ReadProgress {
     return view.activeOf(topic).some(isFinished) ? null : new ReadProgress(topic, passedRecords, knownCount, offsets);
   }
 
+  get passedCount(): number {
+    return this.passedRecords;
+  }
+
   get position(): string {
     const { topic, passedRecords, knownCount } = this;
     const spans: Span[] = [];

@@ -7,7 +7,6 @@
 
 import { TOPIC_PAGE_RECORDS_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -19,6 +18,8 @@ import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import { mergeRuns } from "../segments/merge-runs.ts";
 import type { ReadPart } from "../segments/messages.ts";
 import type { TopicPage, TopicReadRequest, TopicRecord } from "../topic-service.ts";
+import { LiveMarks } from "./live-marks.ts";
+import { PageDispatcher } from "./page-dispatcher.ts";
 import type { ReadProgress } from "./progress.ts";
 import { SharedPages } from "./shared-pages.ts";
 import { type Start, StartFinder } from "./start.ts";
@@ -31,10 +32,6 @@ const ROUNDS_MAX = 16;
 const STRICT_SEGMENTS_MAX = 16;
 /** Another round is not worth its requests once a page is this full. */
 const FULL_SHARE = 0.5;
-/** A reader counts as live for this long after a page that was up to date. */
-const LIVE_MS = 10_000;
-/** A position takes a few bytes for each segment. */
-const LIVE_POSITIONS_MAX = 256;
 
 export interface TopicReaderDeps {
   readonly clock: Clock;
@@ -50,6 +47,7 @@ interface Draft {
   progress: ReadProgress;
   readonly records: TopicRecord[];
   sizeBytes: number;
+  readonly dispatcher: PageDispatcher;
   /** If false, every round reads all segments. */
   mayTakeTurns: boolean;
 }
@@ -63,40 +61,40 @@ export class TopicReader {
   readonly #start: StartFinder;
   readonly #shared: SharedPages;
   readonly #sweeps: SweepPlanner;
-  /** When recent positions in topics with many segments were up to date. Their readers need no sweep, and tend to come together. */
-  readonly #upToDateAtMs = new LruMap<string, number>(LIVE_POSITIONS_MAX);
+  readonly #live: LiveMarks;
 
   constructor(private readonly deps: TopicReaderDeps) {
     this.#start = new StartFinder(deps);
     this.#shared = new SharedPages(deps.clock);
     this.#sweeps = new SweepPlanner(deps);
+    this.#live = new LiveMarks(deps.clock);
   }
 
   read(request: TopicReadRequest): Promise<TopicPage> {
     const { from, isWoken = false } = request;
     // A search for a time visits every segment anyway, and its first page should have the records closest to that time.
     if (typeof from !== "object" || !("position" in from)) return this.#read(request, { mayTakeTurns: from === "start" });
-    if (!isWoken && !this.#isLive(from.position)) return this.#read(request, { mayTakeTurns: true });
+    const segmentCount = this.deps.metadata.view.topics.byName(request.name)?.active.length ?? 0;
+    if (!isWoken && segmentCount <= STRICT_SEGMENTS_MAX) return this.#read(request, { mayTakeTurns: true });
     // A shared read must outlast the reader that began it.
-    const read = () => this.#read({ ...request, signal: undefined }, { mayTakeTurns: false });
+    const read = () => this.#read({ ...request, signal: undefined }, { mayTakeTurns: !isWoken });
     return isWoken ? this.#shared.get(request, from.position, read) : this.#shared.getFresh(request, from.position, read);
   }
 
-  #isLive(position: string): boolean {
-    const upToDateAtMs = this.#upToDateAtMs.get(position);
-    return upToDateAtMs !== undefined && this.deps.clock.monotonicMs() - upToDateAtMs < LIVE_MS;
-  }
-
-  #upToDatePage(draft: Draft, tails: readonly ReadPart[]): TopicPage {
-    const page = pageOf(draft, tails);
-    if (tails.length > STRICT_SEGMENTS_MAX) this.#upToDateAtMs.set(page.position, this.deps.clock.monotonicMs());
+  async #read(request: TopicReadRequest, { mayTakeTurns }: Pick<Draft, "mayTakeTurns">): Promise<TopicPage> {
+    const hold = this.deps.holds.begin(request.signal);
+    const { topic, progress } = await this.#findStart(request, hold);
+    const isLive = request.from !== "start" && this.#live.isLive(topic.topicId, progress.passedCount);
+    const dispatcher = new PageDispatcher(this.deps.dispatcher, request.listener);
+    const draft: Draft = { topic, progress, records: [], sizeBytes: 0, dispatcher, mayTakeTurns: mayTakeTurns && !isLive };
+    const page = await this.#fill(request, draft, hold);
+    if (!page.isUpToDate) this.#live.noteBehind(topic.topicId, draft.progress.passedCount);
+    else if (page.tails.length > STRICT_SEGMENTS_MAX) this.#live.noteUpToDate(topic.topicId, draft.progress.passedCount);
     return page;
   }
 
-  async #read(request: TopicReadRequest, { mayTakeTurns }: Pick<Draft, "mayTakeTurns">): Promise<TopicPage> {
+  async #fill(request: TopicReadRequest, draft: Draft, hold: Hold): Promise<TopicPage> {
     const { view } = this.deps.metadata;
-    const hold = this.deps.holds.begin(request.signal);
-    const draft: Draft = { ...(await this.#findStart(request, hold)), records: [], sizeBytes: 0, mayTakeTurns };
     const isResumed = typeof request.from === "object" && "position" in request.from;
     const reroutes = new Reroutes(this.deps.clock);
     let isCaughtUp = false;
@@ -112,7 +110,7 @@ export class TopicReader {
       const round = await this.#round(request, draft);
       if (round.kind === "up_to_date") {
         // Every segment is closed, so the view is behind. It may also lack partitions that were added before the close.
-        if (round.tails.length > 0 || draft.topic.status !== "open" || isCaughtUp) return this.#upToDatePage(draft, round.tails);
+        if (round.tails.length > 0 || draft.topic.status !== "open" || isCaughtUp) return pageOf(draft, round.tails);
         await this.deps.metadata.catchUp().catch(() => {});
         isCaughtUp = true;
         if (draft.records.length > 0) return pageOf(draft, null);
@@ -121,6 +119,7 @@ export class TopicReader {
       if (draft.records.length > 0) {
         if (round.kind === "full" || round.kind === "failed" || rounds >= ROUNDS_MAX) return pageOf(draft, null);
       } else if (round.kind === "failed" && !(await hold.briefly(round.error))) throw round.error;
+      if (round.kind === "failed") draft.dispatcher.forgetFailures();
       if (round.kind === "outdated" && !(await reroutes.next())) throw keepsMoving(request.name);
     }
   }
@@ -140,15 +139,16 @@ export class TopicReader {
     const { view } = this.deps.metadata;
     const readable = draft.progress.readable(view.topics);
     if (readable.length <= STRICT_SEGMENTS_MAX || !draft.mayTakeTurns) return this.#readSegments(request, draft, readable, null);
-    const { bytesMax, listener } = request;
-    const reader = { topicId: draft.topic.topicId, readable, recordsMax: recordsMaxOf(request), bytesMax, listener };
+    const { topic, dispatcher } = draft;
+    const reader = { topicId: topic.topicId, readable, recordsMax: recordsMaxOf(request), bytesMax: request.bytesMax, dispatcher };
     const sweep = await this.#sweeps.sweepFor(reader);
     if (sweep === null) {
       draft.mayTakeTurns = false;
       return this.#readSegments(request, draft, readable, null);
     }
     const round = await this.#readSegments(request, draft, sweep.nextReads(readable, reader), sweep);
-    await this.#sweeps.renewIfFinished(sweep, { ...reader, readable: draft.progress.readable(view.topics) });
+    // After a failure, planning would wait for the same owner again.
+    if (round.kind !== "failed") await this.#sweeps.renewIfFinished(sweep, { ...reader, readable: draft.progress.readable(view.topics) });
     if (round.kind !== "failed" || draft.records.length > 0) return round;
     // A read fails only if no segment has records for it.
     draft.mayTakeTurns = false;
@@ -157,12 +157,11 @@ export class TopicReader {
 
   /** Without a sweep, `segments` are all that are readable. One that cannot be read now holds back only its own keys. */
   async #readSegments(request: TopicReadRequest, draft: Draft, segments: readonly SegmentRead[], sweep: Sweep | null): Promise<Round> {
-    const { dispatcher } = this.deps;
     const recordsMax = recordsMaxOf(request);
     const isStrict = sweep === null && segments.length <= STRICT_SEGMENTS_MAX;
     const limits = { recordsMax: recordsMax - draft.records.length, bytesMax: request.bytesMax - draft.sizeBytes, isStrict };
     const parts = segments.map(({ entry: { streamId }, from, end }) => (end === undefined ? { streamId, from } : { streamId, from, end }));
-    const results = await dispatcher.send("read", { parts, ...limits }, request.listener);
+    const results = await draft.dispatcher.send("read", { parts, ...limits });
     for (const [at, { streamId }] of parts.entries()) if (results[at]?.kind !== "done") sweep?.skip(streamId);
     const read = segments.flatMap((segment, at) => {
       const result = results[at];

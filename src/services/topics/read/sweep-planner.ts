@@ -7,11 +7,12 @@
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { Random } from "../../../lib/random.ts";
 import { KIB } from "../../../lib/units.ts";
-import type { ListenerKind } from "../../ownership/router.ts";
-import type { Dispatcher } from "../segments/dispatcher.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { PageLimits } from "../segments/merge-runs.ts";
+import type { PageDispatcher } from "./page-dispatcher.ts";
 import type { ReadableSegment } from "./progress.ts";
-import { type Backlog, CONCURRENT_TURNS, countOffsets, type Sample, Sweep, sampleOf } from "./sweep.ts";
+import { type Backlog, CONCURRENT_TURNS, countOffsets, Sweep, sampleOf } from "./sweep.ts";
+import { type BacklogSample, type SegmentBacklog, turnBytesOf } from "./turn-size.ts";
 
 /** The turns of all sweeps that are kept. Each takes up to about 150 bytes. */
 const TURNS_MAX = 32_768;
@@ -19,14 +20,14 @@ const SAMPLE_LIMITS = { recordsMax: 16, bytesMax: 16 * KIB, isStrict: false };
 
 export interface SweepPlannerDeps {
   readonly random: Random;
-  readonly dispatcher: Pick<Dispatcher, "send">;
+  readonly metadata: Pick<Metadata, "databaseNowMs">;
 }
 
 /** Where a reader is, and the limits of its pages. */
 export interface SweepRequest extends PageLimits {
   readonly topicId: number;
   readonly readable: readonly ReadableSegment[];
-  readonly listener: ListenerKind;
+  readonly dispatcher: PageDispatcher;
 }
 
 export class SweepPlanner {
@@ -41,15 +42,22 @@ export class SweepPlanner {
   /** Returns a sweep that contains the reader, or null if it should read all segments together. */
   async sweepFor(request: SweepRequest): Promise<Sweep | null> {
     const { readable } = request;
-    return this.#find(request) ?? this.#plan(request, Math.floor(this.deps.random.fraction() * readable.length));
+    const sweep = this.#find(request);
+    if (sweep === null) return this.#plan(request, Math.floor(this.deps.random.fraction() * readable.length));
+    // A sweep that an earlier reader has left may be too long for a new one, now that retention has come closer.
+    const isAtTrimPoints = readable.every(({ entry, from }) => entry.settings.retention !== undefined && from === entry.startOffset);
+    return isAtTrimPoints ? this.#replace(sweep, request) : sweep;
   }
 
-  /** Replaces a sweep that the reader has finished. The next has the same order, so that no segment waits for two sweeps. */
   async renewIfFinished(sweep: Sweep, request: SweepRequest): Promise<void> {
-    if (sweep.contains(request.readable)) return;
+    if (!sweep.contains(request.readable)) await this.#replace(sweep, request);
+  }
+
+  /** The new sweep has the same order, so that no segment waits for two sweeps. */
+  #replace(sweep: Sweep, request: SweepRequest): Promise<Sweep | null> {
     this.#forget(sweep);
     const firstIndex = request.readable.findIndex(({ entry }) => entry.streamId >= sweep.firstStreamId);
-    await this.#plan(request, Math.max(0, firstIndex));
+    return this.#plan(request, Math.max(0, firstIndex));
   }
 
   #find({ topicId, readable }: SweepRequest): Sweep | null {
@@ -62,36 +70,39 @@ export class SweepPlanner {
   }
 
   async #plan(request: SweepRequest, firstIndex: number): Promise<Sweep | null> {
-    const { topicId, readable, listener, recordsMax, bytesMax } = request;
-    const backlogs = await this.#findBacklogs([...readable.slice(firstIndex), ...readable.slice(0, firstIndex)], listener);
+    const { topicId, readable, dispatcher, recordsMax, bytesMax } = request;
+    const backlogs = await this.#findBacklogs([...readable.slice(firstIndex), ...readable.slice(0, firstIndex)], dispatcher);
     const [first] = backlogs;
     if (first === undefined || backlogs.length <= CONCURRENT_TURNS) return null;
-    const sample = await this.#readSample(first, listener);
+    const sample = await this.#readSample(first, dispatcher);
     if (sample === null) return null;
     // Only a read of all segments can be up to date, so a reader of busy segments must get one when it is close.
     const offsetCount = countOffsets(backlogs);
     if (offsetCount <= recordsMax && (offsetCount * sample.bytes) / sample.offsetCount <= bytesMax) return null;
     // Another reader may have planned one meanwhile.
-    return this.#find(request) ?? this.#keep(new Sweep(topicId, first.streamId, backlogs, sample));
+    return this.#find(request) ?? this.#keep(new Sweep(topicId, first.streamId, backlogs, sample, turnBytesOf(backlogs, sample, request)));
   }
 
   /** Leaves out the segments that are up to date or cannot be reached. */
-  async #findBacklogs(segments: readonly ReadableSegment[], listener: ListenerKind): Promise<Backlog[]> {
+  async #findBacklogs(segments: readonly ReadableSegment[], dispatcher: PageDispatcher): Promise<SegmentBacklog[]> {
     const parts = segments.map(({ entry }) => ({ streamId: entry.streamId }));
-    const results = await this.deps.dispatcher.send("locate", { parts, sinceMs: null }, listener);
+    const results = await dispatcher.send("locate", { parts, sinceMs: null });
     return segments.flatMap(({ entry, from }, at) => {
       const result = results[at];
-      return result?.kind === "done" && result.value.offset > from ? [{ streamId: entry.streamId, from, tail: result.value.offset }] : [];
+      return result?.kind === "done" && result.value.offset > from
+        ? [{ entry, streamId: entry.streamId, from, tail: result.value.offset }]
+        : [];
     });
   }
 
   /** Returns null if the read fails. The page's own read reports that. */
-  async #readSample({ streamId, from }: Backlog, listener: ListenerKind): Promise<Sample | null> {
+  async #readSample({ streamId, from }: Backlog, dispatcher: PageDispatcher): Promise<BacklogSample | null> {
     const parts = [{ streamId, from }];
-    const [result] = await this.deps.dispatcher.send("read", { parts, ...SAMPLE_LIMITS }, listener);
+    const [result] = await dispatcher.send("read", { parts, ...SAMPLE_LIMITS });
     if (result?.kind !== "done") return null;
     const { records, next = from + records.length } = result.value;
-    return sampleOf(records, next - from);
+    const nowMs = this.deps.metadata.databaseNowMs();
+    return { ...sampleOf(records, next - from), ageMs: nowMs - (records[0]?.timestampMs ?? nowMs) };
   }
 
   #keep(sweep: Sweep): Sweep {

@@ -55,11 +55,12 @@ export class Sweep {
     readonly firstStreamId: number,
     backlogs: readonly Backlog[],
     sample: Sample,
+    turnBytes: number,
   ) {
     const averageCount = countOffsets(backlogs) / backlogs.length;
-    for (const backlog of backlogs) {
-      const bytesMax = TURN_BYTES * Math.max(1, (backlog.tail - backlog.from) / averageCount);
-      this.#turns.set(backlog.streamId, { ...backlog, bytesMax, read: null });
+    for (const { streamId, from, tail } of backlogs) {
+      const bytesMax = turnBytes * Math.max(1, (tail - from) / averageCount);
+      this.#turns.set(streamId, { streamId, from, tail, bytesMax, read: null });
     }
     this.#sample = { ...sample };
   }
@@ -75,6 +76,8 @@ export class Sweep {
       const turn = this.#turns.get(segment.entry.streamId);
       if (turn === undefined) continue;
       if (segment.from < turn.from) return false;
+      // Retention has used up the lead for which the turns were sized.
+      if (segment.entry.settings.retention !== undefined && segment.entry.startOffset > turn.from) return false;
       hasTurnLeft ||= segment.from < this.#endOf(turn, segment);
     }
     return hasTurnLeft;

@@ -12,6 +12,7 @@ import { NAME, Reader, WideTopic } from "./wide-topic.ts";
 setDefaultTimeout(120_000);
 
 const PARTITIONS = 40;
+const DISTANT_RETENTION = { ms: 86_400_000, bytes: 1024 * MIB };
 const SWEEP_BYTES = PARTITIONS * TURN_BYTES;
 
 describe("a reader that is behind in many segments", () => {
@@ -20,7 +21,7 @@ describe("a reader that is behind in many segments", () => {
     { partitions: 128, count: 40, bodyBytes: 4 * KIB, limits: { recordsMax: 50 } },
     { partitions: 24, count: 2, bodyBytes: MIB, limits: {} },
   ])("fetches little more than it reads: %j", async ({ partitions, count, bodyBytes, limits }) => {
-    using topic = await WideTopic.of(partitions);
+    using topic = await WideTopic.of(partitions, { retention: DISTANT_RETENTION });
     await topic.fill(count, bodyBytes);
     await topic.clock.advance(100);
     const reader = new Reader(limits);
@@ -78,9 +79,26 @@ describe("a reader that is behind in many segments", () => {
     const reader = new Reader();
     while (!(await reader.readPage(topic.node(1))).isUpToDate) {
       const trimPoint = Math.floor((reader.readBytes / PARTITIONS - TURN_BYTES) / (32 * KIB));
-      for (const name of topic.streams) await settled(topic.node(1).streams.trim(name, BigInt(Math.max(0, trimPoint))));
+      if (trimPoint > 0) await topic.trim(trimPoint);
     }
     expect(reader.readBytes).toBe(PARTITIONS * MIB);
+  });
+
+  test.each([
+    { edge: "is trimming", retention: DISTANT_RETENTION, start: 1 },
+    { edge: "is about to trim by size", retention: { ms: null, bytes: 17 * KIB }, start: 0 },
+    { edge: "is about to trim by age", retention: { ms: 1050, bytes: null }, start: 0 },
+  ])("stays ahead of retention that $edge, at half the reader's speed", async ({ retention, start }) => {
+    using topic = await WideTopic.of(PARTITIONS, { retention });
+    await topic.fill(16, KIB);
+    const limits = { recordsMax: 2 * PARTITIONS };
+    // This reader leaves a sweep behind, which was planned when there was more room.
+    await new Reader(limits).readPage(topic.node(1));
+    await topic.clock.advance(1000);
+    await topic.trim(start);
+    const reader = new Reader(limits);
+    for (let pages = 1; !(await reader.readPage(topic.node(1))).isUpToDate; pages++) await topic.trim(start + pages);
+    expect([...reader.counts.values()]).toEqual(Array(PARTITIONS).fill(16 - start));
   });
 
   test("is told of a trim in the partitions that wait, which keep their turns", async () => {
@@ -89,7 +107,7 @@ describe("a reader that is behind in many segments", () => {
     const reader = new Reader({ bytesMax: MIB });
     await reader.readPage(topic.node(1));
     const started = new Set(reader.counts.keys());
-    for (const name of topic.streams) await settled(topic.node(1).streams.trim(name, 10n));
+    await topic.trim(10);
     const error = await reader.readPage(topic.node(1)).catch((thrown: unknown) => thrown);
     if (!isPicoError(error, "offset_gone")) throw new Error("the trim was not reported");
     reader.from = { position: String(error.details.position) };
@@ -131,6 +149,18 @@ describe("a reader that is behind in many segments", () => {
     outage.mockRestore();
     await reader.catchUp(topic.node(1));
     expect([...reader.counts.values()]).toEqual(Array(PARTITIONS).fill(12));
+  });
+
+  test("waits only once in each page for an owner that does not respond", async () => {
+    using topic = await WideTopic.of(PARTITIONS, { nodeCount: 2 });
+    await topic.fill(4, 10);
+    using outage = spyOn(topic.node(2).peers, "serve").mockImplementation(() => Promise.reject(unavailable("the request timed out")));
+    const reader = new Reader({ recordsMax: 50 });
+    while (reader.readBytes < (PARTITIONS / 2) * 4 * 10) {
+      outage.mockClear();
+      await reader.readPage(topic.node(1));
+      expect(outage).toHaveBeenCalledTimes(1);
+    }
   });
 
   test("keeps each key in order across splits", async () => {
@@ -177,4 +207,20 @@ test("live readers of many segments that ask together share one message to the o
   const pages = await Promise.all(readers.map((reader) => reader.readPage(topic.node(1))));
   expect(pages.map(({ records }) => records.length)).toEqual(readers.map(() => PARTITIONS));
   expect(send).toHaveBeenCalledTimes(1);
+});
+
+test("live readers share one read although their position is from another node", async () => {
+  using topic = await WideTopic.of(PARTITIONS, { nodeCount: 2 });
+  const readers = [new Reader(), new Reader(), new Reader()];
+  const readNewRecords = async (nodeId: number): Promise<string[]> => {
+    await topic.fill(1, 10, topic.streams.slice(0, 2));
+    using send = spyOn(topic.node(nodeId).topics.dispatcher, "send");
+    const pages = await Promise.all(readers.map((reader) => reader.readPage(topic.node(nodeId))));
+    expect(pages.map(({ records }) => records.length)).toEqual([2, 2, 2]);
+    return send.mock.calls.map(([operation]) => operation);
+  };
+  await readNewRecords(1);
+  expect(await readNewRecords(2)).toEqual(["locate", "read"]);
+  expect(await readNewRecords(1)).toEqual(["read"]);
+  expect(await readNewRecords(2)).toEqual(["read"]);
 });

@@ -1,8 +1,9 @@
 /** A topic with many segments on whole nodes in simulated time, and a reader that checks each segment's order. */
 import { expect } from "bun:test";
 import { PAGE_BYTES_MAX } from "../../../../src/domain/limits.ts";
-import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
+import type { Retention } from "../../../../src/metadata/commands/retention.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import type { TopicPage, TopicReadRequest, TopicStart } from "../../../../src/services/topics/topic-service.ts";
 import { CountingStore } from "../../../support/counting-store.ts";
@@ -13,15 +14,22 @@ import { append, NodeGroup, ownerOf } from "../../ownership/node-group.ts";
 export const NAME = "/wide";
 const SETTINGS = { blockCacheBytes: 6 * MIB, uploadBytes: 16 * MIB };
 
+interface WideTopicOptions {
+  readonly nodeCount?: number;
+  readonly isElastic?: boolean;
+  readonly budgets?: MemoryBudgets;
+  readonly retention?: Retention;
+}
+
 export class WideTopic extends NodeGroup {
   declare readonly store: CountingStore;
 
-  static async of(segmentCount: number, { nodeCount = 1, isElastic = false, budgets = AMPLE_BUDGETS } = {}): Promise<WideTopic> {
+  static async of(segmentCount: number, { nodeCount = 1, isElastic = false, budgets = AMPLE_BUDGETS, retention }: WideTopicOptions = {}): Promise<WideTopic> {
     const topic = new WideTopic((clock) => new CountingStore(clock));
     for (let nodeId = 1; nodeId <= nodeCount; nodeId++) await topic.startReachable(nodeId, { ...SETTINGS, budgets });
     await topic.clock.advance(2000);
     const shape = isElastic ? { minSegments: segmentCount, maxSegments: 2 * segmentCount } : { partitions: segmentCount };
-    await settled(topic.node(1).topics.create({ name: NAME, contentType: "text/plain", retention: undefined, shape }));
+    await settled(topic.node(1).topics.create({ name: NAME, contentType: "text/plain", retention, shape }));
     for (const node of topic.nodes) await settled(node.metadata.catchUp());
     return topic;
   }
@@ -46,6 +54,11 @@ export class WideTopic extends NodeGroup {
     const node = this.nodes[nodeId - 1];
     if (node === undefined) throw new Error(`there is no node ${nodeId}`);
     return node;
+  }
+
+  /** Trims every segment of a topic on one node. */
+  async trim(offset: number): Promise<void> {
+    await settled(Promise.all(this.streams.map((name) => this.node(1).streams.trim(name, BigInt(offset)))));
   }
 
   /** Appends records that do not compress to each of the streams. */

@@ -1,0 +1,37 @@
+/**
+ * Sizes the turns of a sweep, so that retention does not reach a segment while it waits. Pure.
+ *
+ * A sweep takes no more records than retention must pass before it reaches the reader. So a reader that is faster than the writers
+ * finishes it in time. For one that starts at the trim point, the first sweep is one page, and each doubles its lead.
+ */
+import type { PageLimits } from "../segments/merge-runs.ts";
+import type { ReadableSegment } from "./progress.ts";
+import { type Backlog, countOffsets, type Sample, TURN_BYTES } from "./sweep.ts";
+
+export type SegmentBacklog = Backlog & ReadableSegment;
+
+/** A segment's first unread records, which stand for those of all segments. */
+export interface BacklogSample extends Sample {
+  readonly ageMs: number;
+}
+
+/** Returns the size of the turn of a segment with an average backlog. */
+export function turnBytesOf(backlogs: readonly SegmentBacklog[], sample: BacklogSample, page: PageLimits): number {
+  const bytesPerOffset = sample.bytes / sample.offsetCount;
+  const lead = Math.min(...backlogs.map((backlog) => leadOf(backlog, bytesPerOffset, sample.ageMs)));
+  const pageBytes = Math.min(page.bytesMax, page.recordsMax * bytesPerOffset);
+  const sweepBytes = Math.max(pageBytes, lead * countOffsets(backlogs) * bytesPerOffset);
+  return Math.min(TURN_BYTES, sweepBytes / backlogs.length);
+}
+
+/** How much steady writers can append before retention reaches the reader, as a multiple of the backlog. */
+function leadOf({ entry, from, tail }: SegmentBacklog, bytesPerOffset: number, ageMs: number): number {
+  const { retention } = entry.settings;
+  if (retention === undefined) return Number.POSITIVE_INFINITY;
+  const leadOverTrimPoint = (from - entry.startOffset) / (tail - from);
+  if (entry.startOffset > 0) return leadOverTrimPoint;
+  // Nothing has been trimmed yet, so the limits may still be far away.
+  const shareOfSizeLimit = retention.bytes === null ? 0 : ((tail - from) * bytesPerOffset) / retention.bytes;
+  const shareOfAgeLimit = retention.ms === null ? 0 : Math.max(1, ageMs) / retention.ms;
+  return Math.max(leadOverTrimPoint, 1 / Math.max(shareOfSizeLimit, shareOfAgeLimit) - 1);
+}
