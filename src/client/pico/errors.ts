@@ -60,9 +60,14 @@ export function picoError(response: ErrorResponse): StreamError {
   return toStreamError(response, { code, wireCode, message, facts: { ...readDetails(headers), ...readStoredParts(body) }, isFromGateway });
 }
 
+/** `parts` has an array for each field, with an element for each part. */
 function readStoredParts({ error, parts }: Readonly<Record<string, unknown>>): StreamErrorFacts {
-  if (error !== "fenced" || !Array.isArray(parts) || parts.length === 0 || !parts.every(isObject)) return {};
-  return { storedParts: readOutcome(() => parts.map(readPart)) };
+  if (error !== "fenced" || !isObject(parts) || !Array.isArray(parts.segment) || parts.segment.length === 0) return {};
+  const fields = Object.entries(parts);
+  const items = parts.segment.map((_, at) =>
+    Object.fromEntries(fields.map(([name, values]) => [name, Array.isArray(values) ? values[at] : null])),
+  );
+  return { storedParts: readOutcome(() => items.map(readPart)) };
 }
 
 /** Explains an error that has no Pico message. Returns an empty string if nothing more than the status is known. */

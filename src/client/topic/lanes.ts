@@ -131,9 +131,11 @@ export class ProducerLanes {
       } catch (error) {
         if (!isStreamError(error)) throw error;
         const { storedParts: parts, producerEpoch } = error.facts;
+        // A duplicate part shows an earlier attempt, such as one that a browser or gateway has resent.
+        mayBeStored ||= parts?.some(({ start }) => start === null) === true;
         // A segment may have stored an earlier attempt before it fenced this one, and the list would not show that.
-        if (parts !== undefined && !mayBeStored && !this.#isEpochReused({ parts })) {
-          const result = { parts, isDuplicate: parts.every(({ start }) => start === null), isClosed: false, version: this.#router.version };
+        if (parts !== undefined && !mayBeStored) {
+          const result = { parts, isDuplicate: false, isClosed: false, version: this.#router.version };
           return { result, keylessHash, fence: { error, isFinal: !this.#claim(producerEpoch, mayClaim) } };
         }
         mayBeStored ||= mayHaveWritten(error);
@@ -157,7 +159,7 @@ export class ProducerLanes {
   }
 
   /** A generated epoch is unique, so its duplicates are requests that a browser or gateway resent. A supplied one may be in use twice. */
-  #isEpochReused({ parts }: Pick<TopicAppendResult, "parts">): boolean {
+  #isEpochReused({ parts }: TopicAppendResult): boolean {
     return this.#options.epoch !== undefined && parts.some(({ start }) => start === null);
   }
 

@@ -100,3 +100,21 @@ test.each([
   await fenceOneSegment(topic);
   await expectTwoRounds(topic, [...acks, ...(await Promise.all(appendRound(producer, 1)))]);
 });
+
+test("a stored batch that is resent in transit, and then partly fenced, is not stored twice", async () => {
+  const topic = await createTopic("partitioned");
+  let isResent = false;
+  const fetch: Fetch = async (url, init) => {
+    if (init.method === "POST" && !isResent) {
+      isResent = true;
+      await (await globalSeams.fetch(url, init)).arrayBuffer();
+      await fenceOneSegment(topic);
+    }
+    return globalSeams.fetch(url, init);
+  };
+  const client = new PicoClient({ url: node.pico, seams: { ...globalSeams, fetch } });
+  const producer = client.topic(topic.name).producer({ id: "p", isShared: true });
+  await Promise.allSettled(appendRound(producer, 0));
+  expect((await readRounds(topic)).size).toBe(KEYS.length);
+  expect((await expectError(producer.flush(), "fenced")).isOutcomeUnknown).toBe(true);
+});

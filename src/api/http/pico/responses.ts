@@ -11,7 +11,7 @@ import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
-import { describeParts } from "./stored-parts.ts";
+import { describePartsByField } from "./stored-parts.ts";
 
 const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Create, Pico-Content-Type, Pico-Files, Pico-Key, Pico-Delay-Ms, Pico-Message-Id, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
@@ -43,7 +43,7 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
   const nextSeq = rejection.details.tail;
   const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
   const { position } = rejection.details;
-  const parts = error instanceof PartlyFencedError ? describeParts(error.parts, error.topic) : undefined;
+  const parts = error instanceof PartlyFencedError ? describePartsByField(error.parts, error.topic) : undefined;
   const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}), position, parts };
   return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
 }

@@ -14,3 +14,15 @@ export function describeParts(parts: readonly StoredPart[], { scaling }: TopicEn
     indexes,
   }));
 }
+
+/** The same with an array for each field. Clients read only 64 KiB of an error, which an object for each partition would exceed. */
+export function describePartsByField(parts: readonly StoredPart[], { scaling }: TopicEntry): object {
+  return {
+    segment: parts.map(({ segmentId }) => segmentId),
+    start_seq: parts.map(({ result }) => result.startOffset),
+    next_seq: parts.map(({ result }) => result.nextOffset),
+    timestamp: parts.map(({ result }) => result.timestampMs),
+    lo: scaling === null ? undefined : parts.map(({ lo }) => lo),
+    hi: scaling === null ? undefined : parts.map(({ hi }) => hi),
+  };
+}

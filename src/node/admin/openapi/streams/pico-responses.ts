@@ -24,9 +24,13 @@ const PicoError = t.Object(
     next_seq: t.Optional(t.Integer({ minimum: 0, description: "The stream's tail, if it is relevant to the error" })),
     position: t.Optional(t.String({ description: "Where a read of a whole topic can continue after `offset_gone`" })),
     parts: t.Optional(
-      t.Array(t.Object({}, { additionalProperties: true }), {
-        description: "If only some segments of a topic fence a producer: the stored parts, as in the response to a successful append",
-      }),
+      t.Object(
+        {},
+        {
+          additionalProperties: true,
+          description: "If only some segments of a topic fence a producer: the stored parts, as one array for each of their fields",
+        },
+      ),
     ),
   },
   { $id: "PicoError" },
