@@ -9,6 +9,8 @@ import type { PicoRecord } from "./records.ts";
 
 /** Larger than the server's default, so that the load takes few requests and catches up with busy writers. */
 const PAGE_BYTES_DEFAULT = MIB;
+/** Bounds the memory of a reader that has loaded, and then stays behind. */
+const TOMBSTONES_MAX = 100_000;
 
 /** The options of `latest`. There is no `from`, because it always reads from the start. */
 export interface LatestOptions extends Omit<FollowOptions<never>, "from" | "streamTag">, PicoPageOptions {
@@ -25,6 +27,7 @@ export interface Latest<Item extends PicoRecord = PicoRecord> {
 }
 
 type KeyedItem = PicoRecord & { readonly segment?: number };
+type Origin = Pick<KeyedItem, "segment" | "timestampMs">;
 type Follow<Item> = (
   options: Omit<LatestOptions, "decodeKey"> & { readonly from: "start" },
 ) => AsyncIterable<Page<unknown> & { readonly records: readonly Item[] }>;
@@ -35,7 +38,7 @@ export async function* followLatest<Item extends KeyedItem>(
 ): AsyncGenerator<Latest<Item>, void, undefined> {
   const values = new Map<string, Item>();
   /** Kept while the reader is behind, because an older value may still come from another partition. */
-  const tombstones = new Map<string, Item>();
+  const tombstones = new Map<string, Origin>();
   let isLoaded = false;
   for await (const page of follow({ ...options, bytesMax: options.bytesMax ?? PAGE_BYTES_DEFAULT, from: "start" })) {
     const changes = new Map<string, Item | null>();
@@ -43,8 +46,9 @@ export async function* followLatest<Item extends KeyedItem>(
       if (record.key === null) continue;
       const key = decodeKey(record.key);
       if (isOlder(record, values.get(key) ?? tombstones.get(key))) continue;
+      tombstones.delete(key);
       if (record.body === null) {
-        if (record.segment !== undefined) tombstones.set(key, record);
+        if (record.segment !== undefined) tombstones.set(key, { segment: record.segment, timestampMs: record.timestampMs });
         if (values.delete(key) && isLoaded) changes.set(key, null);
         continue;
       }
@@ -52,6 +56,7 @@ export async function* followLatest<Item extends KeyedItem>(
       if (isLoaded) changes.set(key, record);
     }
     if (page.isUpToDate) tombstones.clear();
+    if (isLoaded) dropOldest(tombstones);
     if (changes.size > 0) yield { values, changes };
     if (isLoaded || !page.isUpToDate) continue;
     isLoaded = true;
@@ -59,8 +64,15 @@ export async function* followLatest<Item extends KeyedItem>(
   }
 }
 
+function dropOldest(tombstones: Map<string, Origin>): void {
+  for (const key of tombstones.keys()) {
+    if (tombstones.size <= TOMBSTONES_MAX) return;
+    tombstones.delete(key);
+  }
+}
+
 /** A key has records in two partitions after the topic has grown, and a backlog need not arrive by time. */
-function isOlder(record: KeyedItem, known: KeyedItem | undefined): boolean {
+function isOlder(record: Origin, known: Origin | undefined): boolean {
   return known !== undefined && known.segment !== record.segment && record.timestampMs < known.timestampMs;
 }
 

@@ -32,3 +32,14 @@ test("a deleted key does not come back from another partition if the reader fall
   const turns = await Array.fromAsync(followLatest(follow, {}));
   expect(turns.map(({ changes }) => [...changes.keys()])).toEqual([[], ["b"]]);
 });
+
+test("a reader that stays behind remembers only the latest 100,000 deletions", async () => {
+  async function* follow() {
+    const page = { next: "", isEnd: false, streamTag: null };
+    yield { ...page, isUpToDate: true, records: [] };
+    yield { ...page, isUpToDate: false, records: Array.from({ length: 100_001 }, (_, key) => recordOf(1, 20, String(key), null)) };
+    yield { ...page, isUpToDate: false, records: [recordOf(0, 10, "0", "old"), recordOf(0, 10, "1", "old")] };
+  }
+  const turns = await Array.fromAsync(followLatest(follow, {}));
+  expect(turns.map(({ changes }) => [...changes.keys()])).toEqual([[], ["0"]]);
+});
