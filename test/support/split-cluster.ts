@@ -157,8 +157,7 @@ class FrontProxy {
 /** Returns the request body without validating it, which is left to the nodes. */
 function bodyOf({ request, headers }: Exchange): BodyChunks | null {
   const length = headers["content-length"];
-  // The runtime rejects trailers once the body is read. Skip the body, so that the node rejects the Trailer header instead.
-  if (request.body === null || length === "0" || headers.trailer !== undefined) return null;
+  if (request.body === null || length === "0") return null;
   return { length: length === undefined ? null : Number(length), chunks: chunksOf(request.body, length !== undefined) };
 }
 
