@@ -16,7 +16,7 @@ import type { ReadableSegment } from "./progress.ts";
 
 /** The block in which a turn ends is fetched again for the next one, which adds a quarter. Longer turns make the others wait longer. */
 export const TURN_BYTES = 4 * BLOCK_BYTES_TARGET;
-/** This many segments have their turns at the same time, or more if they all fit in a page. */
+/** This many segments have their turns at the same time: more if they all fit in a page, and fewer if the turns are longer. */
 export const CONCURRENT_TURNS = PAGE_BYTES_MAX / TURN_BYTES;
 /** About what a record takes in a block besides its contents, so that a turn of empty records ends too. */
 const RECORD_FRAMING_BYTES = 4;

@@ -8,6 +8,9 @@ import type { PageLimits } from "../segments/merge-runs.ts";
 import type { ReadableSegment } from "./progress.ts";
 import { type Backlog, countOffsets, type Sample, TURN_BYTES } from "./sweep.ts";
 
+/** A wide topic has little of each segment in an object, so a turn also wastes parts of the blocks that it shares with its neighbours. */
+export const READER_TURN_BYTES = 2 * TURN_BYTES;
+
 export type SegmentBacklog = Backlog & ReadableSegment;
 
 /** A segment's first unread records, which stand for those of all segments. */
@@ -21,7 +24,7 @@ export function turnBytesOf(backlogs: readonly SegmentBacklog[], sample: Backlog
   const lead = Math.min(...backlogs.map((backlog) => leadOf(backlog, bytesPerOffset, sample.ageMs)));
   const pageBytes = Math.min(page.bytesMax, page.recordsMax * bytesPerOffset);
   const sweepBytes = Math.max(pageBytes, lead * countOffsets(backlogs) * bytesPerOffset);
-  return Math.min(TURN_BYTES, sweepBytes / backlogs.length);
+  return Math.min(READER_TURN_BYTES, sweepBytes / backlogs.length);
 }
 
 /** How much steady writers can append before retention reaches the reader, as a multiple of the backlog. */

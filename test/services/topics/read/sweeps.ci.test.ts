@@ -2,7 +2,7 @@ import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { utf8Decoder, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { isPicoError, unavailable } from "../../../../src/lib/errors.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
-import { TURN_BYTES } from "../../../../src/services/topics/read/sweep.ts";
+import { READER_TURN_BYTES } from "../../../../src/services/topics/read/turn-size.ts";
 import { LocalSegments } from "../../../../src/services/topics/segments/local-segments.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { record } from "../../../support/test-node.ts";
@@ -11,13 +11,13 @@ import { NAME, Reader, WideTopic } from "./wide-topic.ts";
 
 setDefaultTimeout(120_000);
 
-const PARTITIONS = 40;
+const PARTITIONS = 20;
 const DISTANT_RETENTION = { ms: 86_400_000, bytes: 1024 * MIB };
-const SWEEP_BYTES = PARTITIONS * TURN_BYTES;
+const SWEEP_BYTES = PARTITIONS * READER_TURN_BYTES;
 
 describe("a reader that is behind in many segments", () => {
   test.each([
-    { partitions: 128, count: 100, bodyBytes: 4 * KIB, limits: { bytesMax: MIB } },
+    { partitions: 128, count: 40, bodyBytes: 16 * KIB, limits: { bytesMax: MIB } },
     { partitions: 128, count: 40, bodyBytes: 4 * KIB, limits: { recordsMax: 50 } },
     { partitions: 24, count: 2, bodyBytes: MIB, limits: {} },
   ])("fetches little more than it reads: %j", async ({ partitions, count, bodyBytes, limits }) => {
@@ -32,13 +32,13 @@ describe("a reader that is behind in many segments", () => {
 
   test("reaches every partition in each sweep, although writers outpace it", async () => {
     using topic = await WideTopic.of(PARTITIONS);
-    await topic.fill(10, 32 * KIB);
+    await topic.fill(10, 64 * KIB);
     const reader = new Reader({ bytesMax: MIB });
     for (let sweep = 1; sweep <= 2; sweep++) {
       reader.counts.clear();
       while (reader.readBytes < sweep * SWEEP_BYTES) {
         await reader.readPage(topic.node(1));
-        await topic.fill(1, 32 * KIB);
+        await topic.fill(1, 64 * KIB);
       }
       expect(reader.counts.size).toBe(PARTITIONS);
     }
@@ -47,7 +47,7 @@ describe("a reader that is behind in many segments", () => {
   test("becomes up to date, although every partition grows between its pages", async () => {
     using topic = await WideTopic.of(PARTITIONS);
     await topic.fill(20, 10);
-    const reader = new Reader({ recordsMax: 200 });
+    const reader = new Reader({ recordsMax: 100 });
     for (let pages = 1; !(await reader.readPage(topic.node(1))).isUpToDate; pages++) {
       expect(pages).toBeLessThan(10);
       await topic.fill(1, 10);
@@ -57,7 +57,7 @@ describe("a reader that is behind in many segments", () => {
   test("ends a turn by its bytes if small records are followed by large ones", async () => {
     using topic = await WideTopic.of(PARTITIONS);
     await topic.fill(16, 1);
-    await topic.fill(8, 128 * KIB);
+    await topic.fill(8, 256 * KIB);
     const reader = new Reader({ recordsMax: 100, bytesMax: MIB });
     while (reader.readBytes < 1.5 * SWEEP_BYTES) await reader.readPage(topic.node(1));
     expect(reader.counts.size).toBe(PARTITIONS);
@@ -65,23 +65,23 @@ describe("a reader that is behind in many segments", () => {
 
   test("gives a busy partition its share, and the others their turns", async () => {
     using topic = await WideTopic.of(PARTITIONS);
-    await topic.fill(500, 32 * KIB, topic.streams.slice(0, 1));
-    await topic.fill(16, 32 * KIB);
+    await topic.fill(250, 64 * KIB, topic.streams.slice(0, 1));
+    await topic.fill(16, 64 * KIB);
     const reader = new Reader({ bytesMax: MIB });
     while (reader.readBytes < 1.5 * SWEEP_BYTES) await reader.readPage(topic.node(1));
     expect(reader.counts.size).toBe(PARTITIONS);
-    expect(reader.counts.get(0)).toBeGreaterThan(100);
+    expect(reader.counts.get(0)).toBeGreaterThan(50);
   });
 
   test("loses nothing to retention that follows a turn behind its average position", async () => {
     using topic = await WideTopic.of(PARTITIONS);
-    await topic.fill(32, 32 * KIB);
+    await topic.fill(32, 64 * KIB);
     const reader = new Reader();
     while (!(await reader.readPage(topic.node(1))).isUpToDate) {
-      const trimPoint = Math.floor((reader.readBytes / PARTITIONS - TURN_BYTES) / (32 * KIB));
+      const trimPoint = Math.floor((reader.readBytes / PARTITIONS - READER_TURN_BYTES) / (64 * KIB));
       if (trimPoint > 0) await topic.trim(trimPoint);
     }
-    expect(reader.readBytes).toBe(PARTITIONS * MIB);
+    expect(reader.readBytes).toBe(PARTITIONS * 2 * MIB);
   });
 
   test.each([
@@ -103,7 +103,7 @@ describe("a reader that is behind in many segments", () => {
 
   test("is told of a trim in the partitions that wait, which keep their turns", async () => {
     using topic = await WideTopic.of(PARTITIONS);
-    await topic.fill(20, 32 * KIB);
+    await topic.fill(20, 64 * KIB);
     const reader = new Reader({ bytesMax: MIB });
     await reader.readPage(topic.node(1));
     const started = new Set(reader.counts.keys());
@@ -117,7 +117,7 @@ describe("a reader that is behind in many segments", () => {
 
   test("gets every record once if its pages go to different nodes", async () => {
     using topic = await WideTopic.of(PARTITIONS, { nodeCount: 3 });
-    await topic.fill(12, 32 * KIB);
+    await topic.fill(12, 64 * KIB);
     const reader = new Reader({ bytesMax: MIB });
     for (let page = 0; !(await reader.readPage(topic.node(1 + (page % 3)))).isUpToDate; page++) expect(page).toBeLessThan(40);
     expect([...reader.counts.values()]).toEqual(Array(PARTITIONS).fill(12));
@@ -129,7 +129,7 @@ describe("a reader that is behind in many segments", () => {
       return read.call(this, { ...request, parts: request.parts.map(({ streamId, from }) => ({ streamId, from })) });
     });
     using topic = await WideTopic.of(PARTITIONS, { nodeCount: 2 });
-    await topic.fill(20, 32 * KIB);
+    await topic.fill(20, 64 * KIB);
     const reader = new Reader({ bytesMax: MIB });
     while (reader.readBytes < 1.5 * SWEEP_BYTES) await reader.readPage(topic.node(1));
     expect(reader.counts.size).toBe(PARTITIONS);
@@ -138,25 +138,25 @@ describe("a reader that is behind in many segments", () => {
   });
 
   test("goes on with the other partitions if an owner stops responding", async () => {
-    using topic = await WideTopic.of(PARTITIONS, { nodeCount: 2 });
+    using topic = await WideTopic.of(2 * PARTITIONS, { nodeCount: 2 });
     await topic.fill(12, 32 * KIB);
     const reader = new Reader({ bytesMax: MIB });
     await reader.readPage(topic.node(1));
     const outage = spyOn(topic.node(2).peers, "serve").mockImplementation(() => Promise.reject(unavailable("the node is unreachable")));
     const reachable = topic.streams.flatMap((name, id) => (ownerOf(topic.node(1), name) === 1 ? [id] : []));
-    expect(reachable.length).toBe(PARTITIONS / 2);
+    expect(reachable.length).toBe(PARTITIONS);
     while (reachable.some((id) => reader.counts.get(id) !== 12)) expect((await reader.readPage(topic.node(1))).isUpToDate).toBe(false);
     outage.mockRestore();
     await reader.catchUp(topic.node(1));
-    expect([...reader.counts.values()]).toEqual(Array(PARTITIONS).fill(12));
+    expect([...reader.counts.values()]).toEqual(Array(2 * PARTITIONS).fill(12));
   });
 
   test("waits only once in each page for an owner that does not respond", async () => {
-    using topic = await WideTopic.of(PARTITIONS, { nodeCount: 2 });
+    using topic = await WideTopic.of(2 * PARTITIONS, { nodeCount: 2 });
     await topic.fill(4, 10);
     using outage = spyOn(topic.node(2).peers, "serve").mockImplementation(() => Promise.reject(unavailable("the request timed out")));
     const reader = new Reader({ recordsMax: 50 });
-    while (reader.readBytes < (PARTITIONS / 2) * 4 * 10) {
+    while (reader.readBytes < PARTITIONS * 4 * 10) {
       outage.mockClear();
       await reader.readPage(topic.node(1));
       expect(outage).toHaveBeenCalledTimes(1);

@@ -24,7 +24,10 @@ interface WideTopicOptions {
 export class WideTopic extends NodeGroup {
   declare readonly store: CountingStore;
 
-  static async of(segmentCount: number, { nodeCount = 1, isElastic = false, budgets = AMPLE_BUDGETS, retention }: WideTopicOptions = {}): Promise<WideTopic> {
+  static async of(
+    segmentCount: number,
+    { nodeCount = 1, isElastic = false, budgets = AMPLE_BUDGETS, retention }: WideTopicOptions = {},
+  ): Promise<WideTopic> {
     const topic = new WideTopic((clock) => new CountingStore(clock));
     for (let nodeId = 1; nodeId <= nodeCount; nodeId++) await topic.startReachable(nodeId, { ...SETTINGS, budgets });
     await topic.clock.advance(2000);
