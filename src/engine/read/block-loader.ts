@@ -22,6 +22,8 @@ import { LARGE_READ_BYTES_MIN, PRELOAD_REQUEST_BYTES, READ_AHEAD_REQUEST_BYTES }
 
 /** A large read fails after waiting this long to start. If the store hangs, the reads in flight hold the budget for 30 s or more. */
 export const LARGE_READ_WAIT_MS = 20_000;
+/** Reads of tail states have a budget of their own, which is this share of the one for large reads. */
+const STATE_READS_SHARE = 1 / 2;
 
 /** What a reader needs of an object's metadata entry. */
 export type ReadableObject = Pick<ObjectEntry, "objectId" | "random" | "summary">;
@@ -55,6 +57,8 @@ export class BlockLoader {
   readonly #targets = new WeakMap<ReadableObject, Target>();
   /** Limits memory use when hundreds of readers request large records at the same time. */
   readonly #largeReads: Semaphore;
+  /** Does the same when a thousand partitions with many producers are opened together. No append may wait for large reads. */
+  readonly #stateReads: Semaphore;
   readonly #codec: BlockCodec;
   readonly #sliceBytes: number | undefined;
   /** Prefetches decompress one after another, so that a turn of the event loop has one slice of that work at most. */
@@ -70,6 +74,7 @@ export class BlockLoader {
     this.#codec = codec;
     this.#sliceBytes = sliceBytes;
     this.#largeReads = new Semaphore(largeReadsBytesMax);
+    this.#stateReads = new Semaphore(largeReadsBytesMax * STATE_READS_SHARE);
   }
 
   /** Starts to fetch the leading adjacent blocks, as far as the prefetch budget allows. Returns how many it has started. */
@@ -144,6 +149,15 @@ export class BlockLoader {
     return Promise.resolve(found).then(async (block) => block ?? present((await this.blocks(target, [entry]))[0]));
   }
 
+  /** Like `block`, for a block of tail states. */
+  async stateBlock(target: Target, entry: IndexEntry): Promise<Uint8Array> {
+    const key = blockKey(target, entry.position);
+    const found = this.cache.find(key);
+    if (found !== null) return (await found) ?? this.block(target, entry);
+    const [block] = await this.cache.fetch([key], () => this.#loadWithin(this.#stateReads, target, [entry]));
+    return present(block);
+  }
+
   /** The blocks, from the cache or the store. */
   async blocks(target: Target, needed: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
     const blocks: (Uint8Array | null)[] = needed.map(() => null);
@@ -173,11 +187,15 @@ export class BlockLoader {
 
   /** Reads adjacent blocks with one request, once there is memory for them. */
   async #loadBlocks(target: Target, entries: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
+    if (lengthOf(entries) >= LARGE_READ_BYTES_MIN) return this.#loadWithin(this.#largeReads, target, entries);
+    return this.#decode(target, entries, await this.#readRun(target, entries));
+  }
+
+  async #loadWithin(budget: Semaphore, target: Target, entries: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
     const bytes = lengthOf(entries);
-    if (bytes < LARGE_READ_BYTES_MIN) return this.#decode(target, entries, await this.#readRun(target, entries));
     const timeout = new AbortController();
     const timer = this.clock.schedule(LARGE_READ_WAIT_MS, () => timeout.abort());
-    const isAcquired = await this.#largeReads.acquire(timeout.signal, bytes);
+    const isAcquired = await budget.acquire(timeout.signal, bytes);
     timer.cancel();
     if (!isAcquired) {
       const { start, end } = rangeOf(entries);
@@ -187,7 +205,7 @@ export class BlockLoader {
     try {
       return await this.#decode(target, entries, await this.#readRun(target, entries));
     } finally {
-      this.#largeReads.release(bytes);
+      budget.release(bytes);
     }
   }
 

@@ -94,7 +94,7 @@ export class ObjectReader {
       const leaf = stateLeafOf(head, streamId);
       if (leaf === null) return null;
       const entry = stateBlockOf(head, await this.#loader.block(target, leaf), streamId);
-      return tailStateIn(target, entry, await this.#loader.block(target, entry), streamId);
+      return tailStateIn(target, entry, await this.#loader.stateBlock(target, entry), streamId);
     });
   }
 

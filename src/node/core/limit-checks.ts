@@ -160,7 +160,6 @@ export function assertLimitsAgree(): void {
     "an orphan is older than any write that may still be in flight",
   );
   assert(PAGE_BYTES_DEFAULT + 2 * BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "a default page of small records waits for no large read");
-  assert(PRODUCER_TABLE_BYTES_MAX + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
   assert(REQUEST_BYTES_MAX * 2 <= AMPLE_BUDGETS.largeReadsBytes, "reading the largest record leaves capacity for other reads");
   assert(PAGE_BYTES_MAX <= READ_AHEAD_STEP_BYTES, "a step of read-ahead holds the largest page");
   assert(READ_AHEAD_STEP_BYTES * 2 <= READ_AHEAD_BYTES_MAX, "several steps of read-ahead can be in flight");
