@@ -3,7 +3,6 @@ import { randomBytes } from "node:crypto";
 import { connect } from "node:net";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
 import { MIB } from "../../src/lib/units.ts";
-import { produceAll } from "../../test/api/kafka/data/requests.ts";
 import { buildBatch } from "../../test/api/kafka/support/batches.ts";
 import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import type { SiteNode } from "./site.ts";
@@ -116,9 +115,14 @@ export async function produceEverywhere(node: SiteNode, producers: KafkaProducer
       const record = { key: null, headers: [], body: randomBytes(100) };
       const records = buildBatch([record], { producer: { producerId, producerEpoch: 0, baseSequence } });
       const partitionData = Array.from({ length: partitionCount }, (_, index) => ({ index, records }));
-      for (const result of await produceAll(client, { acks: -1, timeoutMs: 30_000, topicData: [{ name: topic, partitionData }] })) {
-        if (typeof result === "string") throw new Error(`producer ${producerId} got ${result} for sequence ${baseSequence}`);
-        endOffset = Math.max(endOffset, result + 1);
+      const { responses } = await client.request("Produce", 12, {
+        acks: -1,
+        timeoutMs: 30_000,
+        topicData: [{ name: topic, partitionData }],
+      });
+      for (const { errorCode, errorMessage, baseOffset } of responses.flatMap(({ partitionResponses }) => partitionResponses)) {
+        if (errorCode !== 0) throw new Error(`sequence ${baseSequence} of producer ${producerId} failed: ${errorMessage}`);
+        endOffset = Math.max(endOffset, Number(baseOffset) + 1);
       }
     });
   }
