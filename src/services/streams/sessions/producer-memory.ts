@@ -3,13 +3,13 @@
  * remembers each of its producers, so the limit for one stream does not protect a node.
  *
  * Over the budget, the session table first drops idle sessions, whose producers stay in the data objects. If that is not enough, the
- * streams forget the producers that have been idle longest, and the node says so. A producer that has written within an hour is never
- * forgotten, even if the node stays over its budget.
+ * streams forget the producers that have been idle longest, and the node says so. A stream never forgets one that has written to it within
+ * an hour, even if the node stays over its budget.
  *
  * No append is rejected instead. That would fail only some partitions of a request, and stop producers that are already running.
  */
 import { hashKey } from "../../../domain/key-hash.ts";
-import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS } from "../../../domain/limits.ts";
+import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS } from "../../../domain/limits.ts";
 import { isLastingId } from "../../../engine/records/producer-slots.ts";
 import type { ProducerState } from "../../../engine/records/tail-state.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
@@ -45,13 +45,15 @@ export class ProducerMemory {
   readonly #sessions = new Map<StreamSession, number>();
   #bytes = 0;
   #forgottenCount = 0;
-  #mayForgetAtMs = Number.NEGATIVE_INFINITY;
+  #mayForgetAtMs = 0;
 
   constructor(
     private readonly clock: Clock,
     private readonly log: Logger,
     private readonly bytesMax: number,
-  ) {}
+  ) {
+    this.noteOutage();
+  }
 
   get bytes(): number {
     return this.#bytes;
@@ -85,6 +87,11 @@ export class ProducerMemory {
   remove(session: StreamSession): void {
     this.#bytes -= this.#sessions.get(session) ?? 0;
     this.#sessions.delete(session);
+  }
+
+  /** A producer that could not write only looks idle. So it gets time to retry after an outage, and after the node's start. */
+  noteOutage(): void {
+    this.#mayForgetAtMs = this.clock.monotonicMs() + PRODUCER_RETRY_MS;
   }
 
   /** Call regularly, after dropping the idle sessions. Does nothing within the budget. */

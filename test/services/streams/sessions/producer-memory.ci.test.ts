@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { HASH_SPACE, hashKey } from "../../../../src/domain/key-hash.ts";
+import { PRODUCER_RETRY_MS } from "../../../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
@@ -99,6 +100,9 @@ describe("over the budget", () => {
     clock.stepWall(30 * HOUR_MS);
     await append(node, "/a", stampOf(0, 1));
     clock.stepWall(2 * HOUR_MS);
+    // The node has only just started, so these producers may have been waiting for it.
+    await clock.advance(PRODUCER_RETRY_MS - SWEEP_MS);
+    expect(node.streams.producerStats.count).toBe(PRODUCER_COUNT);
     await clock.advance(SWEEP_MS);
     expect(lines).toMatchObject([
       { text: expect.stringContaining("warn: forgot idle"), fields: { count: PRODUCER_COUNT - 1, idleHours: 24 } },
@@ -117,8 +121,8 @@ describe("over the budget", () => {
     ["the ids of imports", (id) => keyed(`pico-import-${id}`), 1000 * HOUR_MS],
   ])("%s are kept with a warning, and a new one is accepted", async (_, stampOf, idleMs) => {
     const { node, clock, lines } = await crowded(["/a"], stampOf, limitedTo(KIB));
-    clock.stepWall(idleMs);
-    await clock.advance(2 * SWEEP_MS);
+    clock.stepWall(idleMs - PRODUCER_RETRY_MS);
+    await clock.advance(PRODUCER_RETRY_MS + 2 * SWEEP_MS);
     expect(lines.map(({ text }) => text)).toEqual([expect.stringMatching(/^warn: .*exceed.*give the node more memory/)]);
     expect(await append(node, "/a", stampOf(7))).toBe("duplicate");
     expect(await append(node, "/a", stampOf(500))).toBe("appended");
@@ -132,7 +136,9 @@ describe("over the budget", () => {
       tail.apply({ ...position, producer: null, streamSeq: null, closes: false, ...changeOf(at) });
     }
     const earlier = tail.state();
-    const memory = new ProducerMemory(new ManualClock(), noted().log, 0);
+    let nowMs = 0;
+    const memory = new ProducerMemory({ monotonicMs: () => nowMs }, noted().log, 0);
+    nowMs += PRODUCER_RETRY_MS;
     memory.update({ entry, tail });
     memory.forgetIdleProducers(1000 * HOUR_MS);
     expect(earlier.kafkaProducers?.size ?? earlier.producers.size).toBe(PRODUCER_COUNT);
