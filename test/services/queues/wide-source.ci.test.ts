@@ -97,6 +97,23 @@ describe("a queue that is behind in many partitions", () => {
     expect(countPartitions(leased)).toBe(PARTITIONS);
   });
 
+  test.each([
+    { ms: 1100, bytes: null },
+    { ms: null, bytes: 22 * KIB },
+  ])("stays ahead of retention that trims at half its speed: %j", async (retention) => {
+    using topic = await WideTopic.of(PARTITIONS, { retention });
+    await topic.fill(200, 100);
+    await topic.clock.advance(1000);
+    await createQueue(topic);
+    let finishedCount = 0;
+    for (const trimPoint of [25, 50, 75, 100]) {
+      finishedCount += (await finishJobs(topic, 50 * PARTITIONS)).length;
+      await topic.trim(trimPoint);
+    }
+    finishedCount += (await finishJobs(topic)).length;
+    expect(finishedCount).toBe(200 * PARTITIONS);
+  });
+
   test("keeps each key in order across splits", async () => {
     using topic = await WideTopic.of(PARTITIONS, { isElastic: true });
     await createQueue(topic, { ordered: true });

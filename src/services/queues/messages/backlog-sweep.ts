@@ -20,6 +20,12 @@ interface Turn extends Backlog {
   start: number | null;
 }
 
+/** Where the queue stands when a sweep begins. */
+export interface SweepStart {
+  /** How much steady senders can append before retention reaches the queue, as a multiple of the backlog. */
+  readonly lead: number;
+}
+
 export class BacklogSweep {
   /** The unfinished turns by stream id, in their order. */
   readonly #turns: Map<number, Turn>;
@@ -33,6 +39,7 @@ export class BacklogSweep {
     private readonly state: QueueState,
     backlogs: readonly Backlog[],
     private readonly pageLimits: PageLimits,
+    private readonly start: SweepStart,
   ) {
     this.#turns = new Map(backlogs.map((backlog) => [backlog.streamId, { ...backlog, start: null }]));
     this.#streamCount = backlogs.length;
@@ -89,6 +96,8 @@ export class BacklogSweep {
     const { offsetCount, idCount } = this.#read;
     const roomShare = (ROOM_SHARE * this.#streamCount) / cursors.size;
     const limits = [this.#offsetsIn(this.#streamCount * TURN_BYTES)];
+    // Workers that are faster than the senders must reach the last turn before retention does.
+    limits.push(this.start.lead * this.#backlogCount);
     // A whole sweep may come between a job and its duplicate, and must not push the job's id out of the table.
     if (idCount > 0) limits.push((roomShare * ids.idsMax * offsetCount) / idCount);
     // Long turns of a few keys would stall the queue before it has reached the keys of the other streams.

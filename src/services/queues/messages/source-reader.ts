@@ -8,7 +8,8 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import type { SourcePage } from "../../cluster/cluster-streams.ts";
-import { type Backlog, CONCURRENT_TURNS } from "../../topics/read/sweep.ts";
+import { type Backlog, CONCURRENT_TURNS, sampleOf } from "../../topics/read/sweep.ts";
+import { type BacklogSample, leadOverLimits } from "../../topics/read/turn-size.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
 import { BacklogSweep } from "./backlog-sweep.ts";
 import type { QueueContext } from "./context.ts";
@@ -34,7 +35,7 @@ export class SourceReader {
   #startFraction: number | null = null;
 
   constructor(
-    private readonly context: Pick<QueueContext, "cluster" | "state">,
+    private readonly context: Pick<QueueContext, "cluster" | "state" | "view" | "nowMs">,
     private readonly random: Random,
   ) {}
 
@@ -97,7 +98,7 @@ export class SourceReader {
 
   /** Returns null if few streams have a backlog, or if it fits in a page. */
   async #plan(parts: readonly ReadPart[]): Promise<BacklogSweep | null> {
-    const { cluster, state } = this.context;
+    const { cluster, state, nowMs } = this.context;
     const streamIds = parts.map(({ streamId }) => streamId);
     const tails = await cluster.knownTails(streamIds, { followMsMax: 0 });
     this.#startFraction ??= this.random.fraction();
@@ -105,14 +106,27 @@ export class SourceReader {
     const backlogs = [...parts.slice(firstIndex), ...parts.slice(0, firstIndex)]
       .map((part): Backlog => ({ ...part, tail: tails.get(part.streamId) ?? 0 }))
       .filter(({ from, tail }) => tail > from);
-    const [first] = backlogs;
-    if (first === undefined || backlogs.length <= CONCURRENT_TURNS) return null;
-    const { streamId, from, tail } = first;
+    if (backlogs.length <= CONCURRENT_TURNS) return null;
+    // The longest backlog is the most likely to have the oldest job.
+    const { streamId, from, tail } = backlogs.reduce((longest, each) =>
+      each.tail - each.from > longest.tail - longest.from ? each : longest,
+    );
     const [sample] = await cluster.read([{ streamId, from, end: Math.min(tail, from + SAMPLE_RECORDS) }], SAMPLE_RECORDS, SAMPLE_BYTES);
     if (sample === undefined || sample instanceof PicoError) return null;
-    const sweep = new BacklogSweep(state, backlogs, { recordsMax: PAGE_RECORDS, bytesMax: PAGE_BYTES });
+    const ageMs = nowMs() - (sample.records[0]?.timestampMs ?? nowMs());
+    const lead = this.#leadOf(backlogs, { ...sampleOf(sample.records, sample.next - from), ageMs });
+    const sweep = new BacklogSweep(state, backlogs, { recordsMax: PAGE_RECORDS, bytesMax: PAGE_BYTES }, { lead });
     sweep.noteRead(sample.records, sample.next - from);
     return sweep.fitsInPage ? null : sweep;
+  }
+
+  /** The trim points do not show how close retention is, because the queue may trim its source too. */
+  #leadOf(backlogs: readonly Backlog[], sample: BacklogSample): number {
+    const leads = backlogs.flatMap(({ streamId, from, tail }) => {
+      const retention = this.context.view.streamById(streamId)?.settings.retention;
+      return retention === undefined ? [] : [leadOverLimits(retention, tail - from, sample)];
+    });
+    return Math.min(...leads);
   }
 
   async #readPages(parts: readonly ReadPart[]): Promise<SourceRead["pages"]> {

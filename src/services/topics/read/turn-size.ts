@@ -4,6 +4,7 @@
  * A sweep takes no more records than retention must pass before it reaches the reader. So a reader that is faster than the writers
  * finishes it in time. For one that starts at the trim point, the first sweep is one page, and each doubles its lead.
  */
+import type { Retention } from "../../../metadata/commands/retention.ts";
 import type { PageLimits } from "../segments/merge-runs.ts";
 import type { ReadableSegment } from "./progress.ts";
 import { type Backlog, countOffsets, type Sample, TURN_BYTES } from "./sweep.ts";
@@ -21,20 +22,25 @@ export interface BacklogSample extends Sample {
 /** Returns the size of the turn of a segment with an average backlog. */
 export function turnBytesOf(backlogs: readonly SegmentBacklog[], sample: BacklogSample, page: PageLimits): number {
   const bytesPerOffset = sample.bytes / sample.offsetCount;
-  const lead = Math.min(...backlogs.map((backlog) => leadOf(backlog, bytesPerOffset, sample.ageMs)));
+  const lead = Math.min(...backlogs.map((backlog) => leadOf(backlog, sample)));
   const pageBytes = Math.min(page.bytesMax, page.recordsMax * bytesPerOffset);
   const sweepBytes = Math.max(pageBytes, lead * countOffsets(backlogs) * bytesPerOffset);
   return Math.min(READER_TURN_BYTES, sweepBytes / backlogs.length);
 }
 
 /** How much steady writers can append before retention reaches the reader, as a multiple of the backlog. */
-function leadOf({ entry, from, tail }: SegmentBacklog, bytesPerOffset: number, ageMs: number): number {
+function leadOf({ entry, from, tail }: SegmentBacklog, sample: BacklogSample): number {
   const { retention } = entry.settings;
   if (retention === undefined) return Number.POSITIVE_INFINITY;
   const leadOverTrimPoint = (from - entry.startOffset) / (tail - from);
   if (entry.startOffset > 0) return leadOverTrimPoint;
   // Nothing has been trimmed yet, so the limits may still be far away.
-  const shareOfSizeLimit = retention.bytes === null ? 0 : ((tail - from) * bytesPerOffset) / retention.bytes;
+  return Math.max(leadOverTrimPoint, leadOverLimits(retention, tail - from, sample));
+}
+
+/** Like `leadOf`, but goes only by the size and the age of the backlog. It is negative if that already exceeds a limit. */
+export function leadOverLimits(retention: Retention, backlogCount: number, { bytes, offsetCount, ageMs }: BacklogSample): number {
+  const shareOfSizeLimit = retention.bytes === null ? 0 : (backlogCount * bytes) / offsetCount / retention.bytes;
   const shareOfAgeLimit = retention.ms === null ? 0 : Math.max(1, ageMs) / retention.ms;
-  return Math.max(leadOverTrimPoint, 1 / Math.max(shareOfSizeLimit, shareOfAgeLimit) - 1);
+  return 1 / Math.max(shareOfSizeLimit, shareOfAgeLimit) - 1;
 }
