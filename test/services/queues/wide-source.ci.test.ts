@@ -130,6 +130,19 @@ describe("a queue that is behind in many partitions", () => {
     expect([...steps.values()]).toEqual(Array(600).fill("0123"));
   });
 
+  test("stops reporting an outage before every partition has had its turn", async () => {
+    using topic = await WideTopic.of(PARTITIONS);
+    await topic.fill(1000, 1, topic.streams.slice(1));
+    await createQueue(topic);
+    const findStall = async () => (await settled(topic.node(1).queues.describe("jobs"))).stalled;
+    {
+      using outage = spyOn(ClusterStreams.prototype, "read");
+      outage.mockImplementation(async (parts) => parts.map(() => unavailable("the owner is unreachable")));
+      expect(await findStall()).toContain("the source cannot be read");
+    }
+    expect(await findStall()).toBeNull();
+  });
+
   test("passes a partition that cannot be read, and returns to it", async () => {
     using topic = await WideTopic.of(2 * PARTITIONS, { nodeCount: 2 });
     await topic.fill(100, 10);

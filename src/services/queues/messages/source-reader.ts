@@ -39,10 +39,10 @@ export class SourceReader {
     private readonly random: Random,
   ) {}
 
-  /** The parts must have one owner, and no other read in flight. */
-  async read(parts: readonly ReadPart[]): Promise<SourceRead> {
+  /** The parts must have one owner, and no other read in flight. `failed` has those of them whose last read failed. */
+  async read(parts: readonly ReadPart[], failed: readonly ReadPart[]): Promise<SourceRead> {
     const behindCount = parts.filter(({ streamId }) => !this.#upToDateIds.has(streamId)).length;
-    const turns = behindCount > CONCURRENT_TURNS ? await this.#readNextTurns(parts) : null;
+    const turns = behindCount > CONCURRENT_TURNS ? await this.#readNextTurns(parts, failed) : null;
     if (turns !== null) return { pages: turns, isPartial: true };
     const pages = await this.#readPages(parts);
     for (const [streamId, page] of pages) {
@@ -62,11 +62,11 @@ export class SourceReader {
   }
 
   /** Returns null if all streams should be read together. */
-  async #readNextTurns(parts: readonly ReadPart[]): Promise<SourceRead["pages"] | null> {
+  async #readNextTurns(parts: readonly ReadPart[], failed: readonly ReadPart[]): Promise<SourceRead["pages"] | null> {
     for (const [sweep, ofSweep] of Map.groupBy(parts, ({ streamId }) => this.#sweeps.get(streamId))) {
       if (sweep === undefined) continue;
       const turns = sweep.nextTurns(ofSweep);
-      if (turns.length > 0) return this.#readTurns(sweep, turns);
+      if (turns.length > 0) return this.#readTurns(sweep, withRetries(turns, failed));
     }
     const sweep = await this.#plan(parts);
     if (sweep === null) return null;
@@ -76,7 +76,7 @@ export class SourceReader {
     }
     // These have no backlog, or cannot be reached. Only a read moves their horizons, or reports their failures.
     const others = parts.filter(({ streamId }) => !sweep.hasTurn(streamId));
-    return this.#readTurns(sweep, [...sweep.nextTurns(parts), ...others]);
+    return this.#readTurns(sweep, withRetries([...sweep.nextTurns(parts), ...others], failed));
   }
 
   /** Returns null if that brought nothing. A read of all streams then shows whether any of them can be read. */
@@ -138,4 +138,11 @@ export class SourceReader {
     }
     return pages;
   }
+}
+
+/** Adds one record of each failed stream. The queue would otherwise report the failure until that stream's turn. */
+function withRetries(turns: readonly ReadPart[], failed: readonly ReadPart[]): ReadPart[] {
+  const turnIds = new Set(turns.map(({ streamId }) => streamId));
+  const retries = failed.filter(({ streamId }) => !turnIds.has(streamId)).map((part) => ({ ...part, end: part.from + 1 }));
+  return [...turns, ...retries];
 }
