@@ -1,13 +1,18 @@
 /** Finds which of many segments and plain streams have something for a reader, with one message to each owner. */
+import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
-import type { Dispatcher } from "../segments/dispatcher.ts";
+import type { Dispatcher, PartGroup } from "../segments/dispatcher.ts";
 import type { ReadPart } from "../segments/messages.ts";
 import type { ReadyRequest, SegmentPosition } from "../topic-service.ts";
 import type { TopicWaits } from "./waits.ts";
 
+/** How long a silent owner or a moving segment may delay the others. Its positions then count as ready, so the reader tries them apart. */
+const REPLY_WAIT_MS = 1000;
+
 export interface ReadySegmentsDeps {
+  readonly clock: Clock;
   readonly view: View;
   readonly dispatcher: Dispatcher;
   readonly waits: TopicWaits;
@@ -44,19 +49,35 @@ function findEntry(view: View, { name, segmentId }: SegmentPosition): StreamEntr
 }
 
 /** Returns the parts that are known to be at the tail of an open stream. */
-async function findIdle({ dispatcher }: ReadySegmentsDeps, parts: readonly ReadPart[], listener: ListenerKind): Promise<Set<ReadPart>> {
-  const results = await dispatcher.send("locate", { parts, sinceMs: null }, listener);
-  const idle = parts.filter(({ from }, at) => {
-    const result = results[at];
-    if (result?.kind !== "done") return false;
-    const { offset, isSealed, isClosed = isSealed } = result.value;
-    return offset === from && !isClosed;
-  });
+async function findIdle(deps: ReadySegmentsDeps, parts: readonly ReadPart[], listener: ListenerKind): Promise<Set<ReadPart>> {
+  const { clock, dispatcher } = deps;
+  const idle: ReadPart[] = [];
+  const askOwner = async (group: PartGroup): Promise<void> => {
+    const results = await dispatcher.sendGroup("locate", { parts, sinceMs: null }, group, listener);
+    for (const [at, index] of group.indexes.entries()) {
+      const part = parts[index];
+      const result = results[at];
+      if (part === undefined || result?.kind !== "done") continue;
+      const { offset, isSealed, isClosed = isSealed } = result.value;
+      if (offset === part.from && !isClosed) idle.push(part);
+    }
+  };
+  const askOwners = (groups: readonly PartGroup[]) => Promise.all(groups.map(askOwner));
+  const { ready, delayed } = dispatcher.group(parts, listener);
+  await waitBriefly(clock, Promise.all([askOwners(ready), delayed?.then(askOwners)]));
   return new Set(idle);
 }
 
 /** A stream must not expire under a reader that is too busy with others to wait for it. Even the shortest wait renews a TTL. */
-async function renewTtls({ view, dispatcher }: ReadySegmentsDeps, parts: readonly ReadPart[], listener: ListenerKind): Promise<void> {
+async function renewTtls(
+  { clock, view, dispatcher }: ReadySegmentsDeps,
+  parts: readonly ReadPart[],
+  listener: ListenerKind,
+): Promise<void> {
   const expiring = parts.filter(({ streamId }) => (view.streamById(streamId)?.settings.ttlSeconds ?? null) !== null);
-  if (expiring.length > 0) await dispatcher.send("wait", { parts: expiring, timeoutMs: 0 }, listener);
+  if (expiring.length > 0) await waitBriefly(clock, dispatcher.send("wait", { parts: expiring, timeoutMs: 0 }, listener));
+}
+
+async function waitBriefly(clock: Clock, replies: Promise<unknown>): Promise<void> {
+  if (await settlesWithin(clock, replies, REPLY_WAIT_MS)) await replies;
 }

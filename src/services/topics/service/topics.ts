@@ -104,7 +104,7 @@ export class Topics implements TopicService {
     this.append = (request) => appender.append(request);
     this.read = (request) => reader.read(request);
     this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
-    this.findReady = (request) => findReadySegments({ view, dispatcher, waits }, request);
+    this.findReady = (request) => findReadySegments({ clock, view, dispatcher, waits }, request);
     this.importsOf = (name, listener) => findImportProducers({ clock, view, dispatcher }, name, listener);
   }
 

@@ -1,5 +1,5 @@
 /** Waiting for segments and plain streams on several nodes, in simulated time. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import type { SegmentPosition } from "../../../../src/services/topics/topic-service.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { append, create, ownerOf } from "../../ownership/node-group.ts";
@@ -63,4 +63,20 @@ test("a request that does not wait still renews a TTL", async () => {
     await topic.clock.advance(1000);
     expect(await settled(ready)).toEqual([]);
   }
+});
+
+test("a silent owner does not hold up the response, which lists its positions too", async () => {
+  using topic = await WideTopic.of(STARTS.length, { nodeCount: 3 });
+  const owners = topic.streams.map((stream) => ownerOf(topic.node(1), stream));
+  const grownId = owners.indexOf(2);
+  await topic.fill(1, 10, topic.streams.slice(grownId, grownId + 1));
+  await create(topic.node(3), "/expiring", [], 60n);
+  await settled(topic.node(1).metadata.catchUp());
+  const expiring = { name: "/expiring", segmentId: 0, from: 0 };
+  using silence = spyOn(topic.node(3).topics.dispatcher, "send");
+  silence.mockImplementation(() => new Promise<never>(() => {}));
+  const ready = findReady(topic, [...STARTS, expiring]);
+  await topic.clock.advance(1100);
+  const partitions = STARTS.filter(({ segmentId }) => segmentId === grownId || owners[segmentId] === 3);
+  expect(await settled(ready)).toEqual([...partitions, expiring]);
 });
