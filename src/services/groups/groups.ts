@@ -77,9 +77,9 @@ export class Groups implements GroupService {
     await refreshView(this.deps.metadata);
     const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
     this.lookup.checkGuard(coordinator);
-    // Until the feature is enabled, each change stores all members.
-    if (coordinator.memberCount > 1) void tryEnableFeature(this.deps.metadata, "httpMemberChanges");
     const assignment = await coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
+    // Until the feature is enabled, each change stores all members.
+    if (assignment.memberIds.length > 2) void tryEnableFeature(this.deps.metadata, "httpMemberChanges");
     this.lookup.checkGuard(coordinator);
     return assignment;
   }
