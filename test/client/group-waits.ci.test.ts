@@ -18,7 +18,7 @@ afterAll(() => node[Symbol.asyncDispose]());
 /** Starts a member whose token may only read these names. `intercept` may respond in place of the node. */
 async function startMember(names: string[], readsMax: number, intercept: (url: string) => Promise<Response> | null = () => null) {
   const token = await issue(node, { streams: names.map((prefix) => ({ prefix })), ops: ["read"], audiences: ["pico"] });
-  const seen = { texts: [] as string[], reads: 0, wakes: 0, awaitedUnits: 0, aheadMs: 0 };
+  const seen = { texts: [] as string[], reads: 0, checks: 0, wakes: 0, awaitedUnits: 0, aheadMs: 0 };
   const clock: ClientClock = { ...globalSeams.clock, monotonicMs: () => globalSeams.clock.monotonicMs() + seen.aheadMs };
   const fetch: Fetch = async (url, init) => {
     const intercepted = intercept(url);
@@ -26,6 +26,7 @@ async function startMember(names: string[], readsMax: number, intercept: (url: s
     if (/seq=\d/.test(url)) seen.reads += 1;
     if (!url.endsWith("/_sys/wait")) return globalSeams.fetch(url, init);
     const { streams, waitMs } = (await new Response(init.body).json()) as { streams: { positions: unknown[] }[]; waitMs: number };
+    if (waitMs === 0) seen.checks += 1;
     const unitCount = waitMs === 0 ? 0 : streams.flatMap(({ positions }) => positions).length;
     seen.awaitedUnits += unitCount;
     try {
@@ -101,6 +102,21 @@ test("a unit whose read hangs does not hold up the idle ones", async () => {
   }
   hanging.resolve(new Response(null, { status: 503 }));
   expect(member.seen.texts).toEqual(["1", "2"]);
+});
+
+test("idle units are checked while busy ones take up readsMax", async () => {
+  await root.topic("/busy").create({ partitions: 2 });
+  const hanging = Promise.withResolvers<Response>();
+  await using member = await startMember(["/busy"], 1, (url) => (url.includes("segment=1") ? hanging.promise : null));
+  try {
+    await eventually(() => member.seen.reads === 1 && member.seen.checks > 0);
+    await root.topic("/busy").partition(0).append("noticed");
+    await eventually(() => member.seen.wakes === 1);
+  } finally {
+    hanging.resolve(new Response(null, { status: 503 }));
+  }
+  await eventually(() => member.seen.texts.length === 1);
+  expect(member.seen.texts).toEqual(["noticed"]);
 });
 
 test.each([400, 403, 503])("a member polls while the wait gets status %d, and waits again later", async (status) => {

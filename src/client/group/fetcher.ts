@@ -82,7 +82,6 @@ export class Fetcher<Item> {
     this.#connections = new ConnectionShare(deps.transport.seams.clock, () => this.#longPolls.endAll());
     this.#idleUnits = new IdleUnits({
       transport: deps.transport,
-      permits: this.#permits,
       connections: this.#connections,
       longPolls: this.#longPolls,
       unitCount: () => this.#reading.size,

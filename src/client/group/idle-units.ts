@@ -2,11 +2,11 @@
  * Watches the units that are at their tails with one request, for a member that cannot have a long poll for each.
  *
  * - The request is held open only while all of the member's units are idle. Otherwise it returns at once and is repeated, so that it
- *   keeps no permit from a busy unit, and need not be cancelled when that unit becomes idle.
+ *   keeps no connection from a busy unit, and need not be cancelled when that unit becomes idle.
+ * - It does not count towards `readsMax`. A unit would otherwise queue behind the busy ones twice: for this request, and for its read.
  * - It only says when to read. If it fails, as on an older server, the units poll for a while, and their reads report any lasting error.
  */
 import { backoffMs } from "../../lib/async/backoff.ts";
-import type { Semaphore } from "../../lib/async/semaphore.ts";
 import { pause } from "../core/environment.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
@@ -25,7 +25,6 @@ const POLL_AFTER_REFUSAL_MS = 60_000;
 
 export interface IdleUnitsDeps {
   readonly transport: Transport;
-  readonly permits: Semaphore;
   readonly connections: ConnectionShare;
   /** The owner must end these when it adds a unit that cannot have a long poll. */
   readonly longPolls: LongPolls;
@@ -122,19 +121,15 @@ export class IdleUnits {
   }
 
   async #findReady(signal: AbortSignal): Promise<readonly IdleUnit[]> {
-    const { transport, permits, connections: gate, longPolls, canEachLongPoll } = this.#deps;
-    if (!(await permits.acquire(signal))) return [];
-    try {
-      const units = [...this.#idle.keys()];
-      if (canEachLongPoll()) return units;
-      if (!this.#mayHoldOpen()) return await findReadyUnits(transport, units, { waitMs: 0, gate, signal });
-      // The wait must end within the client's timeout for one attempt.
-      const waitMs = Math.floor(Math.min(WAIT_MS_MAX, transport.timeoutMs / 2));
-      const send = (polling: AbortSignal) => findReadyUnits(transport, units, { waitMs, gate, signal: polling });
-      const probe = async () => this.#idle.keys().next().value?.probe();
-      return (await longPolls.run(send, probe, signal)) ?? [];
-    } finally {
-      permits.release();
-    }
+    const { transport, connections: gate, longPolls, canEachLongPoll } = this.#deps;
+    if (signal.aborted) return [];
+    const units = [...this.#idle.keys()];
+    if (canEachLongPoll()) return units;
+    if (!this.#mayHoldOpen()) return findReadyUnits(transport, units, { waitMs: 0, gate, signal });
+    // The wait must end within the client's timeout for one attempt.
+    const waitMs = Math.floor(Math.min(WAIT_MS_MAX, transport.timeoutMs / 2));
+    const send = (polling: AbortSignal) => findReadyUnits(transport, units, { waitMs, gate, signal: polling });
+    const probe = async () => this.#idle.keys().next().value?.probe();
+    return (await longPolls.run(send, probe, signal)) ?? [];
   }
 }

@@ -171,8 +171,8 @@ export const groupCases: readonly ClientCase[] = [
       await topic.partition(4).append(numbered(30, 1));
       const reads = { open: 0, openMax: 0 };
       const counting: Fetch = (url, init) => {
-        // The check for a spare connection, which follows five seconds of waiting, reads no page.
-        if (url.includes("/_groups/") || url.includes("seq=now")) return fetch(url, init);
+        // Neither the check for a spare connection nor the wait for idle units reads a page.
+        if (url.includes("/_groups/") || url.includes("seq=now") || url.endsWith("/_sys/wait")) return fetch(url, init);
         reads.openMax = Math.max(reads.openMax, ++reads.open);
         return fetch(url, init).finally(() => reads.open--);
       };
