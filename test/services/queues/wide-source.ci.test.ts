@@ -88,6 +88,20 @@ describe("a queue that is behind in many partitions", () => {
     expect((await finishJobs(topic)).length).toBe(pairs * 300);
   });
 
+  test("drops duplicates from other partitions, although their ids are used again after the window", async () => {
+    using topic = await WideTopic.of(PARTITIONS);
+    const pairs = PARTITIONS / 2;
+    for (let use = 0; use < 3; use++) {
+      await fillWith(topic, 100, (partition, offset) => ({
+        ...record(""),
+        headers: [textHeader("pico-message-id", `${partition % pairs}-${offset}`)],
+      }));
+      await topic.clock.advance(2000);
+    }
+    await settled(topic.node(1).queues.create("jobs", { source: NAME, deduplicationMs: 1000 }));
+    expect((await finishJobs(topic)).length).toBe(3 * pairs * 100);
+  });
+
   test("reaches the key of every partition before blocked jobs fill its memory", async () => {
     using topic = await WideTopic.of(PARTITIONS, { budgets: { ...AMPLE_BUDGETS, queueEntries: 4000 } });
     await fillWith(topic, 500, (partition) => keyedJob(partition));

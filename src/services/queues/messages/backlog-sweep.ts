@@ -14,6 +14,8 @@ import type { QueueState } from "../state/state.ts";
 
 /** The sweeps at all owners together may fill this share of the queue's room for ids, or for jobs that wait for their keys. */
 const ROOM_SHARE = 0.25;
+/** A sweep of jobs with ids may span this share of the window for duplicates. The rest is a margin for unsteady senders. */
+const WINDOW_SHARE = 0.5;
 
 interface Turn extends Backlog {
   /** The cursor when the turn began, so that records that were trimmed before then do not count towards it. */
@@ -24,6 +26,8 @@ interface Turn extends Backlog {
 export interface SweepStart {
   /** How much steady senders can append before retention reaches the queue, as a multiple of the backlog. */
   readonly lead: number;
+  /** How long ago the first job of the backlog was sent. */
+  readonly ageMs: number;
 }
 
 export class BacklogSweep {
@@ -92,7 +96,8 @@ export class BacklogSweep {
   }
 
   #offsetsPerSweep(): number {
-    const { ids, entries, entriesMax, cursors } = this.state;
+    const { ids, entries, entriesMax, cursors, config } = this.state;
+    const { deduplicationMs } = config.settings;
     const { offsetCount, idCount } = this.#read;
     const roomShare = (ROOM_SHARE * this.#streamCount) / cursors.size;
     const limits = [this.#offsetsIn(this.#streamCount * TURN_BYTES)];
@@ -100,6 +105,9 @@ export class BacklogSweep {
     limits.push(this.start.lead * this.#backlogCount);
     // A whole sweep may come between a job and its duplicate, and must not push the job's id out of the table.
     if (idCount > 0) limits.push((roomShare * ids.idsMax * offsetCount) / idCount);
+    // Nor may it reach a use of the id after the window, which would take the job's place in the table.
+    if (idCount > 0 && deduplicationMs > 0)
+      limits.push((WINDOW_SHARE * deduplicationMs * this.#backlogCount) / Math.max(1, this.start.ageMs));
     // Long turns of a few keys would stall the queue before it has reached the keys of the other streams.
     if (entries.counts.blocked > ROOM_SHARE * entriesMax) limits.push(roomShare * entriesMax);
     return Math.min(...limits);

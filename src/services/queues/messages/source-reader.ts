@@ -115,7 +115,7 @@ export class SourceReader {
     if (sample === undefined || sample instanceof PicoError) return null;
     const ageMs = nowMs() - (sample.records[0]?.timestampMs ?? nowMs());
     const lead = this.#leadOf(backlogs, { ...sampleOf(sample.records, sample.next - from), ageMs });
-    const sweep = new BacklogSweep(state, backlogs, { recordsMax: PAGE_RECORDS, bytesMax: PAGE_BYTES }, { lead });
+    const sweep = new BacklogSweep(state, backlogs, { recordsMax: PAGE_RECORDS, bytesMax: PAGE_BYTES }, { lead, ageMs });
     sweep.noteRead(sample.records, sample.next - from);
     return sweep.fitsInPage ? null : sweep;
   }
