@@ -136,6 +136,8 @@ export const STREAM_ACTIONS: Actions = {
     prepare: createStream,
     ways: {
       HTTP: (caller, { stream }) => caller.http("GET", stream),
+      "HTTP, waiting for many streams": (caller, { stream }) =>
+        caller.http("POST", "/_sys/wait", { streams: [{ name: stream, positions: [[0, 0]] }], waitMs: 0 }),
       client: ({ client }, { stream }) => client.stream(stream).read({ from: { last: 1 } }),
       "client, live": onClosed(({ client }, { stream }) => Array.fromAsync(client.stream(stream).records({ live: "sse" }))),
       "client, of a topic": onTopic(onClosed(({ client }, { stream }) => Array.fromAsync(client.topic(stream).records({ live: "sse" })))),
