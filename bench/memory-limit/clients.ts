@@ -9,6 +9,7 @@ import type { SiteNode } from "./site.ts";
 
 const RETRY_MS = 200;
 const KAFKA_REQUESTS_IN_FLIGHT = 4;
+const KAFKA_ATTEMPTS_MAX = 5;
 
 /** The bytes that a node has acknowledged, by stream. */
 export class Written extends Map<string, number> {
@@ -115,14 +116,14 @@ export async function produceEverywhere(node: SiteNode, producers: KafkaProducer
       const record = { key: null, headers: [], body: randomBytes(100) };
       const records = buildBatch([record], { producer: { producerId, producerEpoch: 0, baseSequence } });
       const partitionData = Array.from({ length: partitionCount }, (_, index) => ({ index, records }));
-      const { responses } = await client.request("Produce", 12, {
-        acks: -1,
-        timeoutMs: 30_000,
-        topicData: [{ name: topic, partitionData }],
-      });
-      for (const { errorCode, errorMessage, baseOffset } of responses.flatMap(({ partitionResponses }) => partitionResponses)) {
-        if (errorCode !== 0) throw new Error(`sequence ${baseSequence} of producer ${producerId} failed: ${errorMessage}`);
-        endOffset = Math.max(endOffset, Number(baseOffset) + 1);
+      const body = { acks: -1, timeoutMs: 30_000, topicData: [{ name: topic, partitionData }] };
+      for (let attempt = 1; ; attempt++) {
+        const results = (await client.request("Produce", 12, body)).responses.flatMap(({ partitionResponses }) => partitionResponses);
+        endOffset = Math.max(endOffset, ...results.map(({ baseOffset }) => Number(baseOffset) + 1));
+        const failed = results.find(({ errorCode }) => errorCode !== 0);
+        if (failed === undefined) return;
+        if (attempt === KAFKA_ATTEMPTS_MAX) throw new Error(`producer ${producerId} failed: ${failed.errorMessage}`);
+        await Bun.sleep(RETRY_MS);
       }
     });
   }
