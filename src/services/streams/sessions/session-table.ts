@@ -318,7 +318,7 @@ export class SessionTable {
       if (!this.#dropIfIdle(session, SESSION_IDLE_MS)) this.producers.update(session);
     }
     this.#freeProducerMemory();
-    if (this.engine.isStalled) this.producers.noteOutage();
+    if (!this.engine.isHealthy) this.producers.noteOutage();
     this.producers.forgetIdleProducers(this.metadata.databaseNowMs());
   }
 
