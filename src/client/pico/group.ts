@@ -32,7 +32,7 @@ const BATCH_BYTES_DEFAULT = 512 * KIB;
 
 /** The page size limits apply to each batch. */
 export interface GroupConsumeOptions extends ConsumerOptions, PicoPageOptions {
-  /** Maximum total size of a batch's keys, headers and bodies. @default 524288 */
+  /** Maximum total size of a batch's keys, headers and bodies. @default 524288, or less while retention is close */
   readonly bytesMax?: number;
 }
 
@@ -105,7 +105,7 @@ export class PicoGroup {
     checkInteger("recordsMax", options.recordsMax ?? 0, 0);
     checkInteger("bytesMax", options.bytesMax ?? 0, 0);
     if (settings.from !== "start") for (const name of settings.names) await this.#initialize(name, settings.from, callOptions(options));
-    const paging = { ...options, bytesMax: options.bytesMax ?? BATCH_BYTES_DEFAULT };
+    const paging = options.bytesMax === undefined ? { ...options, bytesMax: BATCH_BYTES_DEFAULT, takesTurns: true } : options;
     // A plain stream is read as segment 0, which stays valid if the stream grows into a topic.
     const openUnit = ({ name, segment }: UnitLocation, gate: RequestGate) =>
       new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), paging, gate);

@@ -21,16 +21,21 @@ import { type PicoRecord, readBinaryPage, readJsonPage } from "./records.ts";
 /** Maximum attempts for a read from the start, which may race with further trims. */
 const START_TRIES_MAX = 5;
 
+export interface PicoSourceOptions extends PicoPageOptions {
+  /** The reader takes many streams in turn, so the server should shorten its pages while retention is close. */
+  readonly takesTurns?: boolean;
+}
+
 export class PicoLiveSource implements LiveSource<number, PicoPage> {
   readonly #transport: Transport;
   readonly #path: string;
-  readonly #options: PicoPageOptions;
+  readonly #options: PicoSourceOptions;
   readonly #identity: StreamIdentity;
   readonly #format: PageFormat<PicoRecord>;
   readonly #gate: RequestGate | undefined;
   #cursor: string | null = null;
 
-  constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoPageOptions, gate?: RequestGate) {
+  constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoSourceOptions, gate?: RequestGate) {
     this.#transport = transport;
     this.#path = path;
     this.#identity = identity;
@@ -79,9 +84,10 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     from: number | "tail" | null,
     signal: AbortSignal | undefined,
   ): Promise<PicoPage> {
-    const { recordsMax, bytesMax } = this.#options;
+    const { recordsMax, bytesMax, takesTurns } = this.#options;
+    const turns = takesTurns === true ? "true" : undefined;
     const { response, records } = await this.#format.read(async (format, decode) => {
-      const path = withQuery(this.#path, { ...parameters, format, decode, count: recordsMax, bytes: bytesMax });
+      const path = withQuery(this.#path, { ...parameters, format, decode, count: recordsMax, bytes: bytesMax, turns });
       const received = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, gate: this.#gate, signal });
       this.#cursor = received.headers.get(NAMES.cursor) ?? this.#cursor;
       this.#identity.note(received.headers, format === "json" ? toBinaryTag : undefined);

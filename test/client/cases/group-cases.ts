@@ -69,6 +69,20 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: batches are small while retention is close, so that no unit waits long for its turn",
+    async run({ pico, name }) {
+      const stream = pico.stream(name);
+      await stream.create({ retentionMs: 30 * 24 * 3600 * 1000 });
+      await stream.append(range(0, 12).map(() => ({ body: "x".repeat(64 * 1024) })));
+      const counts = async (count: number, options: GroupConsumeOptions = {}) =>
+        (await take(pico.group(name).consume(name, options), count)).map(({ records }) => records.length);
+      equal(await counts(1), [8], "while retention is far away");
+      await stream.trim(1);
+      equal(await counts(1, { bytesMax: 256 * 1024 }), [4], "with bytesMax");
+      equal(await counts(6), [1, 1, 1, 1, 2, 3], "from the trim point");
+    },
+  },
+  {
     name: "group: a break or an exception commits the finished batches, but not the current one",
     async run({ pico, name }) {
       const group = pico.group(name);

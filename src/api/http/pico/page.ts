@@ -50,6 +50,8 @@ export interface PicoRead {
   readonly cursor: string | undefined;
   /** True if the position came from `Last-Event-ID`, which is not part of a cache key. */
   readonly isHeaderPosition: boolean;
+  /** See `turn-page.ts`. */
+  readonly isTurn: boolean;
 }
 
 /** Builds the request for the first page of a read. */

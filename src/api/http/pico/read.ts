@@ -23,6 +23,7 @@ import { followPico, longPollPico } from "./live.ts";
 import { addContentHeaders, checkFormat, type PageSpan, type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
 import { picoResponse } from "./responses.ts";
 import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
+import { readTurn } from "./turn-page.ts";
 import { denseSpanOf, measureSpan, picoPartEncoder, recordsMaxOf } from "./unbounded-read.ts";
 import { rejectUnsupportedParameters } from "./unsupported.ts";
 
@@ -37,7 +38,8 @@ function readStream(context: PicoContext, exchange: Exchange, name: string): May
   const read = parseRead(context, exchange);
   if (read.live === "sse") return followPico(context, exchange, name, read);
   if (read.live === "long-poll") return longPollPico(context, exchange, name, read);
-  const page = context.service.read(pageRequest(name, read));
+  const request = pageRequest(name, read);
+  const page = read.isTurn ? readTurn(context, request) : context.service.read(request);
   if (page instanceof Promise) return page.then((ready) => catchUpResponse(context, context, exchange, read, ready));
   return catchUpResponse(context, context, exchange, read, page);
 }
@@ -77,6 +79,7 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
     live,
     cursor: query.get("cursor"),
     isHeaderPosition,
+    isTurn: bytes !== 0n && query.get("turns") === "true",
   };
 }
 

@@ -60,6 +60,7 @@ export const picoReadQuery = compileFields(
       }),
     ),
     cursor: TextField("The cursor from the previous response, so that caches can distinguish long polls."),
+    turns: TextField("true makes the page smaller than `bytes` while retention is close, for a reader that takes many streams in turn."),
   }),
 );
 

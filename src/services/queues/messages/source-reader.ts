@@ -9,7 +9,7 @@ import type { Random } from "../../../lib/random.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { type Backlog, CONCURRENT_TURNS, sampleOf } from "../../topics/read/sweep.ts";
-import { type BacklogSample, leadOverLimits } from "../../topics/read/turn-size.ts";
+import { type BacklogSample, leadOverLimits, USABLE_LEAD_SHARE } from "../../topics/read/turn-size.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
 import { BacklogSweep } from "./backlog-sweep.ts";
 import type { QueueContext } from "./context.ts";
@@ -126,7 +126,7 @@ export class SourceReader {
       const retention = this.context.view.streamById(streamId)?.settings.retention;
       return retention === undefined ? [] : [leadOverLimits(retention, tail - from, sample)];
     });
-    return Math.min(...leads);
+    return Math.min(...leads) * USABLE_LEAD_SHARE;
   }
 
   async #readPages(parts: readonly ReadPart[]): Promise<SourceRead["pages"]> {
