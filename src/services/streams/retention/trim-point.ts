@@ -23,6 +23,13 @@ export interface TrimSearch {
   readonly cutoffMs: number | null;
 }
 
+/** How close records of this size and age are to being trimmed. They reach the nearer limit at 1. */
+export function shareOfLimits(retention: Retention, sizeBytes: number, ageMs: number): number {
+  const shareOfSizeLimit = retention.bytes === null ? 0 : sizeBytes / retention.bytes;
+  const shareOfAgeLimit = retention.ms === null ? 0 : ageMs / retention.ms;
+  return Math.max(shareOfSizeLimit, shareOfAgeLimit);
+}
+
 /** Throws the same errors as a read. */
 export async function findTrimPoint(engine: Pick<Engine, "findByTime" | "findBySize">, search: TrimSearch): Promise<TrimPoint> {
   const { entry, retention, end, cutoffMs } = search;

@@ -6,6 +6,7 @@
  */
 import type { Retention } from "../../../metadata/commands/retention.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { shareOfLimits } from "../../streams/retention/trim-point.ts";
 import type { PageLimits } from "../segments/merge-runs.ts";
 import type { ReadableSegment } from "./progress.ts";
 import { type Backlog, countOffsets, type Sample, TURN_BYTES } from "./sweep.ts";
@@ -54,7 +55,5 @@ function leadOf({ entry, from, tail }: StreamBacklog, sample: BacklogSample): nu
 
 /** Like `leadOf`, but goes only by the size and the age of the backlog. It is negative if that already exceeds a limit. */
 export function leadOverLimits(retention: Retention, backlogCount: number, { bytes, offsetCount, ageMs }: BacklogSample): number {
-  const shareOfSizeLimit = retention.bytes === null ? 0 : (backlogCount * bytes) / offsetCount / retention.bytes;
-  const shareOfAgeLimit = retention.ms === null ? 0 : Math.max(1, ageMs) / retention.ms;
-  return 1 / Math.max(shareOfSizeLimit, shareOfAgeLimit) - 1;
+  return 1 / shareOfLimits(retention, (backlogCount * bytes) / offsetCount, Math.max(1, ageMs)) - 1;
 }
