@@ -127,6 +127,12 @@ test("no entry waits for a route, and an older owner is not named", async () => 
   expect(await append(served.url, [entry("/a"), entry("/b"), entry("/c")])).toEqual([DECLINED, DECLINED, LASTING]);
 });
 
+test("an owner of 0.7.0 is named, because it has the route", async () => {
+  const route: Route = { kind: "elsewhere", address: "http://other.invalid", node: { nodeId: 2, nodeEpoch: 1 }, olderVersion: 13 };
+  await using served = await serve({ router: { route: () => route, isLost: () => false } });
+  expect(await append(served.url, [entry("/a")])).toEqual([{ declined: true, owner: route.address }]);
+});
+
 test("the origin of a web page is checked", async () => {
   await using served = await serve({ settings: { corsOrigins: ["https://app.example"] } });
   const body = encodeAppendEntries([entry("/a")]);
