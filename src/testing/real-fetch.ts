@@ -9,7 +9,7 @@ import { request as requestHttps } from "node:https";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { STREAMED_UPLOAD } from "../client/core/environment.ts";
-import { type Incoming, toResponse, withPriority } from "../client/http/priority-fetch.ts";
+import { catchLateErrors, type Incoming, toResponse, withPriority } from "../client/http/priority-fetch.ts";
 import type { ClientSeams, FetchInit, UploadInit } from "../client/index.ts";
 
 /** Follows no redirect. */
@@ -18,6 +18,7 @@ function fetchWithNodeHttp(url: string, { method, headers, body, signal }: Fetch
   return new Promise((resolve, reject) => {
     const outgoing = request(url, { method, headers: Object.fromEntries(headers), signal });
     outgoing.on("response", (incoming) => resolve(toResponse(incoming as unknown as Incoming)));
+    outgoing.on("socket", catchLateErrors);
     outgoing.on("error", reject);
     if (body === undefined || ArrayBuffer.isView(body)) outgoing.end(body);
     else pipeline(Readable.from("stream" in body ? body.stream() : body), outgoing).catch(reject);

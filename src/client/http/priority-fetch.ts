@@ -24,7 +24,13 @@ export interface Incoming {
   on(event: "data" | "end" | "error", listener: (value: Uint8Array) => void): Incoming;
 }
 
+interface Socket {
+  on(event: "error", listener: () => void): Socket;
+  off(event: "error", listener: () => void): Socket;
+}
+
 interface Outgoing {
+  on(event: "socket", listener: (socket: Socket) => void): Outgoing;
   on(event: "error", listener: (error: unknown) => void): Outgoing;
   end(body: Uint8Array | undefined): void;
 }
@@ -65,11 +71,22 @@ export function withPriority(fetch: Fetch, tls: object = {}): Fetch {
     const headers = { ...(live === "long-poll" && { "accept-encoding": "gzip" }), ...Object.fromEntries(init.headers) };
     const resolution = proxy === null && LOCALHOST_URL.test(url) ? { lookup: lookUpLoopback, autoSelectFamily: true } : {};
     const options = { method: init.method, headers, signal: init.signal, agent, ...resolution };
-    return new Promise<Incoming>((resolve, reject) => http.request(url, options, resolve).on("error", reject).end(init.body)).then(
-      toResponse,
-    );
+    return new Promise<Incoming>((resolve, reject) => {
+      http.request(url, options, resolve).on("socket", catchLateErrors).on("error", reject).end(init.body);
+    }).then(toResponse);
   };
 }
+
+/**
+ * If a request is aborted just as its response ends, `node:http` takes its own listener off the socket before the socket reports the abort.
+ * That error would end the process. Any earlier error still reaches the request.
+ */
+export function catchLateErrors(socket: Socket): void {
+  // A socket serves many requests, and needs the listener only once.
+  socket.off("error", ignoreError).on("error", ignoreError);
+}
+
+function ignoreError(): void {}
 
 function lookUpLoopback(_host: string, _options: object, onFound: (error: null, addresses: readonly object[]) => void): void {
   onFound(null, [
