@@ -31,7 +31,7 @@ export class SourceReader {
   readonly #upToDateIds = new Set<number>();
   /** The latest sweep of each stream. Streams can move, so those of one owner may have several. */
   readonly #sweeps = new Map<number, BacklogSweep>();
-  /** Where sweeps start, as a fraction of the streams. It is random, so that none starves if the queue is often loaded anew. */
+  /** Where sweeps start, as a fraction of the streams. It is random, so that none starves if the queue is often reloaded. */
   #startFraction: number | null = null;
 
   constructor(
