@@ -10,7 +10,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { MINIO_BUCKET, startMinio } from "../scripts/minio.ts";
-import { isStreamError } from "../src/client/core/stream-error.ts";
+import { isStreamError } from "../src/client/core/errors/stream-error.ts";
 import { PicoClient } from "../src/client/index.ts";
 import { formatBytes } from "../src/lib/format-count.ts";
 import { MIB } from "../src/lib/units.ts";

@@ -1,7 +1,7 @@
 /** The entry point of `picomq/testing`: throwaway nodes for an application's tests. See `docs/guides/testing.md`. */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { describeValue, invalidInput } from "../client/core/input.ts";
-import { checkOptionNames } from "../client/core/option-names.ts";
+import { describeValue, invalidInput } from "../client/core/arguments/input.ts";
+import { checkOptionNames } from "../client/core/arguments/option-names.ts";
 import { checkInteger } from "../client/group/options.ts";
 import { type ClientClock, PicoClient } from "../client/index.ts";
 import { type Addresses, NodeProcess } from "./node-process.ts";

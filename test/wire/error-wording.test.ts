@@ -3,7 +3,7 @@
  * and decide what to do by the patterns below. For example, they would fail to make a payload's URL on a node without auth.
  */
 import { afterAll, describe, expect, test } from "bun:test";
-import { hasSubcode } from "../../src/client/core/subcodes.ts";
+import { hasSubcode } from "../../src/client/core/errors/subcodes.ts";
 import { Transport } from "../../src/client/http/transport.ts";
 import { PicoClient } from "../../src/client/index.ts";
 import { picoError } from "../../src/client/pico/errors.ts";

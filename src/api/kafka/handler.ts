@@ -12,7 +12,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Auditor } from "../../services/audit/acts.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { FileService } from "../../services/export/file-service.ts";
-import type { GroupService } from "../../services/groups/group-service.ts";
+import type { GroupService } from "../../services/groups/core/group-service.ts";
 import type { RequestHolds } from "../../services/ownership/request-holds.ts";
 import type { EnlistRequest } from "../../services/streams/partition-transactions.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";

@@ -3,8 +3,8 @@
 import { openAsBlob } from "node:fs";
 import fs from "node:fs/promises";
 import { basename, resolve } from "node:path";
-import type { PartSelector } from "../../client/core/stream-path.ts";
-import type { TopicAppendPart } from "../../client/core/topic-append-part.ts";
+import type { TopicAppendPart } from "../../client/core/errors/topic-append-part.ts";
+import type { PartSelector } from "../../client/core/stream/stream-path.ts";
 import type { PayloadRecordOptions } from "../../client/pico/payload-record.ts";
 import type { PicoAppendResult } from "../../client/pico/stream.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";

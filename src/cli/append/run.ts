@@ -2,7 +2,7 @@
  * One run of `pico append`: reads and validates lines, and passes them to an idempotent producer, so each becomes a record once
  * and in order. The producer's queue is bounded, and a full queue applies backpressure to the input.
  */
-import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
+import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/errors/stream-error.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";

@@ -1,6 +1,6 @@
 /** `pico auth sign`: asks a node for a short-lived token, or for a URL that carries one. */
 
-import { pathOf, withQuery } from "../../client/core/stream-path.ts";
+import { pathOf, withQuery } from "../../client/core/stream/stream-path.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import { STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";

@@ -1,6 +1,6 @@
 /** `pico auth sqs-keys`: prints the key pair with which SQS clients act as the current token. */
-import { malformed, StreamError } from "../../client/core/stream-error.ts";
-import { hasSubcode } from "../../client/core/subcodes.ts";
+import { malformed, StreamError } from "../../client/core/errors/stream-error.ts";
+import { hasSubcode } from "../../client/core/errors/subcodes.ts";
 import { parseJson } from "../../client/core/values.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";

@@ -1,5 +1,5 @@
 /** `pico auth status`: shows the token in use, and asks the server whether it is valid. */
-import { isStreamError, type StreamError } from "../../client/core/stream-error.ts";
+import { isStreamError, type StreamError } from "../../client/core/errors/stream-error.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import { formatToken, generateToken, parseToken } from "../../domain/auth/token-format.ts";

@@ -1,6 +1,6 @@
 /** One stream or topic of a benchmark. No request is retried, because a retry would hide a failure in the latency. */
 import type { Fetch } from "../../client/core/environment.ts";
-import { pathOf } from "../../client/core/stream-path.ts";
+import { pathOf } from "../../client/core/stream/stream-path.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { DurableStream } from "../../client/durable-streams/stream.ts";
 import { deleteStream } from "../../client/http/delete-stream.ts";

@@ -1,5 +1,5 @@
 /** One run of `pico bench`: creates the streams, applies the load, reports, and deletes the streams however the run ended. */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatCount } from "../../lib/format-count.ts";

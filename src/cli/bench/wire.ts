@@ -3,9 +3,9 @@
  * so that the load generator spends little CPU on each record.
  */
 
-import { toBytes } from "../../client/core/input.ts";
-import { malformed } from "../../client/core/stream-error.ts";
-import { queryOf } from "../../client/core/stream-path.ts";
+import { toBytes } from "../../client/core/arguments/input.ts";
+import { malformed } from "../../client/core/errors/stream-error.ts";
+import { queryOf } from "../../client/core/stream/stream-path.ts";
 import { readFlag, requireText } from "../../client/http/headers.ts";
 import type { HttpResponse } from "../../client/http/transport.ts";
 import { PAGE_BYTES_MAX } from "../../domain/limits.ts";

@@ -1,8 +1,8 @@
 /** `StreamClient` over Durable Streams, where reads return chunks of bytes and positions are opaque offsets. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
-import type { CreateOptions } from "../../client/core/stream-handle.ts";
-import type { PartSelector } from "../../client/core/stream-path.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import type { CreateOptions } from "../../client/core/stream/stream-handle.ts";
+import type { PartSelector } from "../../client/core/stream/stream-path.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { type DurablePage, isJsonType } from "../../client/durable-streams/page.ts";
 import { DurableStream } from "../../client/durable-streams/stream.ts";

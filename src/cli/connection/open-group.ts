@@ -1,5 +1,5 @@
 /** Opens a consumer group. Only the Pico protocol has groups. */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { PicoGroup } from "../../client/pico/group.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import { PicoError } from "../../lib/errors.ts";

@@ -1,6 +1,6 @@
 /** Opens a stream or a topic with the client of the chosen protocol. */
-import { isStreamError } from "../../client/core/stream-error.ts";
-import { normalizeName, type PartSelector } from "../../client/core/stream-path.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import { normalizeName, type PartSelector } from "../../client/core/stream/stream-path.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";

@@ -6,8 +6,8 @@
  */
 
 import type { Fetch } from "../../client/core/environment.ts";
+import type { StreamError } from "../../client/core/errors/stream-error.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
-import type { StreamError } from "../../client/core/stream-error.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { describeError } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";

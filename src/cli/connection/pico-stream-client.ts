@@ -1,8 +1,8 @@
 /** `StreamClient` over the Pico protocol. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
-import type { CreateOptions, From } from "../../client/core/stream-handle.ts";
-import { type PartSelector, partPathOf, pathOf, withQuery } from "../../client/core/stream-path.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import type { CreateOptions, From } from "../../client/core/stream/stream-handle.ts";
+import { type PartSelector, partPathOf, pathOf, withQuery } from "../../client/core/stream/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
 import { requireNumber } from "../../client/http/headers.ts";
 import { Transport } from "../../client/http/transport.ts";

@@ -1,5 +1,5 @@
 /** The stream operations that the CLI needs, independent of the protocol. */
-import type { CreateOptions, StartSearch, StreamState } from "../../client/core/stream-handle.ts";
+import type { CreateOptions, StartSearch, StreamState } from "../../client/core/stream/stream-handle.ts";
 import type { PicoHeaderInput } from "../../client/pico/record-input.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { RawValue } from "../framework/flag-values.ts";

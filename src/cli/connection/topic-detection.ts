@@ -1,6 +1,6 @@
 /** Commands first treat a name as a stream, so that plain streams need no extra request. The failure then shows if it is a topic. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { TopicHandle } from "../../client/topic/handle.ts";
 import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";

@@ -2,7 +2,7 @@
  * Appends lines with a token that may neither read nor inspect the stream. It may be a topic, whose layout is then unknown, so the
  * server routes each batch by key, and one request is in flight at a time.
  */
-import { readOutcome } from "../../client/core/stream-error.ts";
+import { readOutcome } from "../../client/core/errors/stream-error.ts";
 import type { Transport } from "../../client/http/transport.ts";
 import { type PicoRecordInput, toNewRecord } from "../../client/pico/record-input.ts";
 import { generateEpoch } from "../../client/producer/epochs.ts";

@@ -2,7 +2,7 @@
  * Copies one stream or topic, in this order: create, records, trim, groups, settings, close. Each step does only what is missing, so
  * repeating the command completes an interrupted copy.
  */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { isDefaultType, mimeOf } from "../../lib/encoding/mime.ts";
@@ -11,19 +11,19 @@ import { formatCount } from "../../lib/format-count.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { unlessDenied } from "../connection/credential.ts";
 import { describeError } from "../framework/format-error.ts";
-import { appendRecords } from "./append-records.ts";
-import { describeWorkflows, planJobs } from "./as-jobs.ts";
-import { beginsAlike } from "./continuation.ts";
-import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
-import { reportDueRecords } from "./due-records.ts";
-import { advanceGroup, type GroupOffsets, readGroups, rewindGroups } from "./groups.ts";
-import { OffsetCopy } from "./keep-offsets.ts";
-import { hasRecords, isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./original.ts";
-import { queuesOf, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
-import { EARLIER_GENERATION, Refusal, type Remedy } from "./refusal.ts";
-import { RemotePartition } from "./remote-partition.ts";
-import { RemoteStream } from "./remote-stream.ts";
-import { copySettings, createTarget, differingSettings, removingSettings, requireCopyRoute } from "./target.ts";
+import { appendRecords } from "./append/append-records.ts";
+import { describeWorkflows, planJobs } from "./append/as-jobs.ts";
+import type { CopyOptions, CopyPlan } from "./plan/copy-plan.ts";
+import { queuesOf, queuesWithJobsIn, type ReadingQueue } from "./remote/queues.ts";
+import { EARLIER_GENERATION, Refusal, type Remedy } from "./remote/refusal.ts";
+import { RemotePartition } from "./remote/remote-partition.ts";
+import { RemoteStream } from "./remote/remote-stream.ts";
+import { hasRecords, isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./source/original.ts";
+import { beginsAlike } from "./target/continuation.ts";
+import { reportDueRecords } from "./target/due-records.ts";
+import { advanceGroup, type GroupOffsets, readGroups, rewindGroups } from "./target/groups.ts";
+import { OffsetCopy } from "./target/keep-offsets.ts";
+import { copySettings, createTarget, differingSettings, removingSettings, requireCopyRoute } from "./target/target.ts";
 
 /** Throws `Refusal` if another command would work. */
 export async function copyStream(options: CopyOptions): Promise<void> {

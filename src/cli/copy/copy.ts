@@ -6,7 +6,7 @@ import type { MemoryLimit } from "../../io/memory-limit.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { budgetsOf } from "../../node/config/settings.ts";
-import { formatMoment } from "../../node/ops/backup/report.ts";
+import { formatMoment } from "../../node/ops/backup/core/report.ts";
 import { type OpenedGeneration, openGeneration } from "../../node/ops/open/open-generation.ts";
 import { type ClientSettings, RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
@@ -23,9 +23,9 @@ import { logToStderr, printLines, printWarnings, readPlace } from "../server/cop
 import { readMoment } from "../server/restore.ts";
 import { chooseMemoryLimit, MEMORY_LIMIT_FLAG } from "../server/serve-memory.ts";
 import { copyStream } from "./copy-stream.ts";
-import { Progress } from "./progress.ts";
-import { describeRemedies, Refusal } from "./refusal.ts";
-import { RemoteStream } from "./remote-stream.ts";
+import { Progress } from "./plan/progress.ts";
+import { describeRemedies, Refusal } from "./remote/refusal.ts";
+import { RemoteStream } from "./remote/remote-stream.ts";
 
 export const COPY_COMMAND: CommandDefinition = {
   name: "copy",

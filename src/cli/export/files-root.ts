@@ -1,7 +1,7 @@
 /** Keeps `pico export` out of the directory that the server exports to, where a query would find the same records twice. */
 import { realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import type { FilesStatus } from "../../client/core/files.ts";
+import type { FilesStatus } from "../../client/core/stream/files.ts";
 import { containsPath, pathOfUrlPath } from "../../io/storage/file/paths.ts";
 import { PicoError } from "../../lib/errors.ts";
 

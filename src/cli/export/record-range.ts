@@ -1,6 +1,6 @@
 /** The range of records that `pico export` reads: its flags, and its pages. */
 
-import type { PartSelector } from "../../client/core/stream-path.ts";
+import type { PartSelector } from "../../client/core/stream/stream-path.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { PicoStream } from "../../client/pico/stream.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";

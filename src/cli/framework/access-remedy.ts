@@ -1,5 +1,5 @@
 /** Advice for a request that failed because of its token, or because of TLS. */
-import type { StreamError } from "../../client/core/stream-error.ts";
+import type { StreamError } from "../../client/core/errors/stream-error.ts";
 import { codeOf, type TlsFailure, tlsFailureOf } from "../../client/http/tls-failure.ts";
 
 const TLS_REMEDIES: Readonly<Record<TlsFailure, string>> = {

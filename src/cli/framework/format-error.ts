@@ -1,6 +1,6 @@
 /** Formats errors for the user. A client error has the known parts of `<code> (<status>): <message> [next=<pos>]`. */
-import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
-import { hasSubcode } from "../../client/core/subcodes.ts";
+import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/errors/stream-error.ts";
+import { hasSubcode } from "../../client/core/errors/subcodes.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { accessRemedyOf, withoutHeaderAdvice } from "./access-remedy.ts";

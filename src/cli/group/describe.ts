@@ -1,5 +1,5 @@
 /** `pico group describe`: prints a consumer group's members, and its lag in each unit. */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { GroupDescription, GroupUnit } from "../../client/group/documents.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";

@@ -8,7 +8,7 @@
  *
  * The client's producers cannot do this, because their batches depend on timing.
  */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { ImportProducer } from "../../domain/import-producer.ts";
 import type { Batch } from "./batches.ts";

@@ -1,6 +1,6 @@
 /** What a stream remembers of earlier imports: their producers. */
-import { isStreamError, malformed } from "../../client/core/stream-error.ts";
-import { pathOf, withQuery } from "../../client/core/stream-path.ts";
+import { isStreamError, malformed } from "../../client/core/errors/stream-error.ts";
+import { pathOf, withQuery } from "../../client/core/stream/stream-path.ts";
 import { parseJson } from "../../client/core/values.ts";
 import type { Transport } from "../../client/http/transport.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";

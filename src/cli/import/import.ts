@@ -1,6 +1,6 @@
 /** `pico import`: appends the rows of Parquet, JSON Lines and CSV files. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { lookUpShape } from "../../client/topic/look-up-shape.ts";

@@ -1,6 +1,6 @@
 /** What `pico head`, `pico ls` and `pico topic` print about a stream. */
 
-import type { StreamState } from "../../client/core/stream-handle.ts";
+import type { StreamState } from "../../client/core/stream/stream-handle.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";

@@ -3,7 +3,7 @@ import { createReadStream, createWriteStream } from "node:fs";
 import fs from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { PayloadReference } from "../../client/payload/download.ts";
 import { chunksOf } from "../../client/payload/source.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";

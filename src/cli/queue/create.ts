@@ -1,6 +1,6 @@
 /** `pico queue create`, `set`, `pause` and `resume`. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { PicoQueue } from "../../client/queue/queue.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { QueueSettingsInput } from "../../wire/queue-settings.ts";

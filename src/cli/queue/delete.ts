@@ -1,6 +1,6 @@
 /** `pico queue purge` and `pico queue delete`. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { QueueRoutes } from "../../client/queue/core/routes.ts";

@@ -1,5 +1,5 @@
 /** Completes what a queue knows of a job that is done. A command does not fail for this, because its token may not read the stream. */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { JobStatus } from "../../client/queue/job.ts";
 import { parseRef } from "../../wire/jobs.ts";
 import { describeError } from "../framework/format-error.ts";

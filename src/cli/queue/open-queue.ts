@@ -1,6 +1,6 @@
 /** The QUEUE operand of the `pico queue` commands. Only the Pico protocol has queues. */
-import { isStreamError } from "../../client/core/stream-error.ts";
-import { hasSubcode } from "../../client/core/subcodes.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import { hasSubcode } from "../../client/core/errors/subcodes.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import type { PicoQueue } from "../../client/queue/queue.ts";
 import { PicoError } from "../../lib/errors.ts";

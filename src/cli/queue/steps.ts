@@ -1,6 +1,6 @@
 /** `pico queue steps` and `pico queue signal`. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { JobCallStep } from "../../client/index.ts";
 import { depthOf, isJson } from "../../lib/encoding/json-text.ts";
 import { PicoError } from "../../lib/errors.ts";

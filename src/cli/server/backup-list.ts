@@ -1,8 +1,8 @@
 /** `pico backup --list`: prints an archive's generations, and tells a monitor whether the newest can be relied on. */
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
-import { type GenerationStatus, listGenerations } from "../../node/ops/backup/list.ts";
-import { formatMoment, summarize } from "../../node/ops/backup/report.ts";
+import { type GenerationStatus, listGenerations } from "../../node/ops/backup/archive/list.ts";
+import { formatMoment, summarize } from "../../node/ops/backup/core/report.ts";
 import { readClusterId } from "../connection/cluster-id.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";

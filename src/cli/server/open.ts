@@ -8,7 +8,7 @@
 import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { budgetsOf, type StorageSettings } from "../../node/config/settings.ts";
-import { formatMoment } from "../../node/ops/backup/report.ts";
+import { formatMoment } from "../../node/ops/backup/core/report.ts";
 import { type OpenedGeneration, openGeneration } from "../../node/ops/open/open-generation.ts";
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";

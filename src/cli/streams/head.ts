@@ -1,6 +1,6 @@
 /** `pico head`: where a stream starts and ends. */
-import { isStreamError } from "../../client/core/stream-error.ts";
-import { normalizeName, type PartSelector } from "../../client/core/stream-path.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import { normalizeName, type PartSelector } from "../../client/core/stream/stream-path.ts";
 import type { TopicHandle } from "../../client/topic/handle.ts";
 import { HEADER_SETTINGS } from "../../wire/stream-settings.ts";
 import { type ClientSettings, readClientSettings } from "../connection/client-flags.ts";

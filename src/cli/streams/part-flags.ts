@@ -1,5 +1,5 @@
 /** The flags that select one segment or partition of a topic. */
-import type { PartSelector } from "../../client/core/stream-path.ts";
+import type { PartSelector } from "../../client/core/stream/stream-path.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";
 import { PARTITIONS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";

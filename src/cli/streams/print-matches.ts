@@ -1,6 +1,6 @@
 /** `pico read` with filters. The server applies them, unless the read follows the tail or starts at a position. */
-import { isStreamError } from "../../client/core/stream-error.ts";
-import { pathOf, withQuery } from "../../client/core/stream-path.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import { pathOf, withQuery } from "../../client/core/stream/stream-path.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { readJsonRecord } from "../../client/pico/records.ts";

@@ -1,7 +1,7 @@
 /** What `pico read` and `pico tail` do: print a stream, one part of a topic, or a whole topic. */
 
-import { isStreamError } from "../../client/core/stream-error.ts";
-import type { From } from "../../client/core/stream-handle.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import type { From } from "../../client/core/stream/stream-handle.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicPage } from "../../client/pico/topic-page.ts";

@@ -1,7 +1,8 @@
 /** Finds out what a delete will leave undone in a stream's files or table. After the delete, no request can name the stream. */
-import type { FilesStatus } from "../../client/core/files.ts";
+
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { CallOptions } from "../../client/core/options.ts";
-import { isStreamError } from "../../client/core/stream-error.ts";
+import type { FilesStatus } from "../../client/core/stream/files.ts";
 import type { TopicHandle } from "../../client/topic/handle.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { formatCount } from "../../lib/format-count.ts";

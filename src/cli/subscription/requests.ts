@@ -1,6 +1,6 @@
 /** What the `pico subscription` commands share: their operand, and the requests under `/_sys/subscriptions`. */
-import { isStreamError } from "../../client/core/stream-error.ts";
-import { queryOf } from "../../client/core/stream-path.ts";
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import { queryOf } from "../../client/core/stream/stream-path.ts";
 import { readDocument } from "../../client/group/documents.ts";
 import { type HttpRequest, Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";

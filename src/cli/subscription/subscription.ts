@@ -1,5 +1,5 @@
 /** `pico subscription`: lists, describes, creates, changes and deletes subscriptions. */
-import { queryOf } from "../../client/core/stream-path.ts";
+import { queryOf } from "../../client/core/stream/stream-path.ts";
 import { readObjects } from "../../client/core/values.ts";
 import { LIST_LIMIT_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX } from "../../domain/limits.ts";
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";

@@ -1,6 +1,7 @@
 /** `pico topic flush`: waits until every record is in a file. */
-import type { FilesStatus } from "../../client/core/files.ts";
-import { isStreamError } from "../../client/core/stream-error.ts";
+
+import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import type { FilesStatus } from "../../client/core/stream/files.ts";
 import type { TopicHandle } from "../../client/topic/handle.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings } from "../connection/client-flags.ts";

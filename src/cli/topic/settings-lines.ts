@@ -1,5 +1,5 @@
 /** A topic's settings as `pico topic describe` and `pico topic set` print them. */
-import type { FilesSettings } from "../../client/core/files.ts";
+import type { FilesSettings } from "../../client/core/stream/files.ts";
 import type { TopicSettings } from "../../client/topic/settings.ts";
 import { formatColumns } from "../../services/export/formats/column-list.ts";
 import { byName } from "../../wire/setting.ts";

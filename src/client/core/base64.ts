@@ -1,5 +1,5 @@
 /** Standard base64 (RFC 4648, section 4). Uses `atob` because some runtimes still lack `Uint8Array.fromBase64`. */
-import { malformed } from "./stream-error.ts";
+import { malformed } from "./errors/stream-error.ts";
 
 /** Throws `malformed_answer` if the text is not valid base64. */
 export function decodeBase64(text: string): Uint8Array {

@@ -1,8 +1,8 @@
 /** Retry policy: limited in attempts and time, with exponential backoff and jitter, and never sooner than `Retry-After`. */
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { type ClientClock, type ClientRandom, pause } from "./environment.ts";
+import { StreamError } from "./errors/stream-error.ts";
 import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "./limits.ts";
-import { StreamError } from "./stream-error.ts";
 
 /** For this long, the pause after a broken connection stops growing. A dead node's streams are usually served again by then. */
 const FAILOVER_MS = 4000;

@@ -1,7 +1,7 @@
 /** Reads the JSON values of responses, for both protocol clients. */
 
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
-import { malformed } from "./stream-error.ts";
+import { malformed } from "./errors/stream-error.ts";
 
 export function parseJson(text: string): unknown {
   try {

@@ -2,7 +2,7 @@
 
 import { CLOSE_BRACKET, COMMA, OPEN_BRACKET } from "../../lib/encoding/ascii.ts";
 import { mimeOf } from "../../lib/encoding/mime.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 
 /** Joins JSON texts into an array. The server stores each element as a record (Durable Streams protocol, section 9.1). */
 export function joinJson(texts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {

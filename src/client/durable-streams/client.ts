@@ -1,10 +1,10 @@
 /** The Durable Streams client: opens streams by name. The protocol has no list or trim operation. */
 
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { CLIENT_OPTION_NAMES, warnOfUnknownOptions } from "../core/arguments/unknown-options.ts";
 import type { ClientOptions } from "../core/options.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import type { From } from "../core/stream-handle.ts";
-import { normalizeName } from "../core/stream-path.ts";
-import { CLIENT_OPTION_NAMES, warnOfUnknownOptions } from "../core/unknown-options.ts";
+import type { From } from "../core/stream/stream-handle.ts";
+import { normalizeName } from "../core/stream/stream-path.ts";
 import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
 import { Transport } from "../http/transport.ts";
 import { toSearchParameters } from "../live/start-search.ts";

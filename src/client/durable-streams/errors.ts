@@ -4,7 +4,7 @@
  * alike; `wireCode` is the name that other Durable Streams clients use.
  */
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
-import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
+import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/errors/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";
 import { type ErrorResponse, isRead } from "../http/transport.ts";

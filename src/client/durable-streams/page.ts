@@ -1,7 +1,7 @@
 /** A page of a Durable Streams stream: bytes, or the JSON values of a JSON stream. */
 import { isJsonMime, mimeOf } from "../../lib/encoding/mime.ts";
-import { StreamError } from "../core/stream-error.ts";
-import type { Page } from "../core/stream-handle.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
+import type { Page } from "../core/stream/stream-handle.ts";
 import { parseJson } from "../core/values.ts";
 
 /** One page of a Durable Streams read. Get its content from `bytes`, `text()` or `json()`, and pass `next` as `from` to continue. */

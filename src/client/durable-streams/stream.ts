@@ -2,13 +2,13 @@
 
 import { concatBytes } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
-import { checkCreateOptions, checkMembers } from "../core/create-options.ts";
-import type { FilesStatus } from "../core/files.ts";
-import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/input.ts";
-import { encodeJson, listOfValues } from "../core/json-input.ts";
+import { checkCreateOptions, checkMembers } from "../core/arguments/create-options.ts";
+import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/arguments/input.ts";
+import { encodeJson, listOfValues } from "../core/arguments/json-input.ts";
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { readOutcome, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import { readOutcome, StreamError } from "../core/stream-error.ts";
+import type { FilesStatus } from "../core/stream/files.ts";
 import type {
   AppendOptions,
   AppendResult,
@@ -22,9 +22,9 @@ import type {
   StreamHandle,
   StreamSettings,
   StreamState,
-} from "../core/stream-handle.ts";
-import { StreamIdentity } from "../core/stream-identity.ts";
-import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream-path.ts";
+} from "../core/stream/stream-handle.ts";
+import { StreamIdentity } from "../core/stream/stream-identity.ts";
+import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { convertedHeadError, readFlag, readNumber, requireText } from "../http/headers.ts";

@@ -1,9 +1,9 @@
 /** What the loop of a group's consumer gets: consecutive records of one unit, and the ways to report progress in them. */
 
-import { checkOptionNames, checkSignal } from "../core/option-names.ts";
+import { checkOptionNames, checkSignal } from "../core/arguments/option-names.ts";
+import { acceptingSignal } from "../core/arguments/signal-arguments.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { acceptingSignal } from "../core/signal-arguments.ts";
-import { StreamError } from "../core/stream-error.ts";
 import type { Delivery, Member } from "./member.ts";
 import type { UnitLocation } from "./unit-name.ts";
 

@@ -1,7 +1,7 @@
 /** Sends a member's commits in the background: one request at a time, with the latest position of every unit that has a new one. */
 import type { ClientTimer } from "../core/environment.ts";
+import { isStreamError } from "../core/errors/stream-error.ts";
 import type { RetryOptions } from "../core/retry.ts";
-import { isStreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import type { MemberClaim } from "./documents.ts";
 import type { HeldUnit } from "./held-unit.ts";

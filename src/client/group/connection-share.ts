@@ -4,7 +4,7 @@
  */
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import type { ClientClock } from "../core/environment.ts";
-import { isStreamError } from "../core/stream-error.ts";
+import { isStreamError } from "../core/errors/stream-error.ts";
 import type { RequestGate } from "../http/transport.ts";
 
 /** The member tries its full number of reads again this long after the last refusal. */

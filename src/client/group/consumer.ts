@@ -1,6 +1,6 @@
 /** The loop of a group's consumer: joins, yields batches, joins again if the member is removed, and leaves at the end. */
-import { Deadline } from "../core/deadline.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { Deadline } from "../core/async/deadline.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import { type GroupBatch, toGroupBatch } from "./batch.ts";
 import { type Joined, Member, type MemberDeps } from "./member.ts";
 import type { ConsumerSettings } from "./options.ts";

@@ -1,7 +1,7 @@
 /** Parses the JSON documents of the routes under `/_groups`. Every function throws `malformed_answer`. */
 
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
-import { malformed } from "../core/stream-error.ts";
+import { malformed } from "../core/errors/stream-error.ts";
 import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 
 /** A consumer group's members and progress, as `PicoGroup.describe` returns them. */

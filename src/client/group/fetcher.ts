@@ -10,9 +10,9 @@
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { pause } from "../core/environment.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import { CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { Page } from "../core/stream-handle.ts";
+import type { Page } from "../core/stream/stream-handle.ts";
 import type { RequestGate, Transport } from "../http/transport.ts";
 import type { LiveSource } from "../live/live-reader.ts";
 import { ConnectionShare } from "./connection-share.ts";

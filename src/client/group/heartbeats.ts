@@ -1,6 +1,6 @@
 /** Keeps a member's session alive, and receives its assignments. One heartbeat is always held open at the coordinator. */
-import { Deadline } from "../core/deadline.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { Deadline } from "../core/async/deadline.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import type { Assignment, MemberClaim } from "./documents.ts";
 import type { ConsumerSettings } from "./options.ts";

@@ -8,7 +8,7 @@
  */
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { pause } from "../core/environment.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import type { ConnectionShare } from "./connection-share.ts";
 import type { LongPolls } from "./long-polls.ts";

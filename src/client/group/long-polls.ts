@@ -1,5 +1,5 @@
 /** The requests that a member holds open while it waits for records. They are interrupted when their connections or permits are needed. */
-import { Deadline } from "../core/deadline.ts";
+import { Deadline } from "../core/async/deadline.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
 
 /** How often a member with long polls checks that its token has a connection left. */

@@ -6,10 +6,11 @@
  * - A batch whose `signal` has aborted, or whose records were cut short, is never committed beyond what the loop has done.
  * - A revoked unit is released only after the loop has finished its batch and the unit's commits are acknowledged.
  */
-import { unlessAborted } from "../core/abort.ts";
-import { Deadline } from "../core/deadline.ts";
+
+import { Deadline } from "../core/async/deadline.ts";
 import type { ClientTimer } from "../core/environment.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { unlessAborted } from "../core/errors/abort.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { RequestGate, Transport } from "../http/transport.ts";
 import { Committer } from "./committer.ts";
 import type { AssignedUnit, Assignment, MemberClaim } from "./documents.ts";

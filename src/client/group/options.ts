@@ -1,11 +1,11 @@
 /** The options of a group's consumer, and their defaults. */
 
 import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../domain/limits.ts";
+import { checkSignal } from "../core/arguments/option-names.ts";
 import { IS_BROWSER, printWarning } from "../core/environment.ts";
-import { checkSignal } from "../core/option-names.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { RetryOptions } from "../core/retry.ts";
-import { StreamError } from "../core/stream-error.ts";
 import { toSearchParameters } from "../live/start-search.ts";
 
 /** A browser opens six connections per host. Heartbeats and commits take one each, and one is left for the page. */

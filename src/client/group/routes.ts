@@ -3,9 +3,9 @@
 import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/units.ts";
+import { isStreamError, readOutcome, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, readOutcome, StreamError } from "../core/stream-error.ts";
-import { queryOf } from "../core/stream-path.ts";
+import { queryOf } from "../core/stream/stream-path.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import {
   type Assignment,

@@ -1,6 +1,6 @@
 /** `POST /_sys/wait`, which says which of many units have something to read. */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { malformed } from "../core/stream-error.ts";
+import { malformed } from "../core/errors/stream-error.ts";
 import { readObjects } from "../core/values.ts";
 import type { RequestGate, Transport } from "../http/transport.ts";
 import { readDocument } from "./documents.ts";

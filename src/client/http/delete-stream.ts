@@ -1,9 +1,9 @@
 /** `DELETE`, the same in both protocols. */
 
-import { onlySignal } from "../core/option-names.ts";
+import { onlySignal } from "../core/arguments/option-names.ts";
+import { isStreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError } from "../core/stream-error.ts";
-import { assertWholeStream } from "../core/stream-path.ts";
+import { assertWholeStream } from "../core/stream/stream-path.ts";
 import type { Transport } from "./transport.ts";
 
 /**

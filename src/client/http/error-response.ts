@@ -2,7 +2,7 @@
 
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { SUBCODE_HEADER } from "../../wire/header-names.ts";
-import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
+import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/errors/stream-error.ts";
 import { type ErrorResponse, isRead } from "./transport.ts";
 
 /** Fallback codes for responses that carry only a status. */

@@ -1,9 +1,9 @@
 /** The requests that concern only a stream's or topic's files, the same in both protocols. */
 
 import { isObject } from "../../lib/encoding/json-value.ts";
-import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
+import { isStreamError, malformed, readOutcome, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
+import type { FilesCreateOptions, FilesStatus } from "../core/stream/files.ts";
 import { parseJson } from "../core/values.ts";
 import { readFilesSettings } from "./setting-fields.ts";
 import { getSettings, requestSettings } from "./stream-settings.ts";

@@ -1,6 +1,6 @@
 /** Parses and validates response headers. A missing or invalid value is a protocol violation. */
 import { parseTimestamp } from "../../wire/rfc3339.ts";
-import { malformed, StreamError } from "../core/stream-error.ts";
+import { malformed, StreamError } from "../core/errors/stream-error.ts";
 
 const DIGITS = /^\d{1,16}$/;
 

@@ -1,8 +1,8 @@
 /** Waits out the limits of a token. A request that a limit rejects has had no effect, so it is safe to send again whatever it does. */
 
 import { pause } from "../core/environment.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { RetryDeps, RetryOptions } from "../core/retry.ts";
-import { StreamError } from "../core/stream-error.ts";
 
 /** Spreads the clients of one token. Much more would waste its rate, because a token saves up only one second. */
 const JITTER_MS = 100;

@@ -1,5 +1,5 @@
 /** Tells a missing stream from a server that lacks a route. Both respond with 404. */
-import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import { ifDenied } from "./denied.ts";
 import type { Transport } from "./transport.ts";
 

@@ -1,7 +1,7 @@
 /** Reads response bodies up to a size limit, or discards them. */
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/units.ts";
-import { malformed } from "../core/stream-error.ts";
+import { malformed } from "../core/errors/stream-error.ts";
 
 /**
  * Reads the whole body, and calls `onMebibyte` after each MiB. Throws `malformed_answer` beyond `bytesMax`, and whatever the

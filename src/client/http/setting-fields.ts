@@ -3,8 +3,8 @@
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue, typeOfValue } from "../../wire/setting.ts";
 import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
-import type { FilesSettings, FilesStatus } from "../core/files.ts";
-import { malformed, StreamError } from "../core/stream-error.ts";
+import { malformed, StreamError } from "../core/errors/stream-error.ts";
+import type { FilesSettings, FilesStatus } from "../core/stream/files.ts";
 import { readInteger } from "../core/values.ts";
 
 export type SettingsDocument = Readonly<Record<string, unknown>>;

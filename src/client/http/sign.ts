@@ -2,11 +2,11 @@
 
 import type { TokenLimits } from "../../domain/auth/token-limits.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
-import { toBytes } from "../core/input.ts";
+import { toBytes } from "../core/arguments/input.ts";
+import { malformed, StreamError } from "../core/errors/stream-error.ts";
+import { hasSubcode, lacksSignOption } from "../core/errors/subcodes.ts";
 import type { CallOptions } from "../core/options.ts";
-import { malformed, StreamError } from "../core/stream-error.ts";
-import { normalizeName, pathOf, withQuery } from "../core/stream-path.ts";
-import { hasSubcode, lacksSignOption } from "../core/subcodes.ts";
+import { normalizeName, pathOf, withQuery } from "../core/stream/stream-path.ts";
 import { parseJson, readInteger } from "../core/values.ts";
 import { parseAddress, type Transport } from "./transport.ts";
 

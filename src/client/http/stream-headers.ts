@@ -1,7 +1,7 @@
 /** The headers that both protocols have, each under its own names. */
 import type { ProtocolHeaders } from "../../wire/header-names.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";
-import type { CreateOptions, StreamState } from "../core/stream-handle.ts";
+import type { CreateOptions, StreamState } from "../core/stream/stream-handle.ts";
 import { readFlag, readInstant, readSeconds } from "./headers.ts";
 import { readSettingHeaders, settingHeaders } from "./stream-settings.ts";
 

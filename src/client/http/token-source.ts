@@ -1,8 +1,9 @@
 /** Holds the client's bearer token. A token function is called for the first request, and again only after a 401. */
-import { unlessAborted } from "../core/abort.ts";
+
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
+import { unlessAborted } from "../core/errors/abort.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { TokenProvider } from "../core/options.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
 
 export class TokenSource {
   /** Null for a fixed token. */

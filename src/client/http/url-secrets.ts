@@ -1,5 +1,5 @@
 /** Credentials in URLs: a signed token, and the signature of an object store's presigned URL. */
-import { isError } from "../core/input.ts";
+import { isError } from "../core/arguments/input.ts";
 
 const SECRET_PARAMETER = /([?&](?:access_token|X-Amz-(?:Signature|Credential|Security-Token))=)[^&#\s"']+/gi;
 

@@ -9,13 +9,13 @@
  */
 
 import { backoffMs } from "../../lib/async/backoff.ts";
-import { TimedOut } from "../core/deadline.ts";
+import { checkSignal } from "../core/arguments/option-names.ts";
+import { TimedOut } from "../core/async/deadline.ts";
 import { pause } from "../core/environment.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import { CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
-import { checkSignal } from "../core/option-names.ts";
 import type { RetryBudget } from "../core/retry.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { FollowOptions, From, Page, PageReadOptions } from "../core/stream-handle.ts";
+import type { FollowOptions, From, Page, PageReadOptions } from "../core/stream/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 
 /** An empty live response that ends sooner than this is followed by a backoff delay. */

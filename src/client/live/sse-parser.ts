@@ -6,7 +6,7 @@
 import { ByteWriter } from "../../lib/bytes.ts";
 import { CARRIAGE_RETURN, COLON, LINE_FEED, SPACE } from "../../lib/encoding/ascii.ts";
 import { MIB } from "../../lib/units.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 
 /** The largest event held in memory. */
 const CLIENT_EVENT_BYTES_MAX = 64 * MIB;

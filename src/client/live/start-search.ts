@@ -4,8 +4,8 @@
  * Servers ignore parameters that they do not know, so one without this feature would read from the start and report success. The
  * client therefore first asks for the last 0 records: only a server that ignores the parameter returns any.
  */
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { StartSearch } from "../core/stream-handle.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
+import type { StartSearch } from "../core/stream/stream-handle.ts";
 
 export type SearchParameters = { readonly since: number } | { readonly last: number };
 

@@ -2,10 +2,10 @@
 
 import { PAYLOADS_PATH, type PayloadReference } from "../../domain/claim-check.ts";
 import { concatBytes } from "../../lib/bytes.ts";
-import { eitherSignal } from "../core/abort.ts";
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { eitherSignal } from "../core/errors/abort.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import { StreamError } from "../core/stream-error.ts";
 import type { StreamingResponse, Transport } from "../http/transport.ts";
 import { newSha256 } from "./sha256.ts";
 import { collect, type PayloadTransferOptions, streamOf } from "./source.ts";

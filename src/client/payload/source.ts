@@ -1,8 +1,8 @@
 /** The bytes of a payload before its upload. A reservation needs their size and hash, so most sources are read twice. */
 
+import { binaryOf, describeValue, invalidInput, viewBytes } from "../core/arguments/input.ts";
+import { checkSignal } from "../core/arguments/option-names.ts";
 import { IS_BROWSER } from "../core/environment.ts";
-import { binaryOf, describeValue, invalidInput, viewBytes } from "../core/input.ts";
-import { checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { newSha256 } from "./sha256.ts";
 

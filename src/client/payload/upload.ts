@@ -2,11 +2,11 @@
 import { PAYLOADS_PATH } from "../../domain/claim-check.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../wire/header-names.ts";
-import { Deadline } from "../core/deadline.ts";
+import { toBytes } from "../core/arguments/input.ts";
+import { Deadline } from "../core/async/deadline.ts";
 import { globalUpload, IS_BROWSER } from "../core/environment.ts";
-import { toBytes } from "../core/input.ts";
-import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
-import { hasSubcode } from "../core/subcodes.ts";
+import { isStreamError, malformed, StreamError } from "../core/errors/stream-error.ts";
+import { hasSubcode } from "../core/errors/subcodes.ts";
 import { parseJson } from "../core/values.ts";
 import { describeFailure } from "../http/fetch-failure.ts";
 import { discard, readBodyPrefix } from "../http/response-body.ts";

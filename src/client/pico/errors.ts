@@ -1,7 +1,7 @@
 /** Parses Pico error responses: a JSON body, which some errors lack, and details in headers. */
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
-import { readOutcome, type StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
+import { readOutcome, type StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/errors/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";
 import type { ErrorResponse } from "../http/transport.ts";

@@ -1,8 +1,8 @@
 /** Finds the position of a group's start in every unit of a stream or topic. */
 
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { GroupStart, GroupTarget } from "../group/options.ts";
 import type { UnitCommit } from "../group/routes.ts";
 import { formatUnit } from "../group/unit-name.ts";

@@ -1,12 +1,12 @@
 /** A consumer group over the Pico protocol: its members share streams and topics, and the server stores their positions. */
 
 import { KIB } from "../../lib/units.ts";
-import { checkOptionNames, onlySignal } from "../core/option-names.ts";
+import { checkOptionNames, onlySignal } from "../core/arguments/option-names.ts";
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import { StreamIdentity } from "../core/stream-identity.ts";
-import { normalizeName, partPathOf } from "../core/stream-path.ts";
+import { StreamIdentity } from "../core/stream/stream-identity.ts";
+import { normalizeName, partPathOf } from "../core/stream/stream-path.ts";
 import type { GroupBatch } from "../group/batch.ts";
 import { consumeBatches } from "../group/consumer.ts";
 import type { GroupDescription, GroupOffset } from "../group/documents.ts";

@@ -2,8 +2,8 @@
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/units.ts";
 import { encodeBase64 } from "../core/base64.ts";
-import { StreamError } from "../core/stream-error.ts";
-import type { FollowOptions, Page } from "../core/stream-handle.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
+import type { FollowOptions, Page } from "../core/stream/stream-handle.ts";
 import type { PicoPageOptions } from "./page.ts";
 import type { PicoRecord } from "./records.ts";
 

@@ -3,10 +3,10 @@
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
-import { isStreamError, malformed } from "../core/stream-error.ts";
-import type { From } from "../core/stream-handle.ts";
-import type { StreamIdentity } from "../core/stream-identity.ts";
-import { withQuery } from "../core/stream-path.ts";
+import { isStreamError, malformed } from "../core/errors/stream-error.ts";
+import type { From } from "../core/stream/stream-handle.ts";
+import type { StreamIdentity } from "../core/stream/stream-identity.ts";
+import { withQuery } from "../core/stream/stream-path.ts";
 import { parseJson, readInteger } from "../core/values.ts";
 import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
 import type { HttpResponse, RequestGate, Transport } from "../http/transport.ts";

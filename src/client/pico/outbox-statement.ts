@@ -7,8 +7,8 @@
 import { OUTBOX_ROW_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
-import { binaryOf, describeValue, invalidInput, remedyFor, TEXT_REMEDY } from "../core/input.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { binaryOf, describeValue, invalidInput, remedyFor, TEXT_REMEDY } from "../core/arguments/input.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import { toAppendedRecord, toNewRecord } from "./record-input.ts";
 
 /** An `INSERT` for the application to run in its own Postgres transaction. It has no effect until then. */

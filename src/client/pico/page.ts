@@ -1,5 +1,5 @@
 /** One page of records from a Pico stream, and the options for reading it. */
-import type { Page } from "../core/stream-handle.ts";
+import type { Page } from "../core/stream/stream-handle.ts";
 import type { PicoRecord } from "./records.ts";
 
 /** One page of a stream's records, from `PicoStream.read` or `follow`. */

@@ -3,8 +3,8 @@
 import { baseNameOf, FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../domain/file-name.ts";
 import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { PICO_JSON_BATCH_TYPE } from "../../wire/header-names.ts";
+import { invalidInput, toBytes } from "../core/arguments/input.ts";
 import { encodeBase64 } from "../core/base64.ts";
-import { invalidInput, toBytes } from "../core/input.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
 import type { PayloadSource, PayloadUploadOptions } from "../payload/source.ts";
 import { uploadPayload } from "../payload/upload.ts";

@@ -15,9 +15,9 @@ import {
   remedyFor,
   TEXT_REMEDY,
   viewBytes,
-} from "../core/input.ts";
-import { encodeJson, listOfValues } from "../core/json-input.ts";
-import { StreamError } from "../core/stream-error.ts";
+} from "../core/arguments/input.ts";
+import { encodeJson, listOfValues } from "../core/arguments/json-input.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import { warnIfRecordsShareId } from "./repeated-ids.ts";
 
 /** A header of a record to append. A string value is stored as UTF-8. */

@@ -4,8 +4,8 @@
  */
 import { ByteReader, utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
-import { malformed } from "../core/stream-error.ts";
-import type { Page } from "../core/stream-handle.ts";
+import { malformed } from "../core/errors/stream-error.ts";
+import type { Page } from "../core/stream/stream-handle.ts";
 import { parseJson, readInteger } from "../core/values.ts";
 import { type PicoHeader, PicoRecord, readJsonRecord } from "./records.ts";
 

@@ -8,10 +8,10 @@
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
-import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
-import type { From } from "../core/stream-handle.ts";
-import { StreamIdentity } from "../core/stream-identity.ts";
-import { pathOf, withQuery } from "../core/stream-path.ts";
+import { isStreamError, malformed, StreamError } from "../core/errors/stream-error.ts";
+import type { From } from "../core/stream/stream-handle.ts";
+import { StreamIdentity } from "../core/stream/stream-identity.ts";
+import { pathOf, withQuery } from "../core/stream/stream-path.ts";
 import { parseJson } from "../core/values.ts";
 import { readFlag, requireText } from "../http/headers.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";

@@ -3,12 +3,12 @@
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { encodePicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
-import { toBytes } from "../core/input.ts";
+import { toBytes } from "../core/arguments/input.ts";
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { readOutcome } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import { readOutcome } from "../core/stream-error.ts";
-import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream-handle.ts";
-import { pathOf } from "../core/stream-path.ts";
+import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream/stream-handle.ts";
+import { pathOf } from "../core/stream/stream-path.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";

@@ -1,7 +1,8 @@
 /** How the calls of a producer wait. A call's signal ends only its wait, because taking a record back would leave a gap. */
-import { unlessAborted } from "../core/abort.ts";
+
+import { checkSignal } from "../core/arguments/option-names.ts";
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
-import { checkSignal } from "../core/option-names.ts";
+import { unlessAborted } from "../core/errors/abort.ts";
 import type { Transport } from "../http/transport.ts";
 import type { Waiter } from "./queue.ts";
 import { Turns, type TurnWork } from "./turns.ts";

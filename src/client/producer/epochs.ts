@@ -1,8 +1,8 @@
 /** Chooses epochs for writers that do not store theirs, and reports an epoch that was used twice. */
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import type { ClientRandom, ClientSeams } from "../core/environment.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { ProducerStamp } from "../core/stream-handle.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
+import type { ProducerStamp } from "../core/stream/stream-handle.ts";
 
 /** A generated epoch is the current time, in units of 1/1024 ms. */
 const EPOCHS_PER_MS = 1024;

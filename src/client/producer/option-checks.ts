@@ -2,8 +2,8 @@
 
 import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { checkSignal } from "../core/option-names.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { checkSignal } from "../core/arguments/option-names.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 
 type NumericOption = "epoch" | "firstSeq" | "lingerMs" | "batchRecordsMax" | "batchBytesMax" | "queueBytesMax" | "queueRecordsMax";
 type CheckedOptions = { readonly id: string } & Readonly<Partial<Record<NumericOption, number>>>;

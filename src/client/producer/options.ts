@@ -1,6 +1,6 @@
 /** The options of a stream's producer, some of which a topic's producer shares. */
 import type { RetryOptions } from "../core/retry.ts";
-import type { AppendResult } from "../core/stream-handle.ts";
+import type { AppendResult } from "../core/stream/stream-handle.ts";
 
 /**
  * The options of a stream's `Producer`: its identity, the size of its batches and queue, and its retries. Only `id` is required. A writer

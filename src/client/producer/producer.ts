@@ -11,7 +11,9 @@
  * - In a Cloudflare Worker, the requests that wait for the producer send its batches in turns (see `turns.ts`).
  */
 
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
   PRODUCER_BATCH_BYTES,
@@ -21,9 +23,7 @@ import {
 } from "../core/limits.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { RetryBudget } from "../core/retry.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { ProducerStamp } from "../core/stream-handle.ts";
+import type { ProducerStamp } from "../core/stream/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import { ProducerCalls } from "./calls.ts";
 import { epochAbove, generateEpoch, mayHaveWritten, sequenceReusedError } from "./epochs.ts";

@@ -2,7 +2,7 @@
  * A producer's FIFO queue of unsent records, limited in bytes and count. When it is full, callers wait in order; the number of
  * waiting callers is limited too.
  */
-import { StreamError } from "../core/stream-error.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 
 export interface Waiter<Value> {
   resolve(value: Value): void;

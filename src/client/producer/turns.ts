@@ -7,7 +7,7 @@
  * - The holder of a turn keeps showing that it is alive. If it stops, the next request takes over and resends the batches in flight
  *   with the same stamps. That is safe even if the holder was only slow, because its turn then never continues.
  */
-import { Burst } from "../core/burst.ts";
+import { Burst } from "../core/async/burst.ts";
 import { type ClientClock, type ClientTimer, pause } from "../core/environment.ts";
 import type { Waiter } from "./queue.ts";
 

@@ -1,6 +1,6 @@
 /** Deletes a queue. The request cannot simply be repeated after a lost response, because the queue may have been created again. */
 
-import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import { readInteger } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
 import type { QueueRoutes } from "./core/routes.ts";

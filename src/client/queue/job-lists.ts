@@ -1,11 +1,11 @@
 /** Fetches the lists of jobs and of dead letters, with their filters. */
 import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import type { JobState } from "../../wire/jobs.ts";
+import { describeValue, invalidInput } from "../core/arguments/input.ts";
 import { printWarning } from "../core/environment.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
+import { StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { StreamError } from "../core/stream-error.ts";
-import { withQuery } from "../core/stream-path.ts";
+import { withQuery } from "../core/stream/stream-path.ts";
 import { readInteger, readObjects } from "../core/values.ts";
 
 /** A job must match all of these. A filter that is undefined or empty is an error, so that a missing value never selects every job. */

@@ -1,6 +1,6 @@
 /** What a relay knows about the chunks and versions of Vercel's AI SDK. To the rest of it, values are any JSON. */
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
+import { describeValue, invalidInput } from "../core/arguments/input.ts";
 
 /** The chunks that a page's version of the SDK accepts. It shows any other chunk as a validation error. */
 export interface SdkFeatures {

@@ -8,7 +8,7 @@
  *   key of its own, because a client of 0.6.0 takes an unknown key for a record of the application, and refuses the stream.
  */
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
+import { describeValue, invalidInput } from "../core/arguments/input.ts";
 import type { PicoRecord } from "../pico/records.ts";
 
 export type Ending = "done" | "failed" | "stopped" | "lost";

@@ -1,7 +1,7 @@
 /** The options of a relay and of its calls, and their checks. */
 import { isObject } from "../../lib/encoding/json-value.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
-import { checkOptionNames } from "../core/option-names.ts";
+import { describeValue, invalidInput } from "../core/arguments/input.ts";
+import { checkOptionNames } from "../core/arguments/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { featuresOfVersion, type SdkFeatures } from "./ai-sdk.ts";
 import type { RelayMessage } from "./message-chunks.ts";

@@ -5,7 +5,7 @@
  * outage starts the count again, because the run could not append either.
  */
 import { type ClientClock, pause } from "../core/environment.ts";
-import { isStreamError } from "../core/stream-error.ts";
+import { isStreamError } from "../core/errors/stream-error.ts";
 import type { PicoPage } from "../pico/page.ts";
 import type { PicoStream } from "../pico/stream.ts";
 import { endRecord } from "./format.ts";

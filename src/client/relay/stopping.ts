@@ -4,10 +4,11 @@
  * A stopped source usually saves its chat. If the next run began before that, the outdated chat would replace the newer one. So the run
  * confirms the stop once its source has ended, and both `stop` and `start` wait for that.
  */
-import { eitherSignal } from "../core/abort.ts";
+
 import type { ClientClock } from "../core/environment.ts";
+import { eitherSignal } from "../core/errors/abort.ts";
+import { isStreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError } from "../core/stream-error.ts";
 import type { PicoStream } from "../pico/stream.ts";
 import { CONFIRMATION_RECORD, endRecord, kindOf } from "./format.ts";
 import type { OpenFeeds } from "./run-feed.ts";

@@ -1,6 +1,7 @@
 /** Finds out what a relay's stream holds. */
+
+import { isStreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError } from "../core/stream-error.ts";
 import type { PicoRecord } from "../pico/records.ts";
 import type { PicoStream } from "../pico/stream.ts";
 import { startedMessageId } from "./ai-sdk.ts";

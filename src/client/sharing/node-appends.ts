@@ -4,10 +4,10 @@
  * They wait only briefly for that request to end. So a slow bucket does not double their delay, and a stuck request holds up no other.
  */
 import { type AppendOutcome, MANY_APPENDS_BYTES_MAX, MANY_APPENDS_MAX } from "../../wire/many-streams.ts";
-import { unlessAborted } from "../core/abort.ts";
-import { afterMicrotasks } from "../core/after-microtasks.ts";
+import { afterMicrotasks } from "../core/async/after-microtasks.ts";
 import type { ClientTimer } from "../core/environment.ts";
-import { isStreamError } from "../core/stream-error.ts";
+import { unlessAborted } from "../core/errors/abort.ts";
+import { isStreamError } from "../core/errors/stream-error.ts";
 import { type HttpResponse, type Transport, unrepeatableFailure } from "../http/transport.ts";
 import { type Append, entryBytesMax, ordinaryRequestOf } from "./append.ts";
 import { SharedRoute } from "./shared-route.ts";

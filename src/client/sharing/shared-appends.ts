@@ -8,8 +8,8 @@
 
 import { PROXIED_HEADER } from "../../wire/header-names.ts";
 import type { Failed, Stored } from "../../wire/many-streams.ts";
-import { afterMicrotasks } from "../core/after-microtasks.ts";
-import type { StreamError } from "../core/stream-error.ts";
+import { afterMicrotasks } from "../core/async/after-microtasks.ts";
+import type { StreamError } from "../core/errors/stream-error.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { type Append, canShare, ordinaryRequestOf } from "./append.ts";
 import { NodeAppends } from "./node-appends.ts";

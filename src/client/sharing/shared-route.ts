@@ -15,7 +15,7 @@ import {
   writeAppendEntry,
 } from "../../wire/many-streams.ts";
 import { printWarning } from "../core/environment.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import { parseJson } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
 import { type Append, entryBytesMax } from "./append.ts";

@@ -3,9 +3,9 @@
 import { partitionOf } from "../../domain/key-hash.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
-import { malformed } from "../core/stream-error.ts";
-import type { ProducerStamp } from "../core/stream-handle.ts";
-import type { TopicAppendPart } from "../core/topic-append-part.ts";
+import { malformed } from "../core/errors/stream-error.ts";
+import type { TopicAppendPart } from "../core/errors/topic-append-part.ts";
+import type { ProducerStamp } from "../core/stream/stream-handle.ts";
 import { parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
 import type { HttpResponse } from "../http/transport.ts";

@@ -2,15 +2,15 @@
 
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ProtocolHeaders } from "../../wire/header-names.ts";
-import { checkCreateOptions, checkMembers } from "../core/create-options.ts";
-import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
-import { rejectDataInOptions } from "../core/input.ts";
+import { checkCreateOptions, checkMembers } from "../core/arguments/create-options.ts";
+import { rejectDataInOptions } from "../core/arguments/input.ts";
+import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { isStreamError, malformed, readOutcome, StreamError } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
-import { acceptSignals } from "../core/signal-arguments.ts";
-import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
-import type { Retention } from "../core/stream-handle.ts";
-import type { Compaction, Protection, RecordFormats } from "../core/stream-options.ts";
-import { pathOf, withQuery } from "../core/stream-path.ts";
+import type { FilesCreateOptions, FilesStatus } from "../core/stream/files.ts";
+import type { Retention } from "../core/stream/stream-handle.ts";
+import type { Compaction, Protection, RecordFormats } from "../core/stream/stream-options.ts";
+import { pathOf, withQuery } from "../core/stream/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";

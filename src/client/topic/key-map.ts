@@ -1,6 +1,6 @@
 /** Maps key hashes to the active segments of one version of a topic's layout. */
 import { type HashRange, partitionOf, rangeIndexOf } from "../../domain/key-hash.ts";
-import { malformed } from "../core/stream-error.ts";
+import { malformed } from "../core/errors/stream-error.ts";
 import type { TopicLayout } from "./layout.ts";
 
 /** The node that serves a segment. */

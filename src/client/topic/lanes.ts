@@ -10,10 +10,10 @@
 import { hashKeyless } from "../../domain/key-hash.ts";
 import { assert } from "../../lib/assert.ts";
 import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
+import { isStreamError, readOutcome, type StreamError } from "../core/errors/stream-error.ts";
 import { CLIENT_ATTEMPTS_MAX } from "../core/limits.ts";
 import type { RetryOptions } from "../core/retry.ts";
-import { isStreamError, readOutcome, type StreamError } from "../core/stream-error.ts";
-import type { ProducerStamp } from "../core/stream-handle.ts";
+import type { ProducerStamp } from "../core/stream/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import { epochAbove, generateEpoch, mayHaveWritten, sequenceReusedError } from "../producer/epochs.ts";
 import type { Turn } from "../producer/turns.ts";

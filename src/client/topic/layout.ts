@@ -1,7 +1,7 @@
 /** The document of `/_sys/topics/{name}`: a topic's segments, their owners and the latest decisions. */
 
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
-import { malformed } from "../core/stream-error.ts";
+import { malformed } from "../core/errors/stream-error.ts";
 import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 import type { TopicKind } from "./settings.ts";
 

@@ -4,9 +4,9 @@
  */
 
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
+import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { RetryOptions } from "../core/retry.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import { pathOf } from "../core/stream-path.ts";
+import { pathOf } from "../core/stream/stream-path.ts";
 import { ifDenied } from "../http/denied.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
 import { hasSeveralParts } from "./append.ts";

@@ -2,9 +2,9 @@
 
 import { byName } from "../../wire/setting.ts";
 import { SCALING_SETTINGS, type SectionValues } from "../../wire/stream-settings.ts";
-import type { FilesChanges, FilesSettings } from "../core/files.ts";
-import type { ContentTypeSetting, Retention } from "../core/stream-handle.ts";
-import type { StreamOptions, StreamOptionsChanges } from "../core/stream-options.ts";
+import type { FilesChanges, FilesSettings } from "../core/stream/files.ts";
+import type { ContentTypeSetting, Retention } from "../core/stream/stream-handle.ts";
+import type { StreamOptions, StreamOptionsChanges } from "../core/stream/stream-options.ts";
 import { readFilesSettings, readSetting, type SettingsDocument } from "../http/setting-fields.ts";
 import { readCommonSettings } from "../http/stream-settings.ts";
 

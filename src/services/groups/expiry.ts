@@ -17,10 +17,10 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Streams } from "../streams/service/streams.ts";
-import type { Coordinator } from "./coordinator.ts";
-import { groupOfStream, groupStreamName } from "./group-service.ts";
+import type { Coordinator } from "./coordinator/coordinator.ts";
+import { groupOfStream, groupStreamName } from "./core/group-service.ts";
+import { markOf } from "./core/mark-format.ts";
 import type { Groups } from "./groups.ts";
-import { markOf } from "./mark-format.ts";
 
 const INTERVAL_MS = 60_000;
 /** Until then, the lag of a consumer that failed before its first commit can raise an alert. */

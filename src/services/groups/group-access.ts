@@ -6,7 +6,7 @@ import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { isText } from "../../wire/json-object.ts";
 import { checkStreamName } from "../../wire/stream-name.ts";
 import type { Grant } from "../auth/grant.ts";
-import type { GroupFilter, GroupService, KnownStreams } from "./group-service.ts";
+import type { GroupFilter, GroupService, KnownStreams } from "./core/group-service.ts";
 
 const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
 

@@ -8,11 +8,10 @@ import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view
 import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
 import type { ReaderKind } from "../readers/reader.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { ClassicGroups } from "./classic-groups.ts";
-import { ConsumerGroups } from "./consumer-groups.ts";
-import type { Coordinator } from "./coordinator.ts";
-import { describeGroup } from "./describe.ts";
-import { GroupDirectory } from "./directory.ts";
+import { describeGroup } from "./catalog/describe.ts";
+import { GroupDirectory } from "./catalog/directory.ts";
+import type { Coordinator } from "./coordinator/coordinator.ts";
+import { GroupLookup, newMemberId } from "./coordinator/lookup.ts";
 import type {
   Assignment,
   ClassicGroupService,
@@ -30,12 +29,13 @@ import type {
   JoinResponse,
   MemberClaim,
   UnitCommit,
-} from "./group-service.ts";
+} from "./core/group-service.ts";
+import type { StoredOffset } from "./core/record-format.ts";
 import { type GroupHostDeps, hostGroups } from "./host.ts";
-import { GroupLookup, newMemberId } from "./lookup.ts";
-import { resolveCommits } from "./offsets.ts";
-import type { StoredOffset } from "./record-format.ts";
-import { TransactionalOffsets } from "./transactional-offsets.ts";
+import { ClassicGroups } from "./kafka/classic-groups.ts";
+import { ConsumerGroups } from "./kafka/consumer-groups.ts";
+import { TransactionalOffsets } from "./kafka/transactional-offsets.ts";
+import { resolveCommits } from "./offsets/offsets.ts";
 
 export interface GroupsDeps extends GroupHostDeps {
   readonly random: Random;

@@ -3,8 +3,8 @@ import { GROUPS_IN_MEMORY_MAX } from "../../domain/limits.ts";
 import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { CoordinatorHost, type HostDeps } from "../coordination/coordinator-host.ts";
 import { WatchIndex } from "../coordination/watch-index.ts";
-import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
-import { GroupReaders, type GroupReadersDeps } from "./group-readers.ts";
+import { GroupReaders, type GroupReadersDeps } from "./catalog/group-readers.ts";
+import { Coordinator, type CoordinatorDeps } from "./coordinator/coordinator.ts";
 
 export type GroupHostDeps = HostDeps & GroupReadersDeps & Omit<CoordinatorDeps, "view" | "watch">;
 

@@ -6,7 +6,7 @@ import { AppendRun, AppendStopped } from "../../../src/cli/append/run.ts";
 import type { LineProducer, LineTarget } from "../../../src/cli/connection/stream-client.ts";
 import { FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import type { DataInput } from "../../../src/cli/framework/program-process.ts";
-import { StreamError } from "../../../src/client/core/stream-error.ts";
+import { StreamError } from "../../../src/client/core/errors/stream-error.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { FakeProcess } from "../fake-process.ts";
 

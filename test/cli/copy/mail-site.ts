@@ -1,7 +1,7 @@
 /** A node with a stream, a queue and backups, for the tests of `pico copy` after an accident. */
 import { expect } from "bun:test";
 import { join } from "node:path";
-import { setupIn } from "../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../src/node/ops/backup/core/setup.ts";
 import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";

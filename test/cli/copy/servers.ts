@@ -1,7 +1,7 @@
 /** Requests and commands for the tests of `pico copy`, against nodes in the test's process. */
 import { expect } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
-import { withQuery } from "../../../src/client/core/stream-path.ts";
+import { withQuery } from "../../../src/client/core/stream/stream-path.ts";
 import type { JsonObject } from "../../../src/lib/encoding/json-value.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { startNode } from "../../../src/node/node.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { Kafka, logLevel, Partitioners, type Producer } from "kafkajs";
-import { setupIn } from "../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../src/node/ops/backup/core/setup.ts";
 import { startKafkaCluster, startKafkaNode } from "../../api/kafka/support/nodes.ts";
 import { RawProducer } from "../../api/kafka/transactions/producer.ts";
 import { readBlocks } from "../../docs/recovery/support/blocks.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { StreamError } from "../../../src/client/core/stream-error.ts";
-import type { Page } from "../../../src/client/core/stream-handle.ts";
+import { StreamError } from "../../../src/client/core/errors/stream-error.ts";
+import type { Page } from "../../../src/client/core/stream/stream-handle.ts";
 import { Transport } from "../../../src/client/http/transport.ts";
 import { followPages, type LiveSource } from "../../../src/client/live/live-reader.ts";
 import { picoError } from "../../../src/client/pico/errors.ts";

@@ -1,7 +1,7 @@
 /** Parsing of server-sent events, wherever the network splits the bytes. */
 import { expect, test } from "bun:test";
 import { encodeSseEvent, SSE_COMMENT, sseFrame } from "../../../src/api/http/codec/sse-encoder.ts";
-import { isStreamError } from "../../../src/client/core/stream-error.ts";
+import { isStreamError } from "../../../src/client/core/errors/stream-error.ts";
 import { SseParser } from "../../../src/client/live/sse-parser.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 

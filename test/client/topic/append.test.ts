@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { TopicAppendPart } from "../../../src/client/core/topic-append-part.ts";
+import type { TopicAppendPart } from "../../../src/client/core/errors/topic-append-part.ts";
 import { acksOf } from "../../../src/client/topic/append.ts";
 
 function part(segment: number, start: number | null, next: number, range: TopicAppendPart["range"] = null): TopicAppendPart {

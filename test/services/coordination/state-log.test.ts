@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
-import type { GroupRecord } from "../../../src/services/groups/record-format.ts";
+import type { GroupRecord } from "../../../src/services/groups/core/record-format.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { silentLog } from "../../support/silent-log.ts";

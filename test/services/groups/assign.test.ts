@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { assignUnits } from "../../../src/services/groups/assign.ts";
+import { assignUnits } from "../../../src/services/groups/core/assign.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const range = (count: number, from = 0) => Array.from({ length: count }, (_, at) => from + at);

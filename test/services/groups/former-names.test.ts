@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { FormerNames } from "../../../src/services/groups/former-names.ts";
+import { FormerNames } from "../../../src/services/groups/membership/former-names.ts";
 
 test("a name that the members have left is stored once, and only when no older node can start", () => {
   const view = { commandVersion: 12 };

@@ -1,6 +1,6 @@
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import { groupStreamName } from "../../../src/services/groups/group-service.ts";
-import type { GroupRecord } from "../../../src/services/groups/record-format.ts";
+import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
+import type { GroupRecord } from "../../../src/services/groups/core/record-format.ts";
 import { settled } from "../../support/manual-clock.ts";
 
 /** The records that are in a group's stream, with their versions. */

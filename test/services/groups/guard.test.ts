@@ -1,7 +1,7 @@
 /** A member with other streams joins while a guarded request waits. */
 import { expect, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { GroupService, JoinRequest } from "../../../src/services/groups/group-service.ts";
+import type { GroupService, JoinRequest } from "../../../src/services/groups/core/group-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { NodeGroup } from "../ownership/node-group.ts";
 import { joinRequest } from "./classic/requests.ts";

@@ -2,10 +2,10 @@
 import { expect, spyOn, test } from "bun:test";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
-import { Coordinator } from "../../../src/services/groups/coordinator.ts";
+import { Coordinator } from "../../../src/services/groups/coordinator/coordinator.ts";
+import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
+import { markOf } from "../../../src/services/groups/core/mark-format.ts";
 import { GroupAccess } from "../../../src/services/groups/group-access.ts";
-import { groupStreamName } from "../../../src/services/groups/group-service.ts";
-import { markOf } from "../../../src/services/groups/mark-format.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { create, NodeGroup } from "../ownership/node-group.ts";
 

@@ -1,7 +1,7 @@
 /** The stored names and values of a group's mark, which later versions must read. */
 import { expect, test } from "bun:test";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
-import { fitStreams, type GroupMark, markOf, optionsOfMark } from "../../../src/services/groups/mark-format.ts";
+import { fitStreams, type GroupMark, markOf, optionsOfMark } from "../../../src/services/groups/core/mark-format.ts";
 
 const MARK: GroupMark = {
   protocol: "classic",

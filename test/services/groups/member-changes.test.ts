@@ -2,7 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import type { Assignment, JoinRequest, MemberClaim } from "../../../src/services/groups/group-service.ts";
+import type { Assignment, JoinRequest, MemberClaim } from "../../../src/services/groups/core/group-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { NodeGroup } from "../ownership/node-group.ts";
 import { groupRecords } from "./group-records.ts";

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import { GROUP_MEMBERS_MAX } from "../../../src/domain/limits.ts";
 import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
-import type { JoinRequest } from "../../../src/services/groups/group-service.ts";
-import { heldBy, Membership } from "../../../src/services/groups/membership.ts";
-import { NO_MEMBERS, replaySides } from "../../../src/services/groups/protocol-change.ts";
+import type { JoinRequest } from "../../../src/services/groups/core/group-service.ts";
+import { heldBy, Membership } from "../../../src/services/groups/membership/membership.ts";
+import { NO_MEMBERS, replaySides } from "../../../src/services/groups/membership/protocol-change.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const REQUEST: JoinRequest = {

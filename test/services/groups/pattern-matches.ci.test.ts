@@ -4,7 +4,7 @@ import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../../src/doma
 import { versionOf } from "../../../src/metadata/commands/features.ts";
 import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import type { ConsumerHeartbeat } from "../../../src/services/groups/group-service.ts";
+import type { ConsumerHeartbeat } from "../../../src/services/groups/core/group-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { create, entryOf, NodeGroup } from "../ownership/node-group.ts";
 import { groupRecords } from "./group-records.ts";

@@ -4,7 +4,7 @@ import { encodeConsumerMessage } from "../../../src/api/kafka/wire/consumer-prot
 import { versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { type ClassicSync, type MemberShare, NO_PARTITIONS } from "../../../src/services/groups/classic/protocol.ts";
-import type { KafkaProtocol } from "../../../src/services/groups/group-service.ts";
+import type { KafkaProtocol } from "../../../src/services/groups/core/group-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { create, entryOf, NodeGroup } from "../ownership/node-group.ts";
 import { joinRequest } from "./classic/requests.ts";

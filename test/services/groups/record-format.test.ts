@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { decodeStateRecord, encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { emptyClassicGroup } from "../../../src/services/groups/classic/membership.ts";
-import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../../src/services/groups/record-format.ts";
+import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../../src/services/groups/core/record-format.ts";
 
 test.each<[string, GroupRecord]>([
   ['{"version":1,"offsets":[[7,5,null]]}', { offsets: [[7, 5, null]] }],

@@ -1,6 +1,6 @@
 /** A queue keeps its finished jobs for the groups and subscriptions that read its source. */
 import { describe, expect, spyOn, test } from "bun:test";
-import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator.ts";
+import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator/coordinator.ts";
 import type { Groups } from "../../../src/services/groups/groups.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { settled } from "../../support/manual-clock.ts";

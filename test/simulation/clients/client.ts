@@ -11,7 +11,7 @@ import type { RegistrationName } from "../../../src/domain/identity/registration
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
-import type { GroupService } from "../../../src/services/groups/group-service.ts";
+import type { GroupService } from "../../../src/services/groups/core/group-service.ts";
 import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import type { Route, Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";

@@ -1,5 +1,5 @@
 /** The requests that the members of one group send to its coordinator and to their units. Their responses are reported to the model. */
-import { type Assignment, type GroupService, groupStreamName, type JoinRequest } from "../../../src/services/groups/group-service.ts";
+import { type Assignment, type GroupService, groupStreamName, type JoinRequest } from "../../../src/services/groups/core/group-service.ts";
 import type { ReadPage } from "../../../src/services/streams/stream-service.ts";
 import { FENCING_ERRORS, type GroupModel } from "../model/groups/group-model.ts";
 import type { MemberModel, Tenure } from "../model/groups/member-model.ts";

@@ -7,7 +7,7 @@ import type { SharedAppend } from "../../../src/api/http/pipeline/shared-append.
 import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
-import type { GroupService } from "../../../src/services/groups/group-service.ts";
+import type { GroupService } from "../../../src/services/groups/core/group-service.ts";
 import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import type { Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";

@@ -1,5 +1,5 @@
 /** The part of a run that concerns consumer groups: their actors, and the checks after the faults have ended. */
-import { groupStreamName } from "../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { Consumer, type GroupStage, type LastPhase } from "../actors/groups/consumer.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { GroupRequests } from "../clients/group-requests.ts";

@@ -5,7 +5,7 @@ import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
 import { compressionOf } from "../../../src/engine/kafka-batch/wrapping.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
-import { groupStreamName } from "../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { readFetchedRecords } from "../../api/kafka/support/batches.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";

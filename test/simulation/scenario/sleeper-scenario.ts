@@ -3,7 +3,7 @@
  * the loss of the WAL. Only then are they woken, and must all be delivered.
  */
 import { PAYLOAD_PERIOD_MS } from "../../../src/metadata/state/payload-scope.ts";
-import { groupStreamName } from "../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { Consumers, SLEEPER_GROUP } from "../actors/sleepers/consumers.ts";
 import { Jobs } from "../actors/sleepers/jobs.ts";

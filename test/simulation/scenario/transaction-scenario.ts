@@ -1,6 +1,6 @@
 /** The part of a run that concerns Kafka's transactions: their actors, the wait until none is open, and reading their streams back. */
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
-import { groupStreamName } from "../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import type { ReadPage, ReadRequest } from "../../../src/services/streams/stream-service.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { fetchOffset, OffsetFetcher } from "../actors/transactions/offset-fetcher.ts";

@@ -1,8 +1,8 @@
 /** Variants of the coordinator of a consumer group. */
 
 import type { View } from "../../../src/metadata/state/view.ts";
-import { Coordinator } from "../../../src/services/groups/coordinator.ts";
-import { Membership } from "../../../src/services/groups/membership.ts";
+import { Coordinator } from "../../../src/services/groups/coordinator/coordinator.ts";
+import { Membership } from "../../../src/services/groups/membership/membership.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** The child of a merge waits only for its first parent. The other parent is hidden while the units are worked out. */

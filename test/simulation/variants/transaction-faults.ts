@@ -1,7 +1,7 @@
 /** Variants of the parts that streams, groups and the coordinator have in transactions. */
 import { PageBuilder } from "../../../src/engine/read/page-builder.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator.ts";
+import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator/coordinator.ts";
 import { Coordinator } from "../../../src/services/transactions/coordinator.ts";
 import { patchMethod } from "./patch-method.ts";
 

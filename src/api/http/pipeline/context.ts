@@ -7,7 +7,7 @@ import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Auditor } from "../../../services/audit/acts.ts";
 import type { FileService } from "../../../services/export/file-service.ts";
-import type { GroupService } from "../../../services/groups/group-service.ts";
+import type { GroupService } from "../../../services/groups/core/group-service.ts";
 import type { PeerChannel } from "../../../services/ownership/peer-channel.ts";
 import type { RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { Router } from "../../../services/ownership/router.ts";

@@ -2,8 +2,8 @@
 
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../domain/limits.ts";
+import type { GroupDescription, Assignment as MemberAssignment } from "../../../services/groups/core/group-service.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";
-import type { GroupDescription, Assignment as MemberAssignment } from "../../../services/groups/group-service.ts";
 import type { Assignment, Group } from "../../../wire/schemas/groups.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import { Nullable } from "../../../wire/schemas/parts.ts";

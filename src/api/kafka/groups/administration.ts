@@ -4,7 +4,7 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import type { ClassicMember } from "../../../services/groups/classic/protocol.ts";
 import { metadataFor } from "../../../services/groups/classic/selection.ts";
-import type { GroupOverview, GroupState, GroupSummary } from "../../../services/groups/group-service.ts";
+import type { GroupOverview, GroupState, GroupSummary } from "../../../services/groups/core/group-service.ts";
 import { auditOf } from "../audit.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";

@@ -4,11 +4,11 @@ import { GROUP_NAME_BYTES_MAX, GROUP_UNITS_MAX } from "../../../domain/limits.ts
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
-import { ASSIGNORS } from "../../../services/groups/assign.ts";
+import { newMemberId } from "../../../services/groups/coordinator/lookup.ts";
+import { ASSIGNORS } from "../../../services/groups/core/assign.ts";
+import type { ConsumerHeartbeat } from "../../../services/groups/core/group-service.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";
-import type { ConsumerHeartbeat } from "../../../services/groups/group-service.ts";
-import { newMemberId } from "../../../services/groups/lookup.ts";
-import { AWAY_EPOCH, JOIN_EPOCH } from "../../../services/groups/member-epochs.ts";
+import { AWAY_EPOCH, JOIN_EPOCH } from "../../../services/groups/membership/member-epochs.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { TopicIds } from "../cluster/topic-ids.ts";
 import type { ErrorOverrides } from "../error-mapping.ts";

@@ -3,7 +3,7 @@
 import { sleep } from "../../../lib/clock.ts";
 import { olderNodeError, olderNodeId } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { groupStreamName } from "../../../services/groups/group-service.ts";
+import { groupStreamName } from "../../../services/groups/core/group-service.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
 import { NO_BROKER } from "../brokers.ts";
 import type { GroupCall } from "../groups/group-call.ts";

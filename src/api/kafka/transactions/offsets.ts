@@ -1,5 +1,5 @@
 /** TxnOffsetCommit. It goes to the group's coordinator, which asks the transaction's. */
-import type { StoredOffset } from "../../../services/groups/record-format.ts";
+import type { StoredOffset } from "../../../services/groups/core/record-format.ts";
 import { GroupCall } from "../groups/group-call.ts";
 import { claimOf } from "../groups/members.ts";
 import { checkOffset, mapPartitions, resolvePartitions, usable } from "../groups/offsets.ts";

@@ -1,5 +1,5 @@
 /** Applies the filters of jobs to the stream of a queue's finished jobs, where each job's body is a field of a larger record. */
-import { pathOf, withQuery } from "../../../client/core/stream-path.ts";
+import { pathOf, withQuery } from "../../../client/core/stream/stream-path.ts";
 import { Transport } from "../../../client/http/transport.ts";
 import { picoError } from "../../../client/pico/errors.ts";
 import { readJsonRecord } from "../../../client/pico/records.ts";

@@ -3,7 +3,7 @@
  * releases go on with the same job, so the digest must not change.
  */
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { binaryOf } from "../../core/input.ts";
+import { binaryOf } from "../../core/arguments/input.ts";
 import { newSha256 } from "../../payload/sha256.ts";
 import type { ChildJob } from "../core/child-jobs.ts";
 import type { PermanentError } from "../core/message.ts";

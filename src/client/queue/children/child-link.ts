@@ -1,6 +1,6 @@
 /** What a call needs of its children's queue, beyond the public methods. */
 import type { NewRecord } from "../../../engine/records/record.ts";
-import { describeValue } from "../../core/input.ts";
+import { describeValue } from "../../core/arguments/input.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { Tracing } from "../core/tracing.ts";
 import { mistakeInCall } from "./call-names.ts";

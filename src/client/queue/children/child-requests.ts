@@ -2,8 +2,8 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type JobEnd, parseRef, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS } from "../../core/limits.ts";
-import { isStreamError } from "../../core/stream-error.ts";
 import { errorWithoutStack } from "../core/error-text.ts";
 import type { ChildLink } from "./child-link.ts";
 

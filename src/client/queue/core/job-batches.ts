@@ -6,11 +6,11 @@
  */
 
 import { JOB_BATCH_ITEM_BYTES_MAX, JOB_BATCH_MAX } from "../../../wire/jobs.ts";
-import { unlessAborted } from "../../core/abort.ts";
-import { afterMicrotasks } from "../../core/after-microtasks.ts";
-import { TimedOut } from "../../core/deadline.ts";
+import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
+import { TimedOut } from "../../core/async/deadline.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
-import { isStreamError } from "../../core/stream-error.ts";
+import { unlessAborted } from "../../core/errors/abort.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
 
 /** Requests that arrive while this many batches are in flight share the next. */
 const IN_FLIGHT_MAX = 3;

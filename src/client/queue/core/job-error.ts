@@ -1,5 +1,5 @@
 import type { JobEnd, JobOutcome } from "../../../wire/jobs.ts";
-import { brandErrorClass } from "../../core/error-brand.ts";
+import { brandErrorClass } from "../../core/errors/error-brand.ts";
 
 /** The job has ended without a result. It may still have succeeded; see `outcome`. If it is `dead`, the message is its last error. */
 export class JobError extends Error {

@@ -3,8 +3,8 @@
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { firstRefOf, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { QUEUE_DELAY_MS_MAX } from "../../../wire/queue-settings.ts";
-import { brandErrorClass } from "../../core/error-brand.ts";
-import { describeValue, invalidInput } from "../../core/input.ts";
+import { describeValue, invalidInput } from "../../core/arguments/input.ts";
+import { brandErrorClass } from "../../core/errors/error-brand.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { PicoRecord } from "../../pico/records.ts";
 import type { ChildJob, ChildOptions, ChildQueue } from "./child-jobs.ts";

@@ -1,6 +1,7 @@
 /** Retries one kind of a worker's requests through outages, and reports the beginning of each outage. */
+
+import { isStreamError, type StreamError, type StreamErrorCode } from "../../core/errors/stream-error.ts";
 import type { RetryOptions } from "../../core/retry.ts";
-import { isStreamError, type StreamError, type StreamErrorCode } from "../../core/stream-error.ts";
 import type { Transport } from "../../http/transport.ts";
 
 /** How long a worker that is stopping retries its last requests. The leases then expire, and the messages are delivered again. */

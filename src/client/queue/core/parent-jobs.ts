@@ -14,8 +14,8 @@ import { utf8Encoder } from "../../../lib/bytes.ts";
 import { inheritanceOf } from "../../../wire/header-inheritance.ts";
 import { MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
+import { binaryOf } from "../../core/arguments/input.ts";
 import { type CallContext, nativeCallContext } from "../../core/environment.ts";
-import { binaryOf } from "../../core/input.ts";
 import type { PicoHeaderInput } from "../../pico/record-input.ts";
 import { noteIdOrName } from "../../pico/repeated-ids.ts";
 

@@ -6,9 +6,9 @@
  * - The attempt's outcome is the handler's, and does not wait for the hook.
  */
 import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { describeValue, invalidInput } from "../../core/arguments/input.ts";
+import { checkOptionNames } from "../../core/arguments/option-names.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
-import { describeValue, invalidInput } from "../../core/input.ts";
-import { checkOptionNames } from "../../core/option-names.ts";
 import type { OutboxHeader } from "../../pico/outbox-statement.ts";
 import type { PicoHeaderInput } from "../../pico/record-input.ts";
 import { errorText } from "./error-text.ts";

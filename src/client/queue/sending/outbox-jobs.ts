@@ -1,10 +1,10 @@
 /** Turns a job into a row of the outbox, with the body and headers that `send` would give it. */
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { isObject } from "../../../lib/encoding/json-value.ts";
-import { describeValue, invalidInput } from "../../core/input.ts";
-import { encodeJson } from "../../core/json-input.ts";
-import { checkOptionNames } from "../../core/option-names.ts";
-import { normalizeName } from "../../core/stream-path.ts";
+import { describeValue, invalidInput } from "../../core/arguments/input.ts";
+import { encodeJson } from "../../core/arguments/json-input.ts";
+import { checkOptionNames } from "../../core/arguments/option-names.ts";
+import { normalizeName } from "../../core/stream/stream-path.ts";
 import { type OutboxHeader, type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../../pico/outbox-statement.ts";
 import type { Tracing } from "../core/tracing.ts";
 import { JOB_OPTION_NAMES, type SendOptions, toJobHeaders } from "./send-options.ts";

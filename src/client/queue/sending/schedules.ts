@@ -1,9 +1,9 @@
 /** A queue's schedules as programs state and read them. */
 import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
-import { invalidInput } from "../../core/input.ts";
-import { checkOptionNames } from "../../core/option-names.ts";
+import { invalidInput } from "../../core/arguments/input.ts";
+import { checkOptionNames } from "../../core/arguments/option-names.ts";
+import { malformed } from "../../core/errors/stream-error.ts";
 import type { CallOptions } from "../../core/options.ts";
-import { malformed } from "../../core/stream-error.ts";
 import { readInteger } from "../../core/values.ts";
 import { withoutParentsIdAndTimes } from "./job-headers.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";

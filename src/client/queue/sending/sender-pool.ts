@@ -3,7 +3,7 @@
  * must not wait in a sender that another request drives. The sends of one `Burst`, which are started together, share a sender, and so
  * their batches and their order. Nothing else uses that sender until it is idle again.
  */
-import { Burst } from "../../core/burst.ts";
+import { Burst } from "../../core/async/burst.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import { type MessageSender, QueueSender, randomProducerNumber } from "./sender.ts";

@@ -14,8 +14,9 @@
 import { hashKey, hashKeyless } from "../../../domain/key-hash.ts";
 import { formatRef, UNKNOWN_ORIGIN } from "../../../wire/jobs.ts";
 import { joinPicoBinaryAppend } from "../../../wire/pico-binary-batch.ts";
-import { unlessAborted } from "../../core/abort.ts";
-import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
+import { unlessAborted } from "../../core/errors/abort.ts";
+import { isStreamError, readOutcome, type StreamError, type StreamErrorCode } from "../../core/errors/stream-error.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
   PRODUCER_BATCH_BYTES,
@@ -23,8 +24,7 @@ import {
   PRODUCER_CALLS_WAITING_MAX,
   PRODUCER_QUEUE_BYTES,
 } from "../../core/limits.ts";
-import { isStreamError, readOutcome, type StreamError, type StreamErrorCode } from "../../core/stream-error.ts";
-import type { ProducerStamp } from "../../core/stream-handle.ts";
+import type { ProducerStamp } from "../../core/stream/stream-handle.ts";
 import type { Transport } from "../../http/transport.ts";
 import { epochAbove, generateEpoch, mayHaveWritten } from "../../producer/epochs.ts";
 import { ProducerQueue, type Waiter } from "../../producer/queue.ts";

@@ -6,8 +6,8 @@
  * server uses it only if an earlier attempt may have done so. Otherwise it stores nothing, and reports the number to repeat the request with.
  */
 import { EXPECTED_PARTITIONS_PARAMETER, RETRY_AGE_PARAMETER } from "../../../wire/jobs.ts";
-import { isStreamError } from "../../core/stream-error.ts";
-import type { ProducerStamp } from "../../core/stream-handle.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
+import type { ProducerStamp } from "../../core/stream/stream-handle.ts";
 import type { HttpResponse, Transport } from "../../http/transport.ts";
 import { appendHeaders } from "../../topic/append.ts";
 import { type QueueStatus, sourcePathOf } from "../core/routes.ts";

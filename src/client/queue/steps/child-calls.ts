@@ -12,7 +12,7 @@
  */
 import type { NewRecord } from "../../../engine/records/record.ts";
 import type { JobEnd } from "../../../wire/jobs.ts";
-import { isStreamError } from "../../core/stream-error.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
 import { checkCallName, defaultChildIds, withSuffix } from "../children/call-names.ts";
 import { type ChildIdentities, changedChildren, pairChildren } from "../children/child-digests.ts";
 import { type ChildLink, linkOf } from "../children/child-link.ts";

@@ -17,7 +17,7 @@
  *   failure of "ship" and run "refund", a replay in which "ship" succeeds would have done both.
  */
 import { STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
-import { endsWithin } from "../../core/ends-within.ts";
+import { endsWithin } from "../../core/async/ends-within.ts";
 import type { ChildJob, ChildQueue } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";

@@ -1,7 +1,7 @@
 /** The mistakes in a handler's use of steps. Each is a `PermanentError`, because a retry would repeat the effects and fail in the same way. */
 import { STEP_NAME_CHARACTERS_MAX, STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
-import { describeValue } from "../../core/input.ts";
-import { isStreamError, type StreamErrorCode } from "../../core/stream-error.ts";
+import { describeValue } from "../../core/arguments/input.ts";
+import { isStreamError, type StreamErrorCode } from "../../core/errors/stream-error.ts";
 import { PermanentError } from "../core/message.ts";
 
 /** The errors with which the server rejects a step's record itself, and would do so again in every attempt. */

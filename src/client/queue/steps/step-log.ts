@@ -4,9 +4,9 @@
  * One request is in flight at a time. Each says in `from` how many records the worker has. If the server has more, it stores nothing and
  * returns those, and the worker tries again. So a request is safe to repeat, and the worker knows every record before its own.
  */
-import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
 import type { ClientClock } from "../../core/environment.ts";
-import { isStreamError } from "../../core/stream-error.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
 import type { Delivery } from "../core/delivery.ts";
 import type { StepExchange } from "../core/routes.ts";
 import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";

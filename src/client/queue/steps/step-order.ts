@@ -13,7 +13,7 @@
  *   *skipped*. If it makes a skipped call after all, the later ones are expected again. That happens if the new code only runs a slow
  *   new step before the old ones.
  */
-import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
 import { type KnownStep, type StepRecords, type StepResult, seenBy } from "./step-records.ts";
 
 /**

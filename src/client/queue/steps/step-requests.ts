@@ -1,7 +1,7 @@
 /** Sends the requests for the steps of one queue's jobs, and decides which failures to retry. */
 
 import type { ClientClock } from "../../core/environment.ts";
-import { isStreamError, StreamError } from "../../core/stream-error.ts";
+import { isStreamError, StreamError } from "../../core/errors/stream-error.ts";
 import { JobBatches } from "../core/job-batches.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, StepExchange } from "../core/routes.ts";

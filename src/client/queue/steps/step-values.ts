@@ -4,9 +4,9 @@
  */
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { STEP_VALUE_BYTES_MAX } from "../../../wire/jobs.ts";
-import { isPlainObject } from "../../core/input.ts";
-import { encodeJson } from "../../core/json-input.ts";
-import { isStreamError } from "../../core/stream-error.ts";
+import { isPlainObject } from "../../core/arguments/input.ts";
+import { encodeJson } from "../../core/arguments/json-input.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText } from "../core/error-text.ts";
 import { mistake } from "./step-checks.ts";

@@ -12,8 +12,8 @@
  * - Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
  */
 
-import { endsWithin } from "../../core/ends-within.ts";
-import { acceptingSignal } from "../../core/signal-arguments.ts";
+import { acceptingSignal } from "../../core/arguments/signal-arguments.ts";
+import { endsWithin } from "../../core/async/ends-within.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorReport, errorWithoutStack } from "../core/error-text.ts";
 import { PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "../core/message.ts";

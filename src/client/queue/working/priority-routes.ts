@@ -2,7 +2,7 @@
  * Makes several queues look like one to a worker. A receive takes messages from the first queue that has any. If none has, it waits at
  * all of them, and the first response ends the other waits.
  */
-import { isStreamError } from "../../core/stream-error.ts";
+import { isStreamError } from "../../core/errors/stream-error.ts";
 import type { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes, QueueStatus, Received, ReceiveRequest, SettleRequest } from "../core/routes.ts";
 

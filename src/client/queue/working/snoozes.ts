@@ -8,7 +8,7 @@
  * release does not count as an attempt either.
  */
 
-import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
 import { type ClientClock, pause } from "../../core/environment.ts";
 import { errorText } from "../core/error-text.ts";
 import { JobWarning, type QueueMessage } from "../core/message.ts";

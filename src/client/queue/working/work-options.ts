@@ -1,8 +1,8 @@
 /** The options of `work`, and their defaults. */
 
 import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../../wire/queue-settings.ts";
+import { checkOptionNames, checkSignal } from "../../core/arguments/option-names.ts";
 import { printWarning } from "../../core/environment.ts";
-import { checkOptionNames, checkSignal } from "../../core/option-names.ts";
 import type { RetryOptions } from "../../core/retry.ts";
 import { checkInteger } from "../../group/options.ts";
 import { errorText } from "../core/error-text.ts";

@@ -17,7 +17,7 @@
 
 import { MIB } from "../../../lib/units.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
-import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { QueueMessage } from "../core/message.ts";

@@ -2,7 +2,7 @@
  * Samples the lag of the groups that this node coordinates: all live ones, and a bounded number of the others, whose lag shows that their
  * members have died.
  */
-import { type GroupService, type GroupsByUse, groupStreamName } from "../../../services/groups/group-service.ts";
+import { type GroupService, type GroupsByUse, groupStreamName } from "../../../services/groups/core/group-service.ts";
 import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
 
 const SHOWN_IDLE_MAX = 3;

@@ -8,7 +8,7 @@ import { EXCLUSIVE_INCARNATION_LOCK } from "../../backends/incarnation-lock.ts";
 import type { Backends, OpenedBackends } from "../../backends/open.ts";
 import type { Settings } from "../../config/settings.ts";
 import { LocalFiles } from "../../consistency/moved-files.ts";
-import type { CopyDeps } from "../backup/setup.ts";
+import type { CopyDeps } from "../backup/core/setup.ts";
 
 /** The caller closes the database and the store. */
 export function memoryBackends(

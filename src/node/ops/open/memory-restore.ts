@@ -16,9 +16,9 @@ import type { View } from "../../../metadata/state/view.ts";
 import { verifierOf } from "../../../services/auth/verifier.ts";
 import { queueStreamName } from "../../../services/queues/queue-service.ts";
 import { stepStreamPrefix } from "../../../services/queues/steps/step-format.ts";
-import type { Image } from "../backup/archive-format.ts";
-import { importDump } from "../backup/dump.ts";
-import type { CopyDeps } from "../backup/setup.ts";
+import { importDump } from "../backup/capture/dump.ts";
+import type { Image } from "../backup/core/archive-format.ts";
+import type { CopyDeps } from "../backup/core/setup.ts";
 import { recoverNodes } from "../restore/recover-nodes.ts";
 import { propose } from "../restore/registrations.ts";
 

@@ -9,7 +9,7 @@
 import type { MemoryLimit } from "../../../io/memory-limit.ts";
 import type { StorageSettings } from "../../config/settings.ts";
 import { type RunningNode, type StartNode, startNode } from "../../node.ts";
-import type { CopyDeps } from "../backup/setup.ts";
+import type { CopyDeps } from "../backup/core/setup.ts";
 import { memoryBackends } from "./backends.ts";
 import { restoreInMemory } from "./memory-restore.ts";
 import { ReadThroughStore } from "./read-through-store.ts";

@@ -5,7 +5,7 @@
  */
 import type { DeleteOutcome, Digest, ListedObject, ListPage, ObjectStore, StoredDigest } from "../../../io/storage/object-store.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { formatMoment } from "../backup/report.ts";
+import { formatMoment } from "../backup/core/report.ts";
 
 /** The data objects and payloads of one generation, under the keys that a node uses. */
 export interface BackupObjects extends Pick<ObjectStore, "description" | "read"> {

@@ -1,12 +1,12 @@
 /** Reads the image of a backup, from an archive or a data directory, and finds out which of its objects are missing. */
 import type { StorageSettings } from "../../config/settings.ts";
-import { backupKey, type Image, type Item } from "../backup/archive-format.ts";
-import { checkStoredSize } from "../backup/item-copy.ts";
-import { describeSibling } from "../backup/lineage.ts";
-import { dataDirectoryAt } from "../backup/place.ts";
-import { copyInRounds, type Destination } from "../backup/rounds.ts";
-import { type CopyDeps, openStore, setupIn } from "../backup/setup.ts";
-import { openSource } from "../backup/source.ts";
+import { describeSibling } from "../backup/archive/lineage.ts";
+import { dataDirectoryAt } from "../backup/archive/place.ts";
+import { copyInRounds, type Destination } from "../backup/capture/rounds.ts";
+import { openSource } from "../backup/capture/source.ts";
+import { backupKey, type Image, type Item } from "../backup/core/archive-format.ts";
+import { checkStoredSize } from "../backup/core/item-copy.ts";
+import { type CopyDeps, openStore, setupIn } from "../backup/core/setup.ts";
 import { findListedFaults, noGenerations, OTHER_GENERATION, readGeneration } from "../restore/generation.ts";
 import type { BackupObjects } from "./read-through-store.ts";
 

@@ -1,13 +1,13 @@
 /** Chooses a generation of an archive by its time, and checks that the archive has its copies. */
 import type { ObjectStore, ReplacingStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { countStillFrozen, describeFrozen } from "../backup/archive-bucket.ts";
-import { backupKey, backupRoot, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
-import { listSizes } from "../backup/contents.ts";
-import { checkSize, type Fault } from "../backup/item-copy.ts";
-import { noBackup } from "../backup/place.ts";
-import { formatMoment } from "../backup/report.ts";
-import { type CopyDeps, unusableLocation } from "../backup/setup.ts";
+import { countStillFrozen, describeFrozen } from "../backup/archive/archive-bucket.ts";
+import { noBackup } from "../backup/archive/place.ts";
+import { listSizes } from "../backup/capture/contents.ts";
+import { backupKey, backupRoot, type Image, listImages, readImage, readOutline } from "../backup/core/archive-format.ts";
+import { checkSize, type Fault } from "../backup/core/item-copy.ts";
+import { formatMoment } from "../backup/core/report.ts";
+import { type CopyDeps, unusableLocation } from "../backup/core/setup.ts";
 
 export const OTHER_GENERATION = "choose another generation with --at (pico backup --list shows them)";
 

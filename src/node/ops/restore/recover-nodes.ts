@@ -13,9 +13,9 @@ import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { rehearsalNoticeName } from "../../../metadata/state/restores.ts";
 import { missingClaim } from "../../../services/export/root-guard.ts";
-import type { CopiedSegment } from "../backup/archive-format.ts";
-import { loadWal } from "../backup/dump.ts";
-import type { CopyDeps } from "../backup/setup.ts";
+import { loadWal } from "../backup/capture/dump.ts";
+import type { CopiedSegment } from "../backup/core/archive-format.ts";
+import type { CopyDeps } from "../backup/core/setup.ts";
 import { fenceAll, postNoticeAsRestore, propose, raiseIds } from "./registrations.ts";
 
 /**

@@ -6,7 +6,7 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { openStoresOnly } from "../../backends/open.ts";
 import type { StateLocations } from "../../config/settings.ts";
-import { assertOwnsDirectories } from "../backup/owner-check.ts";
+import { assertOwnsDirectories } from "../backup/archive/owner-check.ts";
 import { NewDatabaseFile } from "./database-file.ts";
 import type { RestoreOptions } from "./options.ts";
 import { type RestoreReport, restoreDatabase } from "./restore.ts";

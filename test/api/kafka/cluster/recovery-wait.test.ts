@@ -6,7 +6,7 @@ import type { Call, KafkaContext } from "../../../../src/api/kafka/handler.ts";
 import { Notices } from "../../../../src/api/kafka/notices.ts";
 import { Partitions } from "../../../../src/api/kafka/partitions.ts";
 import { findCoordinator } from "../../../../src/api/kafka/transactions/find-coordinator.ts";
-import { groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import { create, NodeGroup, nameOf } from "../../../services/ownership/node-group.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
 import { silentLog } from "../../../support/silent-log.ts";

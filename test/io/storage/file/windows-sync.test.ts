@@ -9,7 +9,7 @@ import { SqliteStatements } from "../../../../src/io/sql/sqlite/statements.ts";
 import { DurableDirectories } from "../../../../src/io/storage/file/durable-mkdir.ts";
 import { FsWalDirectory } from "../../../../src/io/storage/file/fs-wal-directory.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { importDump } from "../../../../src/node/ops/backup/dump.ts";
+import { importDump } from "../../../../src/node/ops/backup/capture/dump.ts";
 import { NewDatabaseFile } from "../../../../src/node/ops/restore/database-file.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";

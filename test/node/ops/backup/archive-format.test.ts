@@ -4,7 +4,7 @@ import { listAll } from "../../../../src/io/storage/object-store.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { partKey } from "../../../../src/metadata/mirror/object-format.ts";
 import { decodeSnapshotPart } from "../../../../src/metadata/mirror/snapshot-format.ts";
-import { backupKey, type Image, listImages, readImage, writeImage } from "../../../../src/node/ops/backup/archive-format.ts";
+import { backupKey, type Image, listImages, readImage, writeImage } from "../../../../src/node/ops/backup/core/archive-format.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 const name = { nodeId: -1, nodeEpoch: 7 };

@@ -6,7 +6,7 @@ import { FileObjectStore } from "../../../../src/io/storage/file/file-object-sto
 import { checksum64 } from "../../../../src/lib/checksum.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { listImages, readImage, writeImage } from "../../../../src/node/ops/backup/archive-format.ts";
+import { listImages, readImage, writeImage } from "../../../../src/node/ops/backup/core/archive-format.ts";
 import { FileNode, filesIn, flipBit, makeFilledSite, onlyFile, pico } from "./site.ts";
 
 setDefaultTimeout(120_000);

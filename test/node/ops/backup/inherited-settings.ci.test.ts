@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { noted } from "../../../support/noted-log.ts";

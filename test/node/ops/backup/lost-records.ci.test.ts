@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { join } from "node:path";
 import { ReadOnlySqliteSource } from "../../../../src/io/sql/sqlite/read-only-source.ts";
 import { decodeLoad } from "../../../../src/metadata/membership/heartbeat-payload.ts";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { serveNode } from "../../../support/command.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { FAKE_BUCKET, FakeS3, refusal } from "../../../support/fake-s3.ts";

@@ -5,7 +5,7 @@ import { systemClock } from "../../../../src/lib/clock.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import type { Command } from "../../../../src/metadata/commands/command.ts";
 import { decodeBatch, encodeBatch, encodeCommand } from "../../../../src/metadata/commands/command-format.ts";
-import { type CopyDeps, setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { type CopyDeps, setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { backUpToDirectory } from "../../../../src/node/ops/restore/copy-setup.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 

@@ -5,7 +5,7 @@ import { basename, join } from "node:path";
 import { decodeMarker, encodeMarker, markerKey } from "../../../../src/engine/gc/markers.ts";
 import { FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID } from "../../../../src/node/consistency/first-marker.ts";
 import { nodeMarkerKey } from "../../../../src/node/core/shared-store-check.ts";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { FileNode, filesIn, makeFilledSite, pico } from "./site.ts";
 
 setDefaultTimeout(120_000);

@@ -6,7 +6,7 @@ import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import type { Settings } from "../../../../src/node/config/settings.ts";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
 import { PayloadRequests } from "../../../services/payloads/payload-cluster.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";

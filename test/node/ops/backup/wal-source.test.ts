@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { LocalDiskWal } from "../../../../src/engine/wal/stores/local.ts";
 import { FsWalDirectory } from "../../../../src/io/storage/file/fs-wal-directory.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { WalSource } from "../../../../src/node/ops/backup/wal-source.ts";
+import { WalSource } from "../../../../src/node/ops/backup/capture/wal-source.ts";
 import { OWNER, segmentBytes } from "../../../engine/wal/wal-fixtures.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 

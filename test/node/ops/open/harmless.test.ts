@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { API_NAMES, type ApiName } from "../../../../src/api/kafka/wire/apis.ts";
 import { ROOT_SCOPE } from "../../../../src/domain/auth/scope.ts";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { produceBody } from "../../../api/kafka/data/requests.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";

@@ -2,7 +2,7 @@
 import { expect, setDefaultTimeout, test } from "bun:test";
 import fs from "node:fs";
 import { messageOf } from "../../../../src/lib/errors.ts";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { createStream, fetchFrom, produce } from "../../../api/kafka/data/requests.ts";
 import { startKafkaNode } from "../../../api/kafka/support/nodes.ts";
 import { fetchOffset, RawProducer, TOPIC } from "../../../api/kafka/transactions/producer.ts";

@@ -1,6 +1,6 @@
 /** That a table names only the files of its new root after a move, and keeps its rows. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { findTableFiles } from "../../../../src/node/ops/backup/table-files.ts";
+import { findTableFiles } from "../../../../src/node/ops/backup/capture/table-files.ts";
 import { Files } from "../../../../src/services/export/files.ts";
 import { writeNextVersion } from "../../../../src/services/export/iceberg/next-version.ts";
 import { decodeTableMetadata, type Snapshot } from "../../../../src/services/export/iceberg/table-metadata.ts";

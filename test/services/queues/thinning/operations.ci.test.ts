@@ -1,6 +1,6 @@
 /** A whole node thins a queue's source in a bucket. Readers and the operator's commands then meet the gaps. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
-import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { fetchFrom } from "../../../api/kafka/data/requests.ts";
 import { type KafkaNode, startKafkaNode } from "../../../api/kafka/support/nodes.ts";
 import { fails, succeeds } from "../../../cli/copy/mail-site.ts";

@@ -1,6 +1,6 @@
 /** The group's only member with Kafka's classic protocol. As its own leader, it assigns itself what it subscribes to. */
 import type { ClassicClaim, ClassicSync, MemberShare } from "../../../../src/services/groups/classic/protocol.ts";
-import { type ClassicGroupService, groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { type ClassicGroupService, groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import { joinRequest } from "../../../services/groups/classic/requests.ts";
 import { Actor } from "../../clients/stage.ts";
 import { type Deployment, type GroupMember, KAFKA_GROUP, SESSION_MS } from "./deployment.ts";

@@ -1,5 +1,5 @@
 /** The members of the Kafka group, whose application changes its group protocol from time to time. */
-import type { KafkaProtocol } from "../../../../src/services/groups/group-service.ts";
+import type { KafkaProtocol } from "../../../../src/services/groups/core/group-service.ts";
 import type { World } from "../../world/world.ts";
 
 export const KAFKA_GROUP = "kafka";

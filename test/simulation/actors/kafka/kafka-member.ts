@@ -1,5 +1,5 @@
 /** A member with Kafka's consumer protocol. Like real clients, it takes time to apply an assignment, and reports only changes. */
-import { type ConsumerHeartbeat, groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { type ConsumerHeartbeat, groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import { Actor } from "../../clients/stage.ts";
 import { type Deployment, type GroupMember, KAFKA_GROUP, SESSION_MS } from "./deployment.ts";
 import { KAFKA_STREAM, type KafkaStage } from "./kafka-stage.ts";

@@ -1,6 +1,6 @@
 /** A slow consumer group on the queue's source. It checks that the queue never trims or thins away a record that the group has not committed. */
 import { streamsOf, unitName } from "../../../../src/services/cluster/units.ts";
-import { groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import { Operator } from "../../clients/operator.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import { QUEUE_SOURCE } from "../../scenario/queue-options.ts";

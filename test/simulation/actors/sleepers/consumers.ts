@@ -2,7 +2,7 @@
 import type { FilesChange } from "../../../../src/metadata/commands/file-commands.ts";
 import type { StreamEntry } from "../../../../src/metadata/state/entries.ts";
 import { unitName } from "../../../../src/services/cluster/units.ts";
-import { groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import { type Latecomer, SLEEPER_SOURCE, type SleeperQueue } from "../../scenario/sleeper-options.ts";
 import type { SleeperStage } from "./sleeper-stage.ts";
 

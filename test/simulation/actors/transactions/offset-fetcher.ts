@@ -1,7 +1,7 @@
 /** Fetches the offsets that transactions commit, with and without `requireStable`. */
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
-import { groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import type { OffsetKey } from "../../checkers/transaction-offset-checker.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import { TRANSACTION_GROUPS, type TransactionStage } from "./transaction-stage.ts";

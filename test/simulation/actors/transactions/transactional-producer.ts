@@ -10,7 +10,7 @@
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
-import { groupStreamName } from "../../../../src/services/groups/group-service.ts";
+import { groupStreamName } from "../../../../src/services/groups/core/group-service.ts";
 import { coordinatorStreamOf } from "../../../../src/services/transactions/coordinator-table.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { Transaction } from "../../checkers/transaction-checker.ts";

@@ -10,7 +10,7 @@
  */
 
 import type { ErrorCode } from "../../../../src/lib/errors.ts";
-import type { AssignedUnit, CommittedOffset } from "../../../../src/services/groups/group-service.ts";
+import type { AssignedUnit, CommittedOffset } from "../../../../src/services/groups/core/group-service.ts";
 import type { World } from "../../world/world.ts";
 import type { MemberModel, Tenure } from "./member-model.ts";
 import { OffsetHistory } from "./offset-history.ts";

@@ -1,5 +1,5 @@
 /** What a member of a group believes: which units it holds, how far it has read them, and how long it is safe from a timeout. */
-import type { MemberClaim } from "../../../../src/services/groups/group-service.ts";
+import type { MemberClaim } from "../../../../src/services/groups/core/group-service.ts";
 
 /** The time for which one member holds one unit. */
 export interface Tenure {

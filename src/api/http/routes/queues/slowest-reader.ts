@@ -1,7 +1,7 @@
 /** Shows the reader that keeps a queue from trimming. It may be another tenant's, so a token learns its name only if it could list it. */
 import { type Grant, mayViewConsumers } from "../../../../services/auth/grant.ts";
+import type { GroupService } from "../../../../services/groups/core/group-service.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
-import type { GroupService } from "../../../../services/groups/group-service.ts";
 import type { SlowestReader } from "../../../../services/queues/queue-service.ts";
 import type { ReaderName } from "../../../../services/readers/reader.ts";
 import type { Document } from "../../../../wire/schemas/parts.ts";

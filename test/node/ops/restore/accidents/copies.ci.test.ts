@@ -6,7 +6,7 @@ import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import fs from "node:fs";
 import { dirname, join } from "node:path";
 import { s3ConfigFromUri } from "../../../../../src/node/config/s3-uri.ts";
-import { setupIn } from "../../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../../src/node/ops/backup/core/setup.ts";
 import { backUpToDirectory } from "../../../../../src/node/ops/restore/copy-setup.ts";
 import { NO_ADDRESSES } from "../../../../support/core-settings.ts";
 import { IS_LONG_RUN } from "../../../../support/long-run.ts";

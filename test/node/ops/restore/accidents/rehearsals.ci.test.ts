@@ -2,7 +2,7 @@
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { formatRegistration } from "../../../../../src/domain/identity/registration.ts";
 import { lastRestore } from "../../../../../src/metadata/state/restores.ts";
-import { setupIn } from "../../../../../src/node/ops/backup/setup.ts";
+import { setupIn } from "../../../../../src/node/ops/backup/core/setup.ts";
 import { MemoryNode } from "../../../../support/memory-node.ts";
 import { noted } from "../../../../support/noted-log.ts";
 import { FileNode, filesIn, makeFilledSite, makeSite, pico } from "../../backup/site.ts";

@@ -1,0 +1,43 @@
+/** Finds what a bucket does to an archive by itself: its lifecycle rules delete objects, or move them where they cannot be read. */
+import type { ObjectStore } from "../../../../io/storage/object-store.ts";
+import { FROZEN_REMEDY } from "../../../../io/storage/s3/transport/errors.ts";
+import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
+import { isPicoError } from "../../../../lib/errors.ts";
+import { formatCount } from "../../../../lib/format-count.ts";
+import { backupRoot } from "../core/archive-format.ts";
+import { CONCURRENT_COPIES } from "../core/item-copy.ts";
+
+/** Returns a warning for each rule that applies to the archive. Rules that the credentials may not read are left out. */
+export async function findHarmfulRules(store: ObjectStore, clusterId: string): Promise<string[]> {
+  const { expiring, archiving = [] } = (await store.bucketSettings?.(`${backupRoot(clusterId)}/`)) ?? {};
+  const remedy = `exclude ${backupRoot(clusterId)}/ from it`;
+  return [
+    ...(expiring ?? []).map(
+      (rule) =>
+        `the lifecycle of ${store.description} deletes objects by ${rule}, although later generations need them; ${remedy}, and use --keep`,
+    ),
+    ...archiving.map(
+      (rule) => `the lifecycle of ${store.description} moves objects to Glacier by ${rule}, so a restore must wait for hours; ${remedy}`,
+    ),
+  ];
+}
+
+export function describeFrozen(count: number, store: Pick<ObjectStore, "description">): string {
+  return `${formatCount(count, "object")} in ${store.description} cannot be read in the storage class GLACIER or DEEP_ARCHIVE; ${FROZEN_REMEDY}`;
+}
+
+export function isFrozenError(error: unknown): boolean {
+  return isPicoError(error, "storage_failed") && error.details.code === "InvalidObjectState";
+}
+
+/** An object that has been thawed keeps its storage class, so only a read shows which of these still cannot be read. */
+export async function countStillFrozen(store: Pick<ObjectStore, "read">, keys: readonly string[]): Promise<number> {
+  let count = 0;
+  await mapConcurrently(keys, CONCURRENT_COPIES, async (key) => {
+    await store.read(key, { start: 0, end: 1 }).catch((error: unknown) => {
+      if (!isFrozenError(error)) throw error;
+      count += 1;
+    });
+  });
+  return count;
+}

@@ -1,0 +1,100 @@
+/** Describes a group for operators: its members, and how far it has come in each unit. */
+import { liveEntry } from "../../../metadata/live-entry.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import { unitName, unitsOf } from "../../cluster/units.ts";
+import type { Coordinator } from "../coordinator/coordinator.ts";
+import type { DescribeOptions, GroupDescription, GroupSummary, UnitDescription } from "../core/group-service.ts";
+
+/** If a stream takes longer to move to another node, the description reports its tail as unknown. */
+const FOLLOW_MS_MAX = 2000;
+
+/** A lag in time may cost a read from the store, so only the units with the most unread records get one. */
+const TIMED_UNITS_MAX = 256;
+
+export interface DescribeDeps {
+  readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
+  readonly cluster: Pick<ClusterStreams, "knownTails" | "timestampsAt">;
+}
+
+export function summarize({ kind, protocol, classic, membership }: Coordinator): GroupSummary {
+  const { current } = classic;
+  const others = Array.from(membership.members.values(), ({ stored }) => ({
+    ...stored,
+    clientHost: stored.kafka?.clientHost ?? "",
+    protocols: [],
+    assignment: "",
+  }));
+  const members = [...current.members, ...others];
+  if (protocol === "classic") return { kind, protocol, ...current, members };
+  const { state, generation } = membership;
+  const protocolType = members.length === 0 && kind === "http" ? "" : "consumer";
+  const protocolName = kind === "http" ? null : membership.assignor;
+  return { kind, protocol, state, generation, protocolType, protocolName, leaderId: null, members };
+}
+
+export async function describeGroup(
+  { metadata, cluster }: DescribeDeps,
+  coordinator: Coordinator,
+  { stream, withTimes = false }: DescribeOptions,
+): Promise<GroupDescription> {
+  const { view } = metadata;
+  const { membership, offsets } = coordinator;
+  const { units, ...group } = await coordinator.respond(() => {
+    const { kind, state, generation, protocolType, members } = summarize(coordinator);
+    const holders = new Map(members.flatMap(({ memberId, assigned }) => assigned.map((streamId) => [streamId, memberId] as const)));
+    for (const [memberId, { stored }] of membership.members) for (const streamId of stored.revoked) holders.set(streamId, memberId);
+    return {
+      kind,
+      state,
+      generation,
+      protocolType: protocolType || null,
+      members: members.map(({ memberId, instanceId, clientId, subscription, assigned }) => {
+        const entries = assigned.flatMap((streamId) => liveEntry(view, streamId) ?? []);
+        return { memberId, instanceId, clientId, subscription, assignment: entries.map((entry) => unitName(view, entry)).sort() };
+      }),
+      units: coordinator
+        .streamNames()
+        .filter((name) => name === (stream ?? name))
+        .flatMap((name) =>
+          unitsOf(view, name, offsets.byStreamId).map(({ entry, blockedBy }) => ({
+            entry,
+            unit: unitName(view, entry),
+            memberId: holders.get(entry.streamId) ?? null,
+            position: offsets.byStreamId.get(entry.streamId)?.position ?? null,
+            blockedBy: blockedBy.map((parent) => unitName(view, parent)),
+          })),
+        ),
+    };
+  });
+  const tails = await cluster.knownTails(
+    units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])),
+    // By default, Kafka's consumers read open transactions.
+    { isUncommitted: group.kind === "kafka", followMsMax: FOLLOW_MS_MAX },
+  );
+  const described = units.map(({ entry, ...unit }): UnitDescription => {
+    const nextOffset = entry.segment?.seal?.finalOffset ?? tails.get(entry.streamId) ?? null;
+    const beyondTail = nextOffset === null ? 0 : (unit.position ?? 0) - nextOffset;
+    return {
+      ...unit,
+      ...(beyondTail > 0 ? { beyondTail } : {}),
+      nextOffset,
+      lag: nextOffset === null ? null : Math.max(0, nextOffset - Math.max(entry.startOffset, unit.position ?? 0)),
+    };
+  });
+  if (!withTimes) return { ...group, units: described };
+
+  const rows = described.map((unit, at) => ({ unit, streamId: units[at]?.entry.streamId ?? 0, lag: unit.lag ?? 0 }));
+  const behind = rows
+    .filter(({ lag }) => lag > 0)
+    .sort((left, right) => right.lag - left.lag)
+    .slice(0, TIMED_UNITS_MAX);
+  const timestamps = await cluster.timestampsAt(new Map(behind.map(({ streamId, unit }) => [streamId, unit.position ?? 0])));
+  const nowMs = metadata.databaseNowMs();
+  const timed = rows.map(({ unit, streamId }) => {
+    const timestampMs = timestamps.get(streamId);
+    if (timestampMs === undefined) return { ...unit, lagMs: unit.lag === 0 ? 0 : null };
+    return { ...unit, lagMs: Math.max(0, Math.round(nowMs - timestampMs)) };
+  });
+  return { ...group, units: timed };
+}

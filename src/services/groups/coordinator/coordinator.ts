@@ -1,0 +1,472 @@
+/**
+ * Runs one group on the owner of its stream: applies requests to the membership and the offsets, and writes what changed.
+ * It has one membership for Kafka's classic protocol, and one for both HTTP and Kafka's consumer protocol.
+ *
+ * Invariants, besides those of `BaseCoordinator`:
+ * - HTTP and Kafka members never mix. Of Kafka's two protocols, only the members of one read a topic (`protocol-change.ts`).
+ * - A member learns of its units only once they are stored as its own, so a successor never gives one of them a second holder.
+ * - The coordinator stays in memory while it has members, because only it can notice that a session has expired.
+ */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { hasFeature, requireFeature, supports } from "../../../metadata/commands/features.ts";
+import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
+import { thinnedToOf } from "../../../metadata/state/thinned-base.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { isSegment } from "../../../metadata/tables/topic-table.ts";
+import { unitName, unitsOf } from "../../cluster/units.ts";
+import { BaseCoordinator, IDLE_MS } from "../../coordination/base-coordinator.ts";
+import { breakSince, isRestoreOrAcceptedLoss } from "../../coordination/history-break.ts";
+import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
+import { ClassicMembership, emptyClassicGroup } from "../classic/membership.ts";
+import type { Leaver } from "../classic/protocol.ts";
+import type {
+  AssignedUnit,
+  Assignment,
+  GroupKind,
+  GroupProtocol,
+  HeldUnits,
+  JoinRequest,
+  JoinResponse,
+  KafkaProtocol,
+  MemberClaim,
+  OffsetChanges,
+  OnApplied,
+  UnitCommit,
+} from "../core/group-service.ts";
+import {
+  GROUP_RECORD_VERSION,
+  type GroupRecord,
+  groupRecordVersion,
+  type PendingCommit,
+  type StoredOffset,
+  type StoredTotal,
+} from "../core/record-format.ts";
+import { FormerNames } from "../membership/former-names.ts";
+import { AWAY_EPOCH } from "../membership/member-epochs.ts";
+import { explicitNames, heldBy, type Member, Membership } from "../membership/membership.ts";
+import {
+  activeProtocol,
+  isMixed,
+  NO_MEMBERS,
+  namesOfMembers,
+  reconcileSides,
+  recordOfSides,
+  replaySides,
+} from "../membership/protocol-change.ts";
+import { GroupOffsets, resolveCommits } from "../offsets/offsets.ts";
+import { PendingOffsets } from "../offsets/pending-offsets.ts";
+import { TrimmedSegments } from "../offsets/trimmed-segments.ts";
+import { Waiters } from "./waiters.ts";
+
+/** Keeps a client that retries immediately from spinning. */
+const DEPARTURE_WAIT_MS = 1000;
+/** The `what` of the error for a member that cannot join those of Kafka's other protocol. */
+export const OTHER_PROTOCOL = "group protocol";
+
+export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
+  readonly log: Logger;
+  readonly clock: Clock;
+  readonly zoneOf: (node: RegistrationName) => string | null;
+  readonly view: View;
+  /** Reports the names whose changes of layout must lead to `refreshUnits`. */
+  readonly watch: (coordinator: Coordinator, names: readonly string[]) => void;
+}
+
+export class Coordinator extends BaseCoordinator<GroupRecord> {
+  #timer: Timer | null = null;
+  #hasLoggedThinnedRewind = false;
+  /** As of the last `reconcile`. */
+  #isMixed = false;
+  readonly #waiters: Waiters;
+
+  private constructor(
+    private readonly deps: CoordinatorDeps,
+    log: StateLog<GroupRecord>,
+    readonly membership: Membership,
+    public classic: ClassicMembership,
+    readonly offsets: GroupOffsets,
+    readonly pending: PendingOffsets,
+    readonly trimmed: TrimmedSegments,
+    readonly former: FormerNames,
+  ) {
+    super(deps.clock, log);
+    this.#waiters = new Waiters(deps.clock);
+  }
+
+  static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
+    const offsets = new GroupOffsets(deps.view);
+    const trimmed = new TrimmedSegments(deps.view, offsets);
+    const pending = new PendingOffsets();
+    const former = new FormerNames(deps.view);
+    let stored = NO_MEMBERS;
+    const apply = (record: GroupRecord) => {
+      stored = replaySides(stored, record);
+      offsets.apply(record.offsets ?? []);
+      offsets.delete(record.deletedOffsets ?? []);
+      trimmed.apply(record.topicTotals ?? []);
+      pending.apply(record);
+      former.apply(record);
+    };
+    const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
+    former.finishLoad(stored, log.lastWrittenAtMs);
+    const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
+    const pendingPositions = pending.offsets().map(([streamId, position]) => [streamId, position] as const);
+    const rewinds = new Map(await findRewinds(deps, log, [...positions, ...pendingPositions]));
+    const hasMembers = stored.membership.members.length + stored.classic.members.length > 0;
+    const hasJumped = isRestoreOrAcceptedLoss(breakSince(deps.view, deps.metadata.registration, log.lastWrittenAtMs));
+    if (rewinds.size > 0 || (hasMembers && hasJumped)) {
+      const isAhead = ([streamId, position]: StoredOffset) => position > (rewinds.get(streamId) ?? position);
+      const moveBack = (all: readonly StoredOffset[]) =>
+        all.filter(isAhead).map(([streamId, position, text]): StoredOffset => [streamId, rewinds.get(streamId) ?? position, text]);
+      const moved = moveBack(Array.from(offsets.byStreamId, ([streamId, { position, metadata }]) => [streamId, position, metadata]));
+      const staged = pending
+        .all()
+        .flatMap((commit) => (commit.offsets.some(isAhead) ? { ...commit, offsets: moveBack(commit.offsets) } : []));
+      // Members that outlived the restore hold the wrong positions too. Once they are removed, they join again and get the new ones.
+      const { membership, classic } = stored;
+      const record: GroupRecord = {
+        ...(classic.protocolType === ""
+          ? { membership: { ...membership, members: [] } }
+          : { classic: { ...emptyClassicGroup(classic.generation), protocolType: classic.protocolType } }),
+        offsets: moved,
+        ...(staged.length > 0 && { pending: staged }),
+        ...withTotals(trimmed.isInUse ? trimmed.totalsAfter(moved, true) : []),
+      };
+      apply(record);
+      former.follow(new Set(), deps.metadata.databaseNowMs());
+      log.write(former.addChangesTo(record));
+      await log.whenDurable();
+    }
+    const nowMs = deps.clock.monotonicMs();
+    const membership = new Membership(stored.membership, nowMs, (streamId) => zoneOfStream(deps, streamId));
+    return new Coordinator(deps, log, membership, new ClassicMembership(stored.classic, nowMs), offsets, pending, trimmed, former);
+  }
+
+  start(): void {
+    this.refreshUnits();
+  }
+
+  protected onEnd(): void {
+    this.#timer?.cancel();
+    this.#waiters.wakeReady();
+    this.classic.interrupt(changed(this.log.name));
+  }
+
+  override respond<Result>(request: (nowMs: number) => Result, onApplied?: OnApplied): Promise<Result> {
+    const response = super.respond(request);
+    onApplied?.();
+    return response;
+  }
+
+  /** Like `respond`, for a request that changes the members. */
+  change<T>(request: (nowMs: number) => T): Promise<T> {
+    return this.respond((nowMs) => {
+      const result = request(nowMs);
+      this.reconcile();
+      return result;
+    });
+  }
+
+  get kind(): GroupKind {
+    return this.protocol === "http" ? "http" : "kafka";
+  }
+
+  get protocol(): GroupProtocol {
+    return activeProtocol(this);
+  }
+
+  /** The protocol whose rules apply to a request of this member. An empty member id stands for the member with the instance id. */
+  protocolOf({ memberId, instanceId }: Leaver): GroupProtocol {
+    if (!isMixed(this)) return this.protocol;
+    const member = memberId === "" ? this.membership.withInstanceId(instanceId) : this.membership.members.get(memberId);
+    return member === undefined ? "classic" : "consumer";
+  }
+
+  get memberCount(): number {
+    return this.membership.members.size + this.classic.size;
+  }
+
+  /** Throws `inconsistent_protocol` if the group has members of this kind. */
+  checkNoMembers(kind: GroupKind): void {
+    if (this.kind !== kind || this.memberCount === 0) return;
+    const message = `the group has ${kind === "http" ? "HTTP" : "Kafka"} members, and cannot mix protocols; stop them, or use another group`;
+    throw new PicoError("inconsistent_protocol", message);
+  }
+
+  /** Whether the group has members of Kafka's other protocol. */
+  hasMembersBesides(protocol: KafkaProtocol): boolean {
+    return protocol === "consumer" ? this.classic.size > 0 : this.membership.isKafka && this.membership.members.size > 0;
+  }
+
+  /** Whether the members of Kafka's other protocol must leave first, because an older node could coordinate the group. */
+  isClosedTo(protocol: KafkaProtocol): boolean {
+    return this.hasMembersBesides(protocol) && !supports(this.deps.view, "mixedGroups");
+  }
+
+  /** Throws unless a Kafka member may join. */
+  checkProtocol(protocol: KafkaProtocol, protocolType = "consumer"): void {
+    this.checkNoMembers("http");
+    if (!this.hasMembersBesides(protocol)) return;
+    const problem = `${this.log.name} has members that use the ${this.protocol} protocol; this one can join once they have all left`;
+    const classicType = protocol === "classic" ? protocolType : this.classic.protocolType;
+    if (classicType !== "consumer") throw new PicoError("inconsistent_protocol", problem);
+    if (!this.isClosedTo(protocol)) return;
+    throw new PicoError("unavailable", `${problem}, or all nodes are upgraded`, { what: OTHER_PROTOCOL });
+  }
+
+  /** Prepares a join beside members of the other protocol. A static one never leaves, so its successor removes it. */
+  async prepareMixedJoin(protocol: KafkaProtocol, instanceId: string | null, signal: AbortSignal): Promise<void> {
+    if (protocol === "classic") {
+      const predecessor = this.membership.withInstanceId(instanceId);
+      if (predecessor?.stored.revision === AWAY_EPOCH) await this.change((nowMs) => this.membership.leave(predecessor, nowMs));
+    } else if (instanceId !== null && this.classic.current.members.some((member) => member.instanceId === instanceId)) {
+      await this.change((nowMs) => this.classic.leave({ memberId: "", instanceId }, nowMs));
+    }
+    await this.#until(() => !this.isClosedTo(protocol), DEPARTURE_WAIT_MS, signal);
+  }
+
+  /** The streams and topics that the group subscribes to or has committed for, sorted. */
+  streamNames(): string[] {
+    const { membership, offsets } = this;
+    const { view } = this.deps;
+    const pendingIds = this.pending.offsets().map(([streamId]) => streamId);
+    const committed = [...offsets.stored.keys(), ...pendingIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
+    // A consumer that fails before its first commit leaves no offsets, but its group still lags.
+    const subscribed = this.protocol === "classic" ? this.classic.subscribedNames() : membership.latestNames();
+    const ofBothSides = isMixed(this) ? [...this.classic.subscribedNames(), ...membership.subscribedNames()] : [];
+    return [...new Set([...subscribed, ...ofBothSides, ...committed.map((entry) => sourceName(view, entry))])].sort();
+  }
+
+  async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<JoinResponse> {
+    const { membership } = this;
+    const member = await this.respond((nowMs) => {
+      // A member with an id learns first that it is no longer in the group.
+      if (request.memberId === null) this.checkNoMembers("kafka");
+      return this.admit(request, newId, nowMs);
+    });
+    const isCurrent = () => membership.members.get(member.stored.memberId) === member;
+    await this.#until(() => !member.isJoining || !isCurrent(), Number.POSITIVE_INFINITY, signal);
+    return this.respond(() => {
+      membership.check({ memberId: member.stored.memberId, instanceId: null, generation: null });
+      if (!isCurrent()) throw new PicoError("rebalance_in_progress", "a later join of the same member has replaced this one");
+      if (!member.isJoining) return { ...this.assignmentOf(member), memberIds: [...membership.members.keys()].sort() };
+      membership.abandonJoin(member, this.deps.clock.monotonicMs());
+      this.reconcile();
+      throw unavailable("the join was interrupted");
+    });
+  }
+
+  /** Call it within `respond`. */
+  admit(request: JoinRequest, newId: string, nowMs: number): Member {
+    this.checkUnitCount(explicitNames(request));
+    const member = this.membership.join(request, newId, nowMs);
+    this.refreshUnits();
+    return member;
+  }
+
+  /** Topics grow without the members' doing, so only a member that adds a name to the group can be rejected. */
+  checkUnitCount(explicit: readonly string[]): void {
+    const names = new Set(this.membership.members.values().flatMap(({ stored }) => explicitNames(stored)));
+    const known = this.membership.members.size === 0 ? this.membership.latestNames() : names;
+    if (explicit.every((name) => known.has(name))) return;
+    for (const name of explicit) names.add(name);
+    const count = names.values().reduce((sum, name) => sum + (this.deps.view.topics.byName(name)?.active.length ?? 1), 0);
+    if (count <= GROUP_UNITS_MAX) return;
+    const message = `the group would have ${count} streams, partitions and segments, the limit is ${GROUP_UNITS_MAX}; use several groups`;
+    throw new PicoError("capacity_exceeded", message, { limit: GROUP_UNITS_MAX });
+  }
+
+  /** Returns the member. Call it within `respond`. */
+  renewSession(claim: MemberClaim): Member {
+    const member = this.membership.check(claim);
+    member.lastSeenMs = this.deps.clock.monotonicMs();
+    return member;
+  }
+
+  async awaitAssignment(claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
+    const { membership } = this;
+    const member = await this.respond(() => {
+      const renewed = this.renewSession(claim);
+      if (!renewed.stored.isIncremental) throw new PicoError("bad_request", "only a member that joined as incremental reports its units");
+      if (membership.release(renewed, held)) this.reconcile();
+      return renewed;
+    });
+    const hasNews = () => member.stored.revision !== held.revision || membership.members.get(claim.memberId) !== member;
+    await this.#until(hasNews, Math.min(held.waitMs, member.stored.sessionTimeoutMs / 3), signal);
+    return this.respond(() => this.assignmentOf(membership.check(claim)));
+  }
+
+  leave(claim: MemberClaim): Promise<void> {
+    return this.respond(() => {
+      this.membership.leave(this.membership.check(claim), this.deps.clock.monotonicMs());
+      this.refreshUnits();
+    });
+  }
+
+  /** A member may commit during a rebalance, for as long as it holds the units. */
+  commit(commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
+    const { view } = this.deps;
+    return this.respond(() => {
+      if (claim === null) this.checkNoMembers("kafka");
+      const held = claim === null ? null : new Set(heldBy(this.membership.check(claim).stored));
+      const offsets = resolveCommits(view, commits);
+      const entries = offsets.flatMap(([streamId]) => view.streamById(streamId) ?? []);
+      const foreign = entries.find(({ streamId }) => held?.has(streamId) === false);
+      if (foreign !== undefined)
+        throw new PicoError("conflict", `the member does not hold ${unitName(view, foreign)}, so nothing was committed`);
+      this.changeOffsets({ offsets, deletedOffsets: [] }, claim !== null);
+    });
+  }
+
+  /** Call it within `respond`. */
+  changeOffsets({ offsets, deletedOffsets }: OffsetChanges, isByMember = true): void {
+    const { view } = this.deps;
+    const deleted = deletedOffsets.filter((streamId) => this.offsets.stored.has(streamId));
+    if (deleted.length > 0) requireFeature(view, "offsetDeletion");
+    this.offsets.checkCapacity(offsets);
+    this.#logThinnedRewind(offsets);
+    this.#storeOffsets({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }) }, isByMember);
+  }
+
+  /** Below a trim point, a consumer gets an error. Nothing tells it of the gaps that thinning has left. */
+  #logThinnedRewind(offsets: OffsetChanges["offsets"]): void {
+    if (this.#hasLoggedThinnedRewind) return;
+    const { view, log } = this.deps;
+    for (const [streamId, position] of offsets) {
+      if (position >= (this.offsets.byStreamId.get(streamId)?.position ?? 0)) continue;
+      const entry = liveEntry(view, streamId);
+      if (entry === null) continue;
+      const thinnedTo = thinnedToOf(entry) ?? 0;
+      if (position >= thinnedTo) continue;
+      this.#hasLoggedThinnedRewind = true;
+      const fields = { stream: this.log.name, unit: unitName(view, entry), position, thinnedTo };
+      log.warn("a group was moved back to jobs that a queue has thinned, and will skip them; read them from a backup", fields);
+      return;
+    }
+  }
+
+  /** Call it within `respond`. The limits are checked now, because the commit must not fail. */
+  stageOffsets(commit: PendingCommit): void {
+    const restaged = new Set(commit.offsets.map(([streamId]) => streamId));
+    const others = this.pending
+      .all()
+      .flatMap(({ producerId, offsets }) => offsets.filter(([streamId]) => producerId !== commit.producerId || !restaged.has(streamId)));
+    this.offsets.checkCapacity([...others, ...commit.offsets]);
+    const record = { pending: [commit] };
+    this.pending.apply(record);
+    this.write(record);
+  }
+
+  /** Call it within `respond`. */
+  endPending({ producerId, offsets }: PendingCommit, isCommit: boolean): void {
+    this.#storeOffsets({ offsets: isCommit ? offsets : [], endedProducerId: producerId }, true);
+  }
+
+  #storeOffsets(record: Pick<GroupRecord, "offsets" | "deletedOffsets" | "endedProducerId">, isByMember: boolean): void {
+    const { view } = this.deps;
+    const { offsets = [], deletedOffsets = [] } = record;
+    const canStoreTotals = this.trimmed.isInUse || hasFeature(view, "groupTopicTotals");
+    const totals = canStoreTotals ? this.trimmed.totalsAfter(offsets, isByMember) : [];
+    this.offsets.apply(offsets);
+    this.offsets.delete(deletedOffsets);
+    this.pending.apply(record);
+    this.trimmed.apply(totals);
+    this.write(this.former.addChangesTo({ ...record, ...withTotals(totals) }));
+    // Only the offset of a sealed segment decides which units there are.
+    if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
+  }
+
+  assignmentOf({ stored: { memberId, generation, revision, assigned } }: Member): Assignment {
+    const { view } = this.deps;
+    const units = assigned.flatMap((streamId): AssignedUnit[] => {
+      const entry = liveEntry(view, streamId);
+      if (entry === null) return [];
+      const committed = this.offsets.byStreamId.get(streamId)?.position ?? null;
+      const position = committed === null ? null : Math.max(committed, entry.startOffset);
+      const skippedCount = (position ?? 0) - (committed ?? 0) + (isSegment(entry) ? this.trimmed.reportedBy(entry) : 0);
+      return [{ unit: unitName(view, entry), streamId, position, skippedCount }];
+    });
+    units.sort((left, right) => (left.unit < right.unit ? -1 : 1));
+    return { memberId, generation, revision, units };
+  }
+
+  /** Works out the units again from the view and the offsets. Kafka clients cannot read an elastic topic. */
+  refreshUnits(): void {
+    if (this.ended.aborted) return;
+    const { view, watch } = this.deps;
+    const readyIds = (name: string) =>
+      unitsOf(view, name, this.offsets.byStreamId).flatMap(({ entry, blockedBy }) => (blockedBy.length === 0 ? [entry.streamId] : []));
+    const units = new Map(
+      this.membership
+        .subscribedNames()
+        .values()
+        .map((name) => [name, this.membership.isKafka && view.topics.byName(name)?.scaling ? [] : readyIds(name)]),
+    );
+    if (this.trimmed.isInUse) {
+      const heldIds = new Set(this.membership.members.values().flatMap(({ stored }) => heldBy(stored)));
+      for (const [name, streamIds] of units) this.trimmed.chooseReporter(name, streamIds, heldIds);
+    }
+    this.membership.setUnits(units);
+    watch(this, [...units.keys()]);
+    this.reconcile();
+  }
+
+  /** Moves the members on, and writes what has changed. */
+  reconcile(): void {
+    const { clock, view } = this.deps;
+    const nowMs = clock.monotonicMs();
+    const change = reconcileSides(this, view, nowMs);
+    const hasClassicEnded = this.classic.division.isWaiting && this.classic.size === 0 && this.classic.protocolType !== "";
+    if (hasClassicEnded) this.classic = new ClassicMembership({ ...emptyClassicGroup(0), isWaiting: true }, nowMs);
+    if (change !== null) {
+      this.former.follow(namesOfMembers(this), this.deps.metadata.databaseNowMs());
+      this.write(this.former.addChangesTo(change));
+    }
+    this.#noteMixture();
+    this.#waiters.wakeReady();
+    this.#timer?.cancel();
+    const dueAtMs = this.memberCount === 0 ? this.idleAtMs : Math.min(this.membership.dueAtMs, this.classic.dueAtMs);
+    this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
+  }
+
+  #noteMixture(): void {
+    const wasMixed = this.#isMixed;
+    this.#isMixed = isMixed(this);
+    if (!this.#isMixed || wasMixed) return;
+    const message = "a group has members of both Kafka protocols; the newer ones get only the topics that the others do not read";
+    this.deps.log.warn(message, { stream: this.log.name, activeProtocol: this.protocol });
+  }
+
+  #tick(): void {
+    if (this.memberCount === 0 && this.deps.clock.monotonicMs() >= this.idleAtMs) this.end();
+    else this.reconcile();
+  }
+
+  protected writeSnapshot(): void {
+    const pending = this.pending.size === 0 ? {} : { pending: this.pending.all() };
+    const members = { ...recordOfSides(this), ...this.former.snapshot() };
+    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
+  }
+
+  /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */
+  #until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    return this.#waiters.until(() => condition() || this.ended.aborted, timeoutMs, signal);
+  }
+}
+
+/** A record without totals keeps its lower version. */
+function withTotals(topicTotals: readonly StoredTotal[]): GroupRecord {
+  return topicTotals.length === 0 ? {} : { topicTotals };
+}
+
+function zoneOfStream({ view, zoneOf }: CoordinatorDeps, streamId: number): string | null {
+  const entry = view.streamById(streamId);
+  const ownership = entry === null ? null : view.ownerOf(entry);
+  return ownership === null ? null : zoneOf(ownership.owner.name);
+}

@@ -1,0 +1,176 @@
+/** Implements `ClassicGroupService`: runs each request on its group's coordinator, and does the waiting. */
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import type { Random } from "../../../lib/random.ts";
+import { requireFeature } from "../../../metadata/commands/features.ts";
+import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
+import { summarize } from "../catalog/describe.ts";
+import { unknownMember } from "../classic/admission.ts";
+import type { Reply } from "../classic/membership.ts";
+import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "../classic/protocol.ts";
+import type { Coordinator } from "../coordinator/coordinator.ts";
+import { type GroupLookup, newMemberId } from "../coordinator/lookup.ts";
+import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges, OnApplied } from "../core/group-service.ts";
+import { checkCommit, identify } from "../membership/member-epochs.ts";
+import { enableMixedGroups, type ProtocolChangeDeps } from "../membership/protocol-change.ts";
+
+export interface ClassicGroupsDeps extends ProtocolChangeDeps {
+  readonly random: Random;
+}
+
+export class ClassicGroups implements ClassicGroupService {
+  constructor(
+    private readonly deps: ClassicGroupsDeps,
+    private readonly lookup: GroupLookup,
+  ) {}
+
+  async join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult> {
+    const { memberId, profile } = request;
+    if (memberId === null) requireFeature(this.deps.metadata.view, "kafkaGroups");
+    const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
+    if (coordinator.hasMembersBesides("classic")) {
+      await enableMixedGroups(this.deps);
+      if (memberId === null) await coordinator.prepareMixedJoin("classic", profile.instanceId, signal);
+    }
+    this.lookup.checkGuard(coordinator);
+    const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
+    const start = (nowMs: number, reply: Reply<JoinResult>) => {
+      // A former member must learn that it has lost its partitions before it waits.
+      if (memberId !== null && coordinator.isClosedTo("classic")) throw unknownMember(memberId);
+      coordinator.checkProtocol("classic", request.protocolType);
+      coordinator.classic.join(request, newId, nowMs, reply);
+    };
+    return awaitReply(this.lookup, coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply));
+  }
+
+  async sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult> {
+    const coordinator = await this.lookup.ofMember(group, request.memberId);
+    return awaitReply<SyncResult>(this.lookup, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply));
+  }
+
+  async heartbeat(group: string, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
+    return coordinator.respond((nowMs) => coordinator.classic.heartbeat(claim, nowMs), onApplied);
+  }
+
+  async leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]> {
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
+    const leave = (leaver: Leaver, nowMs: number) => {
+      try {
+        if (coordinator.protocolOf(leaver) === "consumer") coordinator.membership.leave(identify(coordinator.membership, leaver), nowMs);
+        else coordinator.classic.leave(leaver, nowMs);
+        return null;
+      } catch (error) {
+        if (isPicoError(error)) return error;
+        throw error;
+      }
+    };
+    return coordinator.change((nowMs) => leavers.map((leaver) => leave(leaver, nowMs)));
+  }
+
+  async commit(group: string, changes: OffsetChanges, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
+    const coordinator = await (claim.generation < 0 ? this.lookup.create(group, changes) : this.lookup.find(group, changes));
+    if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
+    return coordinator.respond((nowMs) => {
+      if (claim.generation < 0) coordinator.checkNoMembers("http");
+      if (coordinator.protocolOf(claim) === "consumer") checkCommit(coordinator.membership, claim, changes.offsets);
+      else coordinator.classic.checkCommit(claim, nowMs);
+      coordinator.changeOffsets(changes);
+    }, onApplied);
+  }
+
+  async offsets(group: string, streamIds: readonly number[] | null, onApplied?: OnApplied): Promise<ReadonlyMap<number, CommittedOffset>> {
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return new Map();
+    return coordinator.respond(() => committedOffsets(coordinator, streamIds), onApplied);
+  }
+
+  async stableOffsets(
+    group: string,
+    streamIds: readonly number[] | null,
+    onApplied?: OnApplied,
+  ): Promise<ReadonlyMap<number, CommittedOffset | null>> {
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return new Map();
+    const wanted = streamIds === null ? null : new Set(streamIds);
+    return coordinator.respond(() => {
+      const found: Map<number, CommittedOffset | null> = committedOffsets(coordinator, streamIds);
+      for (const [streamId] of coordinator.pending.offsets()) if (wanted?.has(streamId) !== false) found.set(streamId, null);
+      return found;
+    }, onApplied);
+  }
+
+  async deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>> {
+    const { view } = this.deps.metadata;
+    const coordinator = await this.lookup.require(group);
+    return coordinator.change(() => {
+      const { members, protocolType } = summarize(coordinator);
+      if (members.length > 0 && protocolType !== "consumer") throw new PicoError("conflict", "the group has members; stop them first");
+      const subscribed = new Set(members.flatMap(({ subscription }) => subscription));
+      const isSubscribed = (streamId: number) => {
+        const entry = liveEntry(view, streamId);
+        return entry !== null && subscribed.has(sourceName(view, entry));
+      };
+      const kept = new Set(streamIds.filter(isSubscribed));
+      // The group must forget these names too. Otherwise it would still count as their reader, and a queue would keep records for it.
+      const entries = streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []);
+      const names = new Set(entries.map((entry) => sourceName(view, entry)));
+      coordinator.former.forget(names);
+      coordinator.changeOffsets({ offsets: [], deletedOffsets: streamIds.filter((streamId) => !kept.has(streamId)) });
+      const side = coordinator.protocol === "classic" ? coordinator.classic : coordinator.membership;
+      side.forgetNames(names);
+      return kept;
+    });
+  }
+
+  async summary(group: string): Promise<GroupSummary | null> {
+    const coordinator = await this.lookup.find(group);
+    return coordinator?.respond(() => summarize(coordinator)) ?? null;
+  }
+}
+
+function committedOffsets({ offsets }: Coordinator, streamIds: readonly number[] | null): Map<number, CommittedOffset> {
+  const found = new Map<number, CommittedOffset>();
+  for (const streamId of streamIds ?? offsets.stored.keys()) {
+    const offset = offsets.stored.get(streamId);
+    if (offset !== undefined) found.set(streamId, offsets.resolve(streamId, offset));
+  }
+  return found;
+}
+
+/**
+ * Starts a request that the membership may answer later, and holds that answer until the state behind it is durable. The guard sees the
+ * group as it is when the answer is made, because a member whose metadata is in the answer may leave before that is sent.
+ */
+async function awaitReply<Result>(
+  lookup: GroupLookup,
+  coordinator: Coordinator,
+  signal: AbortSignal,
+  start: (nowMs: number, reply: Reply<Result>) => void,
+  abandon?: (reply: Reply<Result>) => void,
+): Promise<Result> {
+  const { promise, resolve } = Promise.withResolvers<Result | PicoError | null>();
+  const reply: Reply<Result> = (answer) => {
+    try {
+      if (!(answer instanceof PicoError)) lookup.checkGuard(coordinator);
+      resolve(answer);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      resolve(error);
+    }
+  };
+  await coordinator.change((nowMs) => start(nowMs, reply));
+  const interrupt = () => resolve(null);
+  if (signal.aborted) interrupt();
+  signal.addEventListener("abort", interrupt, { once: true });
+  const outcome = await promise;
+  signal.removeEventListener("abort", interrupt);
+  if (outcome === null) {
+    await coordinator.change(() => abandon?.(reply));
+    throw unavailable("the request was interrupted");
+  }
+  return coordinator.respond(() => {
+    if (outcome instanceof PicoError) throw outcome;
+    return outcome;
+  });
+}
