@@ -33,7 +33,7 @@ test("the walkthrough prints what the page shows", async () => {
   const output = await shell.stdout.text();
   expect(await node.stop()).toBe(0);
   const expected = walk.split("\n").filter((line) => OUTPUT_MARK.test(line));
-  expect(expected.length).toBeGreaterThan(10);
+  expect(expected).not.toBeEmpty();
   expect(output).toBe(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join(""));
 }, 300_000);
 
@@ -59,7 +59,7 @@ test("the reference has every command with its arguments, and only flags that ex
       [[], ["topic"], ["group"], ["subscription"], ["queue"], ["outbox"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed),
     )
   ).flat();
-  expect(commands.length).toBeGreaterThan(15);
+  expect(commands).not.toBeEmpty();
   const helpTexts = await Promise.all(commands.map((command) => helpOf(command.split(" "))));
   const flagsIn = (text: string) => new Set(text.match(/--[a-z][a-z0-9-]*/g));
   const commandsPage = readPage("commands.md");

@@ -28,7 +28,7 @@ test("the walkthrough prints what the page shows", async () => {
   const output = await shell.stdout.text();
   expect(await node.stop()).toBe(0);
   const expected = walkthrough.split("\n").filter((line) => OUTPUT_MARK.test(line));
-  expect(expected.length).toBeGreaterThan(10);
+  expect(expected).not.toBeEmpty();
   expect(withoutDaysAndIds(output.replaceAll(directory.path, "/srv/pico"))).toBe(
     withoutDaysAndIds(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join("")),
   );

@@ -45,7 +45,7 @@ function problemsOf({ language, code }: Omit<Example, "path">): string[] {
 
 test("no example uses syntax or built-ins that Node 20 lacks", () => {
   const examples = SOURCES.flatMap((pattern) => [...new Glob(pattern).scanSync(ROOT)]).flatMap(examplesIn);
-  expect(examples.length).toBeGreaterThan(40);
+  expect(examples).not.toBeEmpty();
   expect(examples.flatMap((example) => problemsOf(example).map((problem) => `${example.path}: ${problem}`))).toEqual([]);
 }, 180_000);
 

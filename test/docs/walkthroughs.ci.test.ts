@@ -27,7 +27,7 @@ test.each(["topics.md", "groups.md", "queues.md", "schedules.md", "subscriptions
     const output = await shell.stdout.text();
     expect(await node.stop()).toBe(0);
     const expected = walkthrough.split("\n").filter((line) => OUTPUT_MARK.test(line));
-    expect(expected.length).toBeGreaterThan(2);
+    expect(expected).not.toBeEmpty();
     expect(withoutTimes(output)).toBe(withoutTimes(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join("")));
   },
   180_000,

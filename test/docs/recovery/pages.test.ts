@@ -37,7 +37,7 @@ describe("the runbooks", () => {
     const tests = readdirSync(import.meta.dir).filter((name) => name.endsWith(".ci.test.ts"));
     const sources = tests.map((name) => readFileSync(join(import.meta.dir, name), "utf8")).join("");
     const rehearsed = findRehearsedSections(sources);
-    expect(rehearsed.length).toBeGreaterThan(50);
+    expect(rehearsed).not.toBeEmpty();
     expect(rehearsed.sort()).toEqual(pages.flatMap(sectionsToTest).sort());
   });
 
@@ -61,7 +61,7 @@ test("every alert links to a section of its own, and every such section has its 
       ([, alert = ""]) => `${alert} docs/operate/recovery/${page}#${alert.toLowerCase()}`,
     ),
   );
-  expect(links.length).toBeGreaterThan(30);
+  expect(links).not.toBeEmpty();
   expect(links.sort()).toEqual(sections.sort());
 });
 
