@@ -161,7 +161,7 @@ class Node implements RunningNode {
       limitedCounts: () => this.#access?.authenticator.accounts.limitedCounts ?? null,
       memoryLimitBytes: settings.memoryLimit?.bytes,
       storeStats: () => this.#backends?.storeStats ?? null,
-      isReady: () => this.#isServing && this.#core?.isReady === true,
+      isReady: () => this.#isReady,
     });
     const { promise, resolve } = Promise.withResolvers<{ readonly error: unknown }>();
     this.stopped = promise;
@@ -297,6 +297,10 @@ class Node implements RunningNode {
     this.#assertNotStopping();
   }
 
+  get #isReady(): boolean {
+    return this.#isServing && this.#core?.isReady === true;
+  }
+
   get #nodeId(): number {
     const { nodeId, isNodeIdAutomatic = false } = this.#settings;
     return isNodeIdAutomatic ? (this.#core?.metadata.registration?.nodeId ?? UNKNOWN_NODE_ID) : nodeId;
@@ -377,6 +381,7 @@ class Node implements RunningNode {
           systemClock,
         ),
       gate: core.gate,
+      isReady: () => this.#isReady,
       startGate: this.#startGate,
       clock: systemClock,
       random: systemRandom,

@@ -73,8 +73,11 @@ test("requests on every listener wait for the start, while the probes and report
   await node.whenWaiting(results.length);
   const reports = ["/health", "/ready", "/metrics", "/admin/activity", "/admin/cluster"].map((path) => node.send("admin", path));
   expect(await Promise.all(reports)).toEqual([200, 503, 200, 200, 200]);
+  const probe = () => Promise.all([node.send("pico", "/_sys/ready"), node.send("durableStreams", "/_sys/ready", { method: "HEAD" })]);
+  expect(await probe()).toEqual([503, 503]);
   node.finish();
   expect(await Promise.all(results)).toEqual([201, 201, 201, 201, 200, 200, 7]);
+  expect(await probe()).toEqual([200, 200]);
 }, 180_000);
 
 test("a request whose client gave up during the start has no effect", async () => {

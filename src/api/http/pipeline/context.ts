@@ -73,6 +73,8 @@ export interface ProtocolContext {
   readonly gate?: OwnershipGate;
   /** @default no request waits for the start */
   readonly startGate?: StartGate | undefined;
+  /** Whether a load balancer should send requests to this node. */
+  readonly isReady: () => boolean;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Pick<Logger, "error">;

@@ -16,6 +16,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { toRejection } from "../../../wire/error-table.ts";
+import { isReadinessProbe } from "../routes/ready.ts";
 import { dropBody, type Exchange, type ExchangeHandler } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
 import { admitRequest, endRequest } from "../server/metering.ts";
@@ -91,7 +92,7 @@ export class Pipeline {
    */
   #waitForStart(exchange: Exchange): Promise<void> | null {
     const { startGate } = this.deps;
-    if (startGate === undefined || startGate.isOpen || exchange.forwarded !== null) return null;
+    if (startGate === undefined || startGate.isOpen || exchange.forwarded !== null || isReadinessProbe(exchange)) return null;
     return this.protocol.waitsForStart?.(exchange) === false ? null : startGate.wait();
   }
 
@@ -150,7 +151,7 @@ export class Pipeline {
   #count(exchange: Exchange, response: Response, startedMs: number): Response {
     if (!exchange.isStreamMetered) endRequest(exchange);
     const { observer, clock } = this.deps;
-    if (observer === undefined) return response;
+    if (observer === undefined || isReadinessProbe(exchange)) return response;
     try {
       observer.onResponse(exchange.operation, response.status, clock.monotonicMs() - startedMs);
       if (exchange.error !== undefined) observer.onError(toRejection(exchange.error).errorCode);

@@ -146,6 +146,8 @@ test("every operation that takes a token lists the 429 of its limits", () => {
   );
   expect(lacking.map(([name]) => name).sort()).toEqual([
     "GET /__ds/jwks.json",
+    "GET /_sys/ready",
+    "GET /pico/_sys/ready",
     "POST /__ds/subscriptions/{id}/ack",
     "POST /__ds/subscriptions/{id}/callback",
     "POST /__ds/subscriptions/{id}/release",
