@@ -41,6 +41,11 @@ export interface Declaration {
   readonly ifNull?: string;
   /** It cannot be changed after the queue is created. */
   readonly isFixed?: true;
+  /**
+   * The command version that introduced an option of a stream or a setting of a queue. A value other than the default is refused while an
+   * older node is live, and keeps such nodes out once it is set. Absent if every node that can join the cluster knows the setting.
+   */
+  readonly since?: number;
   /** One sentence without a full stop, for OpenAPI. */
   readonly description: string;
   /**

@@ -18,7 +18,7 @@ import type { Metadata } from "./metadata.ts";
 export type FeatureSource = Pick<Metadata, "view" | "propose">;
 
 /** The command for each feature, or else for its version. */
-const COMMANDS: Partial<Record<Feature | number, Command>> = {
+const COMMANDS: Partial<Record<string | number, Command>> = {
   queues: { type: "enable_queues" },
   tokenLimits: { type: "enable_token_limits" },
   7: { type: "enable_kafka" },
@@ -56,8 +56,8 @@ export function tryEnableFeature(metadata: FeatureSource, feature: Feature): Pro
 async function propose(metadata: FeatureSource, feature: Feature): Promise<void> {
   const nodeId = olderNodeId(metadata.view, feature);
   if (nodeId !== null) throw olderNodeError(feature, nodeId);
-  const command = COMMANDS[feature] ?? COMMANDS[versionOf(feature)];
-  assert(command !== undefined, `a command enables ${feature}`);
+  const command = (typeof feature === "string" ? COMMANDS[feature] : undefined) ?? COMMANDS[versionOf(feature)];
+  assert(command !== undefined, `a command enables ${labelOf(feature)}`);
   const inFlight = proposals.get(metadata) ?? new Map<Command, Promise<void>>();
   const send = async (): Promise<void> => {
     const outcome = await metadata.propose(command).outcome.finally(() => inFlight.delete(command));

@@ -14,10 +14,10 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { requireClient } from "../ownership/client-gone.ts";
 import { errorOfRoute } from "../ownership/owner-down.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
-import type { PeerChannel } from "../ownership/peer-channel.ts";
+import type { CallOptions, PeerChannel } from "../ownership/peer-channel.ts";
 import type { RequestHolds } from "../ownership/request-holds.ts";
 import { Reroutes } from "../ownership/reroutes.ts";
-import type { Router } from "../ownership/router.ts";
+import type { RouteElsewhere, Router } from "../ownership/router.ts";
 
 /** Only the sender knows whether the client is still there. So a call that has waited longer than this at the owner goes back to it. */
 const OWNER_WAIT_MS_MAX = 100;
@@ -32,7 +32,7 @@ export interface OwnerCallsDeps {
   readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
   readonly router: Pick<Router, "route">;
   readonly holds: Pick<RequestHolds, "begin">;
-  readonly peers: Pick<PeerChannel, "define">;
+  readonly peers: Pick<PeerChannel, "define" | "requireSupport">;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -58,7 +58,7 @@ interface Packed {
 interface PeerRequest extends Packed {
   readonly streamId: number;
   readonly index: number;
-  /** The cluster's time after which a client's call may not begin. Absent if there is no client. An older node neither sends nor reads it. */
+  /** The cluster's time after which a client's call may not begin. Absent if there is no client. */
   readonly beginByMs?: number;
 }
 
@@ -72,16 +72,29 @@ export function defineOwnerCall<Request, Result>(
   deps: OwnerCallsDeps,
   type: string,
   handle: (entry: StreamEntry, request: Request, signal: AbortSignal) => Promise<Result>,
+  options: CallOptions = {},
 ): OwnerCall<Request, Result> {
-  return defineTargetCall(deps, type, async (entry) => entry, handle);
+  return defineTargetCall(deps, type, async (entry) => entry, handle, options);
 }
 
 /** For a call on something that the owner may first have to load, such as the stream's coordinator. It begins after the load. */
 export function defineTargetCall<Target, Request, Result>(
+  deps: OwnerCallsDeps,
+  type: string,
+  targetOf: (entry: StreamEntry) => Promise<Target>,
+  handle: (target: Target, request: Request, signal: AbortSignal) => Promise<Result>,
+  options: CallOptions = {},
+): OwnerCall<Request, Result> {
+  return defineCall(deps, type, targetOf, handle, (owner) => deps.peers.requireSupport(owner, type, options));
+}
+
+/** `checkOwner` throws if the request must not be sent to that node. */
+function defineCall<Target, Request, Result>(
   { clock, metadata, router, peers, stopping }: OwnerCallsDeps,
   type: string,
   targetOf: (entry: StreamEntry) => Promise<Target>,
   handle: (target: Target, request: Request, signal: AbortSignal) => Promise<Result>,
+  checkOwner: (owner: RouteElsewhere, request: Request) => void,
 ): OwnerCall<Request, Result> {
   const { view } = metadata;
 
@@ -138,6 +151,7 @@ export function defineTargetCall<Target, Request, Result>(
         if (done !== null) return done;
       } else {
         if (signal?.aborted === true) throw unavailable("the request was interrupted");
+        checkOwner(route, request);
         const deadline = clientGone === undefined ? {} : { beginByMs: Math.floor(metadata.databaseNowMs()) + transitMsMax };
         const message = { ...pack(request), streamId, index: view.appliedIndex, ...deadline };
         transitMsMax *= 2;
@@ -181,7 +195,17 @@ export function readOnly<Request, Result>(call: OwnerCall<Request, Result>): Own
 export type DefineOwnerMethod<Target> = <Result, Values extends readonly unknown[] = []>(
   method: string,
   handle: (target: Target, values: Values, signal: AbortSignal) => Promise<Result>,
+  options?: CallOptions,
 ) => OwnerCall<Values, Result>;
+
+interface Method<Target> extends CallOptions {
+  readonly handle: (target: Target, values: never, signal: AbortSignal) => Promise<unknown>;
+}
+
+interface MethodRequest {
+  readonly method: string;
+  readonly values: unknown;
+}
 
 /** For several calls that share a message type, and that run on the same target, such as the stream's coordinator. */
 export function defineOwnerMethods<Target>(
@@ -189,15 +213,18 @@ export function defineOwnerMethods<Target>(
   type: string,
   targetOf: (entry: StreamEntry) => Promise<Target>,
 ): DefineOwnerMethod<Target> {
-  const handlers = new Map<string, (target: Target, values: never, signal: AbortSignal) => Promise<unknown>>();
-  const call = defineTargetCall(deps, type, targetOf, async (target, { method, values }: { method: string; values: unknown }, signal) => {
-    const handle = handlers.get(method);
+  const methods = new Map<string, Method<Target>>();
+  const dispatch = async (target: Target, { method, values }: MethodRequest, signal: AbortSignal): Promise<never> => {
+    const handle = methods.get(method)?.handle;
     if (handle === undefined) throw new PicoError("incompatible", `another node called ${type} ${method}; upgrade PicoMQ`, { type });
     // Both casts hold because one definition gives a method its caller and its handler.
     return handle(target, values as never, signal) as Promise<never>;
-  });
-  return (method, handle) => {
-    handlers.set(method, handle);
+  };
+  const call = defineCall(deps, type, targetOf, dispatch, (owner, { method }) =>
+    deps.peers.requireSupport(owner, `${type} ${method}`, methods.get(method) ?? {}),
+  );
+  return (method, handle, options) => {
+    methods.set(method, { ...options, handle });
     return (streamId, values, signal, clientGone) => call(streamId, { method, values }, signal, clientGone);
   };
 }

@@ -2,7 +2,7 @@
  * The one channel for messages between nodes. A service defines each of its message types with a handler, and gets the function that
  * sends such a message. Every node runs the same services, so the receiver has the same handler.
  *
- * A new message type needs a feature (`features.ts`), because an older node does not know it.
+ * A new message type declares `since`, because an older node does not know it.
  */
 
 import { assert } from "../../lib/assert.ts";
@@ -10,7 +10,7 @@ import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { OPEN_BRACE } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { supports } from "../../metadata/commands/features.ts";
+import { olderNodeError } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { decodePeerMessage, encodePeerMessage } from "./peer-format.ts";
 import type { RouteElsewhere, Router } from "./router.ts";
@@ -22,8 +22,7 @@ const REPLY_WAIT_MS = 45_000;
 
 const FORMAT = { encode: encodePeerMessage, decode: decodePeerMessage };
 
-/** Nodes without the feature `peerMessageTypes` use the format only for this type, which they do not name. Other types are bare JSON. */
-const UNNAMED_TYPE = "segments";
+/** A node of 0.7.0 sends this format to a registration that is no longer in its view. */
 const BARE_JSON: typeof FORMAT = {
   encode: (message) => utf8Encoder.encode(JSON.stringify(message)),
   decode: (bytes) => JSON.parse(utf8Decoder.decode(bytes)),
@@ -31,7 +30,7 @@ const BARE_JSON: typeof FORMAT = {
 
 /** A request about no segments, to which a serving node of any version replies without doing anything. An unregistered one rejects it. */
 export function emptyPeerMessage(): Uint8Array {
-  return FORMAT.encode({ type: UNNAMED_TYPE, operation: "peek", request: { parts: [] }, listener: "pico", index: 0 });
+  return FORMAT.encode({ type: "segments", operation: "peek", request: { parts: [] }, listener: "pico", index: 0 });
 }
 
 /** Carries a message to another node's `PeerChannel.serve`, once. */
@@ -48,6 +47,14 @@ export type PeerSender<Request, Reply> = (to: RouteElsewhere, request: Request, 
 
 type Handler<Request, Reply> = (request: Request, signal: AbortSignal) => Promise<Reply>;
 
+export interface CallOptions {
+  /**
+   * The command version that introduced the call. It is not sent to an older node, but fails with `unavailable`. Absent if every node that
+   * can join the cluster knows the call.
+   */
+  readonly since?: number | undefined;
+}
+
 export interface PeerChannelDeps {
   readonly clock: Clock;
   readonly view: Pick<View, "registration">;
@@ -62,20 +69,30 @@ export class PeerChannel {
 
   constructor(private readonly deps: PeerChannelDeps) {}
 
-  define<Request extends object, Reply extends object>(type: string, handler: Handler<Request, Reply>): PeerSender<Request, Reply> {
+  define<Request extends object, Reply extends object>(
+    type: string,
+    handler: Handler<Request, Reply>,
+    options: CallOptions = {},
+  ): PeerSender<Request, Reply> {
     assert(!this.#handlers.has(type), "a message type has one handler");
     this.#handlers.set(type, handler);
     return async (to, request, signal) => {
-      const receiver = this.deps.view.registration(to.node);
-      const format = type === UNNAMED_TYPE || (receiver !== null && supports(receiver, "peerMessageTypes")) ? FORMAT : BARE_JSON;
-      return format.decode<Reply>(await this.#send(to, format.encode({ type, ...request }), signal));
+      this.requireSupport(to, type, options);
+      return FORMAT.decode<Reply>(await this.#send(to, FORMAT.encode({ type, ...request }), signal));
     };
+  }
+
+  /** Throws `unavailable` if the receiver is older than the call. Calls that share a message type are checked one by one with this. */
+  requireSupport({ node }: RouteElsewhere, name: string, { since }: CallOptions): void {
+    if (since === undefined) return;
+    const receiver = this.deps.view.registration(node);
+    if (receiver !== null && receiver.commandVersion < since) throw olderNodeError({ since, label: `the call "${name}"` }, node.nodeId);
   }
 
   /** Handles a message from another node, and returns the reply. */
   async serve(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     const format = bytes[0] === OPEN_BRACE ? BARE_JSON : FORMAT;
-    const { type = UNNAMED_TYPE, ...request } = format.decode<{ readonly type?: string }>(bytes);
+    const { type, ...request } = format.decode<{ readonly type: string }>(bytes);
     const handler = this.#handlers.get(type);
     if (handler === undefined) throw new PicoError("incompatible", `another node sent a message of type ${type}; upgrade PicoMQ`, { type });
     return format.encode(await handler(request as never, signal));

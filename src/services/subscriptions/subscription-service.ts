@@ -148,8 +148,6 @@ export interface SubscriptionService {
   list(root: string, after: string | null, limit: number): Promise<{ readonly ids: readonly string[]; readonly hasMore: boolean }>;
   /** Lists the subscriptions of all roots that `isListed` accepts, in the order of their streams' names, on any node. */
   listAll(after: string | null, limit: number, isListed: (name: SubscriptionName) => boolean): Promise<readonly SubscriptionName[]>;
-  /** Throws `unavailable` while a live node lacks these routes under `/_sys/subscriptions`. */
-  requireSysRoutes(feature: "subscriptionRoutes" | "webhookChange"): void;
   /** The address of this node's Durable Streams listener, or null if it has none. */
   ownUrl(): string | null;
   /** The same on every node. Throws `unavailable` until the cluster secret is loaded. */

@@ -269,10 +269,6 @@ export class Subscriptions implements SubscriptionService {
     return found.slice(0, limit);
   }
 
-  requireSysRoutes(feature: "subscriptionRoutes" | "webhookChange"): void {
-    requireFeature(this.deps.metadata.view, feature);
-  }
-
   ownUrl(): string | null {
     const { view, registration } = this.deps.metadata;
     return registration === null ? null : (view.registration(registration)?.addresses.durableStreams ?? null);

@@ -1,11 +1,10 @@
 import { expect, test } from "bun:test";
-import { versionOf } from "../../../src/metadata/commands/features.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
 import { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const TO = { kind: "elsewhere", address: "http://peer.example", node: { nodeId: 2, nodeEpoch: 1 } } as const;
-const CURRENT = versionOf("peerMessageTypes");
 const { signal } = new AbortController();
 
 const framed = (json: string): string => `\x01${String.fromCharCode(json.length)}${json}`;
@@ -31,23 +30,28 @@ function loopback(commandVersion: number) {
   return { channel, sent, poll, segments };
 }
 
-test.each([
-  ["in one format to a current node", CURRENT, framed('{"type":"poll","n":1}')],
-  ["as an older node expects them", CURRENT - 1, '{"type":"poll","n":1}'],
-])("messages are sent %s, and reach the handler of their type", async (_, commandVersion, pollBytes) => {
-  const { sent, poll, segments } = loopback(commandVersion);
+test("messages reach the handler of their type", async () => {
+  const { sent, poll, segments } = loopback(COMMAND_VERSION - 1);
   expect([await poll(TO, { n: 1 }), await segments(TO, { n: 2 })]).toEqual([{ polled: 1 }, { served: 2 }]);
-  expect(sent).toEqual([pollBytes, framed('{"type":"segments","n":2}')]);
+  expect(sent).toEqual([framed('{"type":"poll","n":1}'), framed('{"type":"segments","n":2}')]);
 });
 
-test.each([
-  ['{"type":"poll","n":1}', '{"polled":1}'],
-  [framed('{"n":2}'), framed('{"served":2}')],
-])("an older node's message %j gets a reply in its own form", async (message, reply) => {
-  expect(textOf(await loopback(CURRENT).channel.serve(Buffer.from(message), signal))).toBe(reply);
+test("a message in bare JSON gets a reply in that form", async () => {
+  expect(textOf(await loopback(COMMAND_VERSION).channel.serve(Buffer.from('{"type":"poll","n":1}'), signal))).toBe('{"polled":1}');
+});
+
+test("a message with `since` is sent only to a node of that version", async () => {
+  const sendNew = (channel: PeerChannel) => channel.define("new", async () => ({ isServed: true }), { since: COMMAND_VERSION })(TO, {});
+  expect(await sendNew(loopback(COMMAND_VERSION).channel)).toEqual({ isServed: true });
+  const older = loopback(COMMAND_VERSION - 1);
+  await expect(sendNew(older.channel)).rejects.toMatchObject({
+    code: "unavailable",
+    message: 'the call "new" cannot be used yet: node 2 runs an older version; upgrade it first',
+  });
+  expect(older.sent).toEqual([]);
 });
 
 test("a message of an unknown type is incompatible", async () => {
-  const reply = loopback(CURRENT).channel.serve(Buffer.from(framed('{"type":"later"}')), signal);
+  const reply = loopback(COMMAND_VERSION).channel.serve(Buffer.from(framed('{"type":"later"}')), signal);
   await expect(reply).rejects.toMatchObject({ code: "incompatible" });
 });

@@ -8,19 +8,18 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { type Feature, olderNodeError, supports } from "../../../metadata/commands/features.ts";
+import { olderNodeError, supports } from "../../../metadata/commands/features.ts";
 import { requireClient } from "../../../services/ownership/client-gone.ts";
 import { errorOfRoute, OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { Hold, RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
+import { featureOfSettings } from "../../../services/streams/setting-gate.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
-import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { HEADER_SETTINGS } from "../../../wire/stream-settings.ts";
-import { readShape } from "../../../wire/topic-headers.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
-import { type Exchange, queryOf, targetOf } from "../server/exchange.ts";
+import { type Exchange, targetOf } from "../server/exchange.ts";
 
 export interface OwnerRoutingDeps {
   readonly router: Router;
@@ -122,7 +121,7 @@ export class OwnerRouting {
         if (exchange.forwarded !== null) {
           throw unavailable("the stream has moved, and this request was already forwarded once");
         }
-        this.#rejectNewerFeatures(exchange, route);
+        this.#rejectNewerSettings(exchange, route);
         return this.#sendTo(route, request);
     }
   }
@@ -153,28 +152,13 @@ export class OwnerRouting {
     return this.#follow(route, { ...request, hold });
   }
 
-  #rejectNewerFeatures(exchange: Exchange, { node, olderVersion }: RouteElsewhere): void {
-    if (olderVersion === undefined) return;
-    const feature = newerFeatureOf(exchange, this.deps.listener);
+  /** An older owner would ignore the header of a setting that it does not know. */
+  #rejectNewerSettings({ method, headers }: Exchange, { node, olderVersion }: RouteElsewhere): void {
+    if (olderVersion === undefined || method !== "PUT") return;
+    const names = this.deps.listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
+    const feature = featureOfSettings(HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]));
     if (feature !== null && !supports({ commandVersion: olderVersion }, feature)) throw olderNodeError(feature, node.nodeId);
   }
-}
-
-/** Returns the feature without which a node would misread the request, because it ignores unknown headers and parameters or lacks the route. */
-function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | null {
-  const { method, rawPath, headers } = exchange;
-  if (reservedSegmentOf(rawPath) === "_streams") return "streamConfig";
-  if (reservedSegmentOf(rawPath) === "_groups") return "groups";
-  if (method === "GET") return ["since", "last"].some((name) => queryOf(exchange).get(name) !== undefined) ? "relativeReads" : null;
-  if (listener === "pico" && (headers[PICO_HEADERS.delayMs] || headers[PICO_HEADERS.messageId])) return "queues";
-  if (method !== "PUT") return null;
-  const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
-  const given = HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]);
-  if (given.some(({ section }) => section === "protection")) return "protection";
-  if (given.some(({ section }) => section === "schemas")) return "schemaRegistry";
-  if (given.some(({ section }) => section !== "retention")) return "streamOptions";
-  if (readShape(headers, names) !== null) return "topics";
-  return given.length > 0 ? "retention" : null;
 }
 
 /** Returns the stream's name if `error` says that another node owns it, and otherwise null. */

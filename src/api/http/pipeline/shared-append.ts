@@ -12,7 +12,6 @@ import type { NewRecords } from "../../../engine/records/packed-records.ts";
 import { InvariantError } from "../../../lib/assert.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody } from "../../../lib/async/work-queue.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { toRejection } from "../../../wire/error-table.ts";
@@ -95,9 +94,7 @@ export class SharedAppend {
     }
     if (route.kind === "here") return null;
     if (route.kind === "unavailable") return DECLINED;
-    // An older node may lack this route.
-    const canOwnerShare = route.olderVersion === undefined || supports({ commandVersion: route.olderVersion }, "sharedAppends");
-    return this.sender.mayBeRedirected && canOwnerShare ? { declined: true, owner: route.address } : LASTING;
+    return this.sender.mayBeRedirected ? { declined: true, owner: route.address } : LASTING;
   }
 
   /** The entry has been counted against its token. The callbacks must not capture the records, which take far more memory than the body. */

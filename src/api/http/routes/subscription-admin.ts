@@ -80,9 +80,7 @@ function underRoot(permission: Permission): Check {
 
 const nameOf = ({ exchange, params }: SubscriptionCall): SubscriptionName => ({ root: rootOf(exchange), id: params.id });
 
-/** An older node would take the path for a reserved stream name. */
 function runner(call: SubscriptionCall): string {
-  call.context.subscriptions.requireSysRoutes("subscriptionRoutes");
   return subscriptionStreamName(nameOf(call));
 }
 
@@ -170,10 +168,7 @@ const change = route({
   path: "/_sys/subscriptions/{id}",
   audit: (call) => subscriptionAct("change_webhook", nameOf(call)),
   permission: underRoot("create"),
-  owner(call) {
-    call.context.subscriptions.requireSysRoutes("webhookChange");
-    return subscriptionStreamName(nameOf(call));
-  },
+  owner: runner,
   summary: "Change the URL of a subscription's webhook",
   description: "The cursors and any lease stay. A wake that has not been delivered goes to the new URL at once.",
   query: QUERY,

@@ -136,8 +136,8 @@ export function reachedAt({ request, headers, authority }: Exchange): string | n
 }
 
 /**
- * Returns the IP address of the client, or null if it has disconnected or an older node has forwarded its request. `X-Forwarded-For`
- * does not count, because any client can send it.
+ * Returns the IP address of the client, or null if it has disconnected. `X-Forwarded-For` does not count,
+ * because any client can send it.
  */
 export function clientAddressOf({ forwarded, server, request }: Exchange): string | null {
   return forwarded === null ? (server?.requestIP(request)?.address ?? null) : forwarded.clientAddress;

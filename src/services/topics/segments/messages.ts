@@ -5,6 +5,7 @@ import type { NewRecords } from "../../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
 import type { PicoError } from "../../../lib/errors.ts";
+import type { CallOptions } from "../../ownership/peer-channel.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import type { AppendResult, PayloadScanPage, PayloadScanRequest, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
 import type { StreamChange } from "../topic-service.ts";
@@ -57,11 +58,22 @@ export interface SegmentRequests {
   /** Finds the durable tail without opening the stream. An older owner ignores `withSizes`. */
   readonly peek: { readonly parts: readonly SegmentPart[]; readonly withSizes?: boolean };
   readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
-  /** For plain streams. Needs an owner with the feature `remoteStreamChange`. */
+  /** For plain streams. */
   readonly change: { readonly parts: readonly SegmentPart[]; readonly change: StreamChange };
 }
 
 export type SegmentOperation = keyof SegmentRequests;
+
+/** A new operation declares its `since` here. */
+export const SEGMENT_CALLS: Readonly<Record<SegmentOperation, CallOptions>> = {
+  append: {},
+  read: {},
+  locate: {},
+  wait: {},
+  peek: {},
+  scanPayloads: {},
+  change: {},
+};
 
 /** Consecutive records of one segment, from the requested offset on. */
 export interface SegmentRun {

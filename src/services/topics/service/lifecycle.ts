@@ -5,7 +5,6 @@ import type { Clock } from "../../../lib/clock.ts";
 import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Command, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Placement, Scaling } from "../../../metadata/commands/topic-commands.ts";
@@ -16,7 +15,7 @@ import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-v
 import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { byName } from "../../../wire/setting.ts";
-import { differingOptions, SCALING_SETTINGS } from "../../../wire/stream-settings.ts";
+import { differingOptions, OPTION_SETTINGS, SCALING_SETTINGS } from "../../../wire/stream-settings.ts";
 import { effectiveSlots } from "../../ownership/balance/balance-node.ts";
 import { servesClientsOf } from "../../ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
@@ -31,6 +30,7 @@ import {
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
 import { describeRetention, matchesType } from "../../streams/service/settings-match.ts";
+import { enableSettings } from "../../streams/setting-gate.ts";
 import { notFound } from "../../streams/stream-service.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-service.ts";
@@ -67,6 +67,7 @@ export class TopicLifecycle {
     const count = "partitions" in shape ? shape.partitions : shape.minSegments;
     const scaling = "partitions" in shape ? null : { ...DEFAULT_POLICY, ...shape };
     if (view.topics.byName(name) === null && view.streamByName(name) === null && (scaling !== null || count > 1)) {
+      if (options !== undefined) await enableSettings(metadata, OPTION_SETTINGS, options, this.deps.clock);
       const fields = { name, contentType, retention, scaling, segments: await this.#place(count) };
       const outcome = await this.#propose(
         options === undefined ? { type: "create_topic", ...fields } : { type: "create_topic_with_options", ...fields, options },
@@ -112,11 +113,10 @@ export class TopicLifecycle {
   }
 
   async setOptions(name: string, { options = {}, retention }: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null> {
-    const { metadata } = this.deps;
-    const values = Object.values(options);
-    // While an older node runs, every option has its default.
-    if (values.length === 0 || (values.every((value) => value === null) && !hasFeature(metadata.view, "streamOptions"))) return null;
+    const { metadata, clock } = this.deps;
+    if (Object.keys(options).length === 0) return null;
     await this.reviewChange(name, { options, retention });
+    await enableSettings(metadata, OPTION_SETTINGS, options, clock);
     const outcome = await this.#propose({ type: "set_options", scopeId: this.#scopeOf(name).scopeId, options, retention }, name);
     if (outcome.applied) return this.#scopeOf(name).settings;
     if (outcome.code === "topic_state") throw elasticNotCompacted();

@@ -6,7 +6,6 @@ import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { olderNodeError, supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
@@ -130,10 +129,6 @@ export class Topics implements TopicService {
   }
 
   async changeStream(streamId: number, change: StreamChange): Promise<void> {
-    const { metadata } = this.#deps;
-    const entry = metadata.view.streamById(streamId);
-    const owner = entry === null ? undefined : metadata.view.ownerOf(entry)?.owner;
-    if (owner !== undefined && !supports(owner, "remoteStreamChange")) throw olderNodeError("remoteStreamChange", owner.name.nodeId);
     const [result] = await this.dispatcher.send(
       "change",
       { parts: [{ streamId }], change },

@@ -117,14 +117,13 @@ test("while ownership is unverified, a duplicate is neither reported nor holds u
   expect(await append(served.url, [entry("/a", bySeq(0)), entry("/a", bySeq(5)), entry("/b")])).toEqual([DECLINED, DECLINED, storedAt(0)]);
 });
 
-test("no entry waits for a route, and an older owner is not named", async () => {
+test("no entry waits for a route", async () => {
   const routes: Record<string, Route | Promise<Route>> = {
     "/a": new Promise(() => {}),
     "/b": { kind: "unavailable", reason: "in recovery", retryAfterSeconds: 1 },
-    "/c": { kind: "elsewhere", address: "http://other.invalid", node: { nodeId: 2, nodeEpoch: 1 }, olderVersion: 12 },
   };
   await using served = await serve({ router: { route: (name) => routes[name] ?? { kind: "here" }, isLost: () => false } });
-  expect(await append(served.url, [entry("/a"), entry("/b"), entry("/c")])).toEqual([DECLINED, DECLINED, LASTING]);
+  expect(await append(served.url, [entry("/a"), entry("/b")])).toEqual([DECLINED, DECLINED]);
 });
 
 test("an owner of 0.7.0 is named, because it has the route", async () => {

@@ -1,0 +1,22 @@
+/** The version gate that follows from the `since` of a setting. An older node would keep such a setting, but not obey it. */
+
+import type { Clock } from "../../lib/clock.ts";
+import type { FeatureDefinition } from "../../metadata/commands/features.ts";
+import { enableFeature, type FeatureSource } from "../../metadata/log/enable-feature.ts";
+import type { Setting } from "../../wire/setting.ts";
+
+/** Returns the feature that a node needs to obey all these settings, or null if every node does. */
+export function featureOfSettings(settings: readonly Setting[]): FeatureDefinition | null {
+  let newest: FeatureDefinition | null = null;
+  for (const { name, since = 0 } of settings) {
+    if (since > (newest?.since ?? 0)) newest = { since, label: `the setting ${name}` };
+  }
+  return newest;
+}
+
+/** Call it before storing `values`, which are given by name. It is `enableFeature` for those that are neither null nor the default. */
+export function enableSettings(metadata: FeatureSource, settings: readonly Setting[], values: object, clock: Clock): Promise<void> | null {
+  const used = settings.filter((setting) => ![undefined, null, setting.default].includes(Reflect.get(values, setting.name)));
+  const feature = featureOfSettings(used);
+  return feature === null ? null : enableFeature(metadata, feature, clock);
+}
