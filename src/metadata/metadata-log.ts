@@ -344,9 +344,16 @@ export class MetadataLog implements Metadata {
   /**
    * Registers this node. `predecessorCounter` is the last observed heartbeat counter of the registration being replaced, or
    * null if a lock shows that its process is dead. `others` follow in the same row, and are rejected if the registration is.
+   * Every release from the floor on must know them. `otherFences` has the victims of the `fence` commands among them.
+   *
    * After a rejected outcome the node is not registered and may try another epoch. Throws the same errors as a proposal.
    */
-  async register(command: CommandOf<"register">, predecessorCounter: number | null, others: readonly Command[] = []): Promise<Outcome> {
+  async register(
+    command: CommandOf<"register">,
+    predecessorCounter: number | null,
+    others: readonly Command[] = [],
+    otherFences: readonly FenceMark[] = [],
+  ): Promise<Outcome> {
     assert(this.#membership === null, "a node registers once");
     const { node, replaces } = command;
     const lastEpoch = this.#state.node(node.nodeId)?.lastEpoch ?? 0;
@@ -356,11 +363,7 @@ export class MetadataLog implements Metadata {
     this.#membership = membership;
     const fences = replaces === null ? [] : [{ victim: { nodeId: node.nodeId, nodeEpoch: replaces }, counter: predecessorCounter }];
     try {
-      for (const other of others) {
-        const unsupported = this.#checkPeerSupport(other);
-        if (unsupported !== null) throw unsupported;
-      }
-      const registered = membership.proposer.propose(command, fences).outcome;
+      const registered = membership.proposer.propose(command, [...fences, ...otherFences]).outcome;
       for (const other of others) membership.proposer.propose(other);
       const outcome = await registered;
       if (outcome.applied) membership.startHeartbeats();

@@ -1,13 +1,14 @@
 /**
  * Registers a node. One command starts the new incarnation and fences the previous one. Registration therefore comes after
  * verifying that the database and the stores belong together, and that the previous process is dead or has stopped sending
- * heartbeats.
+ * heartbeats. The same log row fences the nodes from below the floor, and raises the log to it (`old-nodes.ts`).
  */
 
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
-import { isPicoError, PicoError } from "../../lib/errors.ts";
-import type { Addresses, Outcome } from "../../metadata/commands/command.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import type { Addresses, Command, Outcome } from "../../metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
+import { commandsToReachFloor } from "../../metadata/commands/floor.ts";
 import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
 import { awaitHeartbeatStall, predecessorAliveError, probeAddressOf } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
@@ -18,6 +19,7 @@ import { recreateRegistrations } from "../ops/restore/registrations.ts";
 import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
 import type { NodeContext } from "./components.ts";
 import { skipPossiblyUsedIds } from "./lost-history.ts";
+import type { OldNodeWatch } from "./old-nodes.ts";
 import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
 
 export type RegistrationDeps = Pick<
@@ -40,22 +42,35 @@ export type RegistrationDeps = Pick<
 /**
  * Returns the name of the new registration. `isHistoryLost` means that the operator has accepted the loss of commands. Rejects with
  * `locked` if another process with this node id is alive, `settings` if the epoch is not above the last one, and `incompatible` if
- * this program is too old. An automatic node rejects with `NodeIdTakenError` if another node got its id.
+ * this program or a running node is too old. An automatic node rejects with `NodeIdTakenError` if another node got its id.
  */
-export async function registerNode(deps: RegistrationDeps, addresses: Addresses, isHistoryLost: boolean): Promise<RegistrationName> {
+export async function registerNode(
+  deps: RegistrationDeps,
+  addresses: Addresses,
+  oldNodes: OldNodeWatch,
+  isHistoryLost: boolean,
+): Promise<RegistrationName> {
   const { clock, settings, wal, metadata, incarnationLock, ids } = deps;
   const { nodeId, slots, failoverTimeoutMs, isNodeIdAutomatic = false } = settings;
   const raised = isHistoryLost ? await skipPossiblyUsedIds(deps) : [];
   if (isHistoryLost) await recreateRegistrations(deps, deps, raised);
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const predecessor = metadata.view.currentRegistration(nodeId);
-  const counter = await awaitPredecessor(predecessor, deps, probeAddressOf(addresses));
+  const counter = await awaitPredecessor(predecessor, deps, oldNodes, probeAddressOf(addresses));
+  // An old node may have registered during the checks or that wait.
+  const oldFences = await oldNodes.awaitSilence();
   await tieStoreToDatabase({ store: deps.store, clusterId: settings.clusterId, clusterIdentity: metadata.clusterIdentity });
   await markStore(deps.store, settings.clusterId, metadata.view);
   // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
   await writeNodeMarkers(deps);
   // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.
   const keptSlots = () => (isNodeIdAutomatic ? [] : persistedSlots(metadata.view, nodeId, slots));
+  // A row raises the log even if its commands are rejected, as they are with a --node-epoch that is too low.
+  const isEpochTooLow = settings.nodeEpoch !== null && replaces !== null && settings.nodeEpoch <= replaces;
+  const mayRaiseLog = !isEpochTooLow && settings.isOpenedBackup !== true;
+  const peerFences = mayRaiseLog ? oldFences.filter(({ victim }) => victim.nodeId !== nodeId) : [];
+  const upgrade = peerFences.map(({ victim }): Command => ({ type: "fence", victim }));
+  if (mayRaiseLog) upgrade.push(...commandsToReachFloor(metadata.view));
   const register = (node: RegistrationName) =>
     metadata.register(
       {
@@ -69,7 +84,8 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
         replaces,
       },
       counter,
-      [...keptSlots(), ...raised, ...bootstrapCommands(metadata.view, settings.bootstrapToken ?? null)],
+      [...keptSlots(), ...raised, ...bootstrapCommands(metadata.view, settings.bootstrapToken ?? null), ...upgrade],
+      peerFences,
     );
   warnOfReturningToken(deps);
   let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
@@ -79,10 +95,14 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
     node = { nodeId, nodeEpoch: node.nodeEpoch + 1 };
     outcome = await register(node);
   }
+  // The next attempt watches the nodes again, and finds out which one it was.
+  if (!outcome.applied && outcome.code === "node_alive" && oldFences.length > 0) throw unavailable("a silent node has sent a heartbeat");
   if (!outcome.applied && outcome.code === "node_alive" && predecessor !== null) throw predecessorAliveError(predecessor);
   if (!outcome.applied && outcome.code === "epoch_conflict" && isNodeIdAutomatic) throw new NodeIdTakenError(nodeId);
   if (!outcome.applied && outcome.code === "epoch_conflict" && settings.nodeEpoch === null) throw concurrentRegistration(nodeId);
   if (!outcome.applied) throw registrationRejected(node, outcome.code, outcome.details.lastEpoch);
+  for (const { victim } of peerFences)
+    deps.log.warn("fenced a silent node of an old release", { registration: formatRegistration(victim) });
   await incarnationLock.recordEpoch(node.nodeEpoch);
   const firstStreamId = metadata.view.registration(node)?.streamIdBlocks.at(-1);
   if (firstStreamId !== undefined) ids.add(firstStreamId);
@@ -127,10 +147,13 @@ export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
 export async function awaitPredecessor(
   predecessor: RegistrationEntry | null,
   deps: RegistrationDeps,
+  oldNodes: OldNodeWatch,
   boundAddress: string | null,
 ): Promise<number | null> {
   if (deps.settings.isNodeIdAutomatic === true) assertNodeIdFree(deps.metadata.view, deps.settings.nodeId);
   if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, deps))) return null;
+  const known = oldNodes.fenceOf(predecessor.name);
+  if (known !== undefined) return known.counter;
   const { clock, log, sql, metadata, stopping: signal } = deps;
   log.warn("another process with this node id may be running; waiting for its heartbeats to stop", {
     registration: formatRegistration(predecessor.name),
@@ -143,8 +166,8 @@ export async function awaitPredecessor(
 }
 
 /** A local WAL's lock covers only incarnations that wrote to that directory. Another process with this node id may use another one. */
-async function isProvenDead(name: RegistrationName, { incarnationLock, wal }: RegistrationDeps): Promise<boolean> {
-  if (!incarnationLock.provesDeathOf(name.nodeEpoch)) return false;
+export async function isProvenDead(name: RegistrationName, { incarnationLock, wal, settings }: RegistrationDeps): Promise<boolean> {
+  if (name.nodeId !== settings.nodeId || !incarnationLock.provesDeathOf(name.nodeEpoch)) return false;
   return wal.kind !== "local" || (await wal.registrations()).some((other) => sameRegistration(other, name));
 }
 

@@ -6,11 +6,12 @@ import { acceptMissingObjects } from "../consistency/missing-objects.ts";
 import { describeAccepted, type Obstacle, ORPHANS_ADVICE } from "../consistency/obstacles.ts";
 import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../consistency/wal-holes.ts";
 import { findPossibleClone } from "./moved-database.ts";
+import type { OldNodeWatch } from "./old-nodes.ts";
 import { awaitPredecessor, type RegistrationDeps } from "./registration.ts";
 import { acceptUnsharedStores, findUnsharedStores } from "./shared-store-check.ts";
 
 /** Returns the obstacles that `--accept-missing` has passed. Without that flag, it throws the error of `startRefusal` if there is any. */
-export async function checkStart(deps: RegistrationDeps): Promise<Obstacle[]> {
+export async function checkStart(deps: RegistrationDeps, oldNodes: OldNodeWatch): Promise<Obstacle[]> {
   const { metadata, mirror, sql, settings, log } = deps;
   const { clusterId, nodeId, databaseMovedFrom, acceptsMissing = false } = settings;
   await mirror?.check();
@@ -23,7 +24,7 @@ export async function checkStart(deps: RegistrationDeps): Promise<Obstacle[]> {
       nodeId,
       lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
       // With the flag, the registration waits for the predecessor anyway.
-      assertDead: async (entry) => acceptsMissing || awaitPredecessor(entry, deps, null),
+      assertDead: async (entry) => acceptsMissing || awaitPredecessor(entry, deps, oldNodes, null),
       databaseMovedFrom,
       hasUnmirroredMarkers: mirror !== null && settings.canDatabaseFailOver === true,
     })),

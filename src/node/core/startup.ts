@@ -6,6 +6,7 @@
  * ```
  *
  * - Registering fences the previous incarnation. Only fenced registrations are recovered.
+ * - Registering also raises the log to the floor. No node from below the floor is live when the recovery begins (`old-nodes.ts`).
  * - A loss that the operator accepts is announced to the readers before the recovery discards anything.
  * - The registration is mirrored before anything is acknowledged, so that a restore fences this incarnation too.
  * - Previous incarnations are recovered before the WAL starts: their files may fill the disk, and are deleted once uploaded.
@@ -28,8 +29,9 @@ import { LOSS_WAIT_MS, lossNoticeName, servesAfterLossAtMs } from "../../service
 import { markRun } from "../consistency/copy-marks.ts";
 import type { NodeContext } from "./components.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
+import { fenceLateOldNodes, OldNodeWatch } from "./old-nodes.ts";
 import { PreviousIncarnations } from "./previous-incarnations.ts";
-import { assertPeersFit, registerNode } from "./registration.ts";
+import { assertPeersFit, isProvenDead, registerNode } from "./registration.ts";
 import { checkStart } from "./start-check.ts";
 import { recoverAllFenced } from "./takeover.ts";
 
@@ -94,6 +96,8 @@ export class NodeStartup {
     const self = metadata.registration ?? (await this.#register(addresses));
     this.#waitingFor = "the check that all nodes share the stores";
     await assertPeersFit(this.#deps);
+    this.#waitingFor = "the nodes of old releases to be fenced";
+    await fenceLateOldNodes(this.#deps);
     this.#waitingFor = "the database to record the accepted loss";
     await this.#announceLoss(self);
     if (this.#isHistoryLost) await replaceLostMarkers(this.#deps);
@@ -119,14 +123,18 @@ export class NodeStartup {
   }
 
   async #register(addresses: Addresses): Promise<RegistrationName> {
+    // This comes first, because with --accept-missing the other checks write to the stores.
+    this.#waitingFor = "the check that no node of an old release is running";
+    const oldNodes = new OldNodeWatch(this.#deps, (name) => isProvenDead(name, this.#deps));
+    await oldNodes.awaitSilence();
     this.#waitingFor = "the checks of the database and the stores";
     const { metadata, settings } = this.#deps;
     // A backup that lacks some objects must still serve the others, and opening it has already reported the loss.
-    const accepted = settings.isOpenedBackup === true ? [] : await checkStart(this.#deps);
+    const accepted = settings.isOpenedBackup === true ? [] : await checkStart(this.#deps, oldNodes);
     this.#isHistoryLost = accepted.some(({ kind }) => kind === "lost_commands");
     const isPreviousLive = metadata.view.currentRegistration(settings.nodeId)?.state === "live";
     this.#waitingFor = isPreviousLive ? "the previous run of this node id to be fenced" : "the database to register this node";
-    return registerNode(this.#deps, addresses, this.#isHistoryLost);
+    return registerNode(this.#deps, addresses, oldNodes, this.#isHistoryLost);
   }
 
   /** This comes before anything is discarded, because a later start would find no sign of the loss. */

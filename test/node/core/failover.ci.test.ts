@@ -8,6 +8,7 @@ import { sleep } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeDeps } from "../../../src/node/core/options.ts";
@@ -113,7 +114,10 @@ function rollBack({ statements, database }: MemoryDatabase, index: number, other
   database.run(`DELETE FROM log WHERE log_index > ${index}`);
   database.run(`UPDATE log_head SET head = ${index}`);
   const next = { nodeId: other.nodeId, nodeEpoch: other.nodeEpoch + 1 };
-  const commands = [registerCommand(next, other.nodeEpoch), { type: "end", victim: next, lastNumber: 0, successor: null } as const];
+  const commands = [
+    { ...registerCommand(next, other.nodeEpoch), commandVersion: COMMAND_VERSION },
+    { type: "end", victim: next, lastNumber: 0, successor: null } as const,
+  ];
   for (const [batch, command] of commands.entries()) {
     const fences = batch === 0 ? [{ victim: other, counter: null }] : [];
     const payload = encodeBatch([encodeCommand(command)]);

@@ -69,7 +69,7 @@ const COMMON_KINDS: readonly string[] = [
   "command prepare_objects",
   "command commit",
   "command merge_objects",
-  "command enable_compression",
+  "command enable_version_13",
   "block decompressed",
   "merge of old and new objects",
   "merge into dedicated and shared objects",

@@ -3,6 +3,7 @@
  * It takes no lock, and does not read the segments of a WAL.
  */
 
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { SqlStore } from "../../../io/sql/sql-store.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
@@ -19,6 +20,7 @@ import { canRecoverFrom, findStoreObstacles, type ListedWal, startRefusal } from
 import { REHEARSAL_NOTE } from "../../consistency/copy-warnings.ts";
 import { isMissingObjectsError } from "../../consistency/missing-objects.ts";
 import { describeAccepted } from "../../consistency/obstacles.ts";
+import { OldNodeWatch } from "../../core/old-nodes.ts";
 import { findUnsharedStores } from "../../core/shared-store-check.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";
@@ -72,6 +74,9 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
     if (entry.state === "live") await awaitHeartbeatStall(entry, watch);
   };
 
+  // The operator stops this node's own run before starting it again.
+  const isOwnRun = async (name: RegistrationName) => settings.isNodeIdAutomatic !== true && name.nodeId === settings.nodeId;
+  await new OldNodeWatch({ ...watch, metadata, stopping: watch.signal }, isOwnRun).awaitSilence();
   if (settings.isMirrored) await new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
   const own = { clusterId, nodeId: settings.nodeId, isWalPrivate: settings.wal.kind === "memory" };
   const obstacles = [

@@ -33,6 +33,7 @@ import { NewDatabaseFile } from "./database-file.ts";
 import { describeDueStreams } from "./due-streams.ts";
 import { findTablesInUse, mayBeOriginalRoot } from "./files-root.ts";
 import { markRehearsal, recoverNodes } from "./recover-nodes.ts";
+import { raiseLogToFloor } from "./registrations.ts";
 
 export interface FillOptions {
   /** Goes on without data that is missing, and takes tables that `--files` already has back to the backup. */
@@ -155,7 +156,11 @@ export class EmptySetup implements Destination {
     }
     const { purpose = "backup" } = options;
     const isMarked = purpose === "rehearsal" || (purpose === "backup" && isRehearsal(copy.metadata.view));
-    const amend = isMarked ? () => markRehearsal(copy.metadata) : undefined;
+    const amend = async (): Promise<void> => {
+      // The release that runs the original must still be able to start on its backup.
+      if (purpose !== "backup") await raiseLogToFloor(copy.metadata);
+      if (isMarked) await markRehearsal(copy.metadata);
+    };
     const recovered = await recoverNodes(deps, copy.metadata, image.segments, isGiven && !isInDoubt ? root : null, amend);
     const recoveredItems = Array.from(await listSizes(recovered, ""), ([key, sizeBytes]): Item => ({ store: "objects", key, sizeBytes }));
     await forEachItem(deps, "copying", recoveredItems, async (task) => {

@@ -9,7 +9,6 @@ import { replayInBatches } from "../../../engine/recovery/batch-replay.ts";
 import { Uploader } from "../../../engine/upload/uploader.ts";
 import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { assert } from "../../../lib/assert.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { rehearsalNoticeName } from "../../../metadata/state/restores.ts";
 import { missingClaim } from "../../../services/export/root-guard.ts";
@@ -54,9 +53,8 @@ export async function recoverNodes(
   return store;
 }
 
-/** An `amend` for a copy that claims no root. An older release would ignore the mark, so it is kept from starting on the copy. */
+/** For the `amend` of a copy that claims no root. Its log must have reached the floor, because older releases would ignore the mark. */
 export async function markRehearsal(metadata: MetadataLog): Promise<void> {
   assert(metadata.registration !== null, "the restore is registered");
-  await enableFeature(metadata, "rehearsal");
   await postNoticeAsRestore(metadata, rehearsalNoticeName(metadata.registration));
 }

@@ -12,6 +12,7 @@ import { randomHex } from "../../../lib/random.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
 import { COMMAND_VERSION } from "../../../metadata/commands/features.ts";
+import { commandsToReachFloor } from "../../../metadata/commands/floor.ts";
 import type { CommandOf } from "../../../metadata/commands/outcome.ts";
 import { postNotice } from "../../../metadata/log/notices.ts";
 import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/persisted-slots.ts";
@@ -74,6 +75,7 @@ export async function registerRestore(
   seen: RestoreRegistration,
 ): Promise<RegistrationName> {
   const self = await fenceAll(options, metadata);
+  await raiseLogToFloor(metadata);
   for (const { name, committedNumber } of seen.lost) {
     await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
   }
@@ -109,6 +111,11 @@ export async function fenceAll(
     assertApplied("fence", await metadata.propose({ type: "fence", victim: name }, [{ victim: name, counter: null }]).outcome);
   }
   return self;
+}
+
+/** Call after `fenceAll`. No node has ever run on the restored database, so there are no heartbeats to watch. */
+export async function raiseLogToFloor(metadata: MetadataLog): Promise<void> {
+  for (const command of commandsToReachFloor(metadata.view)) await propose(metadata, command);
 }
 
 /** Returns a command that raises the next ids above all assigned ones, including those assigned by lost commands. */

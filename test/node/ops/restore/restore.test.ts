@@ -6,6 +6,7 @@ import { encodeMarker, markerKey, markerPrefix } from "../../../../src/engine/gc
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../../src/engine/wal/wal-store.ts";
 import { encodeBatch, encodeCommand } from "../../../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { loadState } from "../../../../src/metadata/log/snapshot-loader.ts";
 import { MetadataLog } from "../../../../src/metadata/metadata-log.ts";
 import { decodeLogChunk, encodeLogChunk } from "../../../../src/metadata/mirror/chunk-format.ts";
@@ -219,7 +220,11 @@ test("a restore ends its own registration, fences the others and is mirrored, ev
   const first = await host.start();
   const { nodeEpoch } = first.metadata.registration ?? { nodeEpoch: 0 };
   const other = { nodeId: 2, nodeEpoch: 7 };
-  const register = { ...registerCommand(other), wal: { kind: "object", description: new ObjectWal(host.store, "c").description } } as const;
+  const register = {
+    ...registerCommand(other),
+    commandVersion: COMMAND_VERSION,
+    wal: { kind: "object", description: new ObjectWal(host.store, "c").description },
+  } as const;
   const payload = encodeBatch([encodeCommand(register)]);
   host.database.statements.insertBatch({ rowId: "2".repeat(32), proposer: other, batch: 0, payload, fences: [] });
   await host.clock.advance(2000);

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { encodeBatch, encodeCommand } from "../../../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { encodeLoad } from "../../../../src/metadata/membership/heartbeat-payload.ts";
 import { requestTransfer } from "../../../../src/node/admin/service/operations.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
@@ -129,7 +130,7 @@ test(
     const wal = first.metadata.view.registration(previous)?.wal;
     if (wal === undefined) throw new Error("the others know the second node");
     const { statements } = group.database;
-    const payload = encodeBatch([encodeCommand({ ...registerCommand(next, previous.nodeEpoch), wal })]);
+    const payload = encodeBatch([encodeCommand({ ...registerCommand(next, previous.nodeEpoch), commandVersion: COMMAND_VERSION, wal })]);
     statements.insertBatch({ rowId: "2".repeat(32), proposer: next, batch: 0, payload, fences: [{ victim: previous, counter: null }] });
     let counter = 0;
     const load = encodeLoad({ isServing: false, takesStreams: false, openStreams: 0, backlogBytes: 0, durableNumber: 0 }, null);

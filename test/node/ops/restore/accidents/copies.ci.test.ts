@@ -2,9 +2,10 @@
  * Crosses each location that a copy can inherit from its original with each way to make a copy. The copy is refused, or runs for a day.
  * The original then crashes, and must have lost nothing.
  */
-import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { dirname, join } from "node:path";
+import { MetadataLog } from "../../../../../src/metadata/metadata-log.ts";
 import { s3ConfigFromUri } from "../../../../../src/node/config/s3-uri.ts";
 import { setupIn } from "../../../../../src/node/ops/backup/core/setup.ts";
 import { backUpToDirectory } from "../../../../../src/node/ops/restore/copy-setup.ts";
@@ -262,13 +263,17 @@ describe("a copy that has taken over the files of an original that is gone", () 
 
   test("needs no claim after an upgrade, if an earlier release has run on it", async () => {
     await using world = await World.create();
+    const { register } = MetadataLog.prototype;
+    // It leaves out the command that raises the log.
+    using asOldRelease = spyOn(MetadataLog.prototype, "register").mockImplementation(function (command, counter) {
+      return register.call(this, { ...command, commandVersion: 11 }, counter);
+    });
     const original = await startOriginal(world);
     const copy = new Application(await FORMS["a data directory"](original.cluster, { files: original.cluster.locations.files }));
     await original.cluster.close();
     const old = await copy.cluster.open(1);
-    const register = old.metadata.register.bind(old.metadata);
-    old.metadata.register = (command, ...rest) => register({ ...command, commandVersion: 11 }, ...rest);
     await world.finish(old.start(NO_ADDRESSES).then(() => old.stop()));
+    asOldRelease.mockRestore();
     await copy.cluster.start();
     await copy.append("new");
     await copy.flush("/t");
