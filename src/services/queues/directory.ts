@@ -4,7 +4,6 @@
  */
 
 import { isThinnable } from "../../metadata/apply/thinning.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -61,7 +60,6 @@ export function canThin(view: View, source: StreamEntry): boolean {
 
 /** Returns null if the source can be thinned. */
 export function whyNotThinnable(view: View, source: StreamEntry): string | null {
-  if (!supports(view, "thinning")) return "the source is not thinned until all nodes are upgraded";
   if (source.forkCount > 0) return "the source is not thinned until its forks are deleted";
   if (!isThinnable(source)) return "the source is never thinned, because it is a fork, or is or was compacted";
   // A queue counts its dead letters by their offsets, so a stream that receives any must get no gaps.

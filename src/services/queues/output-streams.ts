@@ -43,7 +43,7 @@ export interface OutputStream {
 
 /**
  * An output expires after this long without use, but not before its job has ended (`service/output-expiry.ts`). A duplicate gets the
- * result of its original, so even the last possible one must have time to ask for it. That never raises the default, which older nodes expect.
+ * result of its original, so even the last possible one must have time to ask for it. That never raises the default.
  */
 export function outputTtlSecondsOf({ outputTtlMs = OUTPUT_TTL_MS_DEFAULT, deduplicationMs }: QueueSettings): number {
   const forDuplicatesMs = Math.min(deduplicationMs + OUTPUT_TTL_MS_MIN, OUTPUT_TTL_MS_DEFAULT);
@@ -113,10 +113,7 @@ export function valuesOfReport(text: string): Pick<Report, "progress" | "result"
   return { progress: elementsOf(members.get("progress") ?? "[]"), result: members.get("result") ?? null };
 }
 
-/**
- * Encodes a report for the call to the coordinator. Keep this layout, since the coordinator may run an older release, which ignores
- * `isStart`.
- */
+/** Encodes a report for the call to the coordinator. Keep this layout, since the coordinator may run the previous release. */
 export function encodeReport({ receipt, seq, isStart, progress, result }: Report): string {
   const head = JSON.stringify({ receipt, seq, isStart }).slice(0, -1);
   return `${head},"progress":[${progress.join(",")}]${result === null ? "" : `,"result":${result}`}}`;

@@ -45,30 +45,26 @@ export interface ChangedQueue extends QueueInfo {
 /** `wire/schemas/queues.ts` explains the fields. */
 export interface QueueCounts {
   readonly ready: number;
-  /** Absent if the coordinator runs an older release. */
-  readonly blocked?: number;
+  readonly blocked: number;
   readonly leased: number;
   readonly delayed: number;
   readonly dead: number;
   readonly oldestAgeMs: number;
   readonly lost: number;
-  /** Both are absent if the coordinator runs an older release. */
-  readonly succeeded?: number;
-  readonly failed?: number;
-  /** Both are absent if the coordinator runs 0.6.0 or older. */
-  readonly deduplicationKeptMs?: number;
-  readonly forgottenIds?: number;
-  /** The use and the size of the budget for sleepers (`messages/capacity.ts`). Only the metrics show them. Both are absent likewise. */
-  readonly sleepers?: number;
-  readonly sleepersMax?: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly deduplicationKeptMs: number;
+  readonly forgottenIds: number;
+  /** The use and the size of the budget for sleepers (`messages/capacity.ts`). Only the metrics show them. */
+  readonly sleepers: number;
+  readonly sleepersMax: number;
   readonly stalled: string | null;
-  /** Absent if the coordinator runs an older release. */
-  readonly held?: Held | null;
+  readonly held: Held | null;
   /** Absent if no group or subscription keeps finished jobs stored. */
   readonly slowestReader?: SlowestReader | undefined;
-  /** Null if no worker has asked for jobs since `coordinatedSinceMs`. Both are absent if the coordinator runs an older release. */
-  readonly lastReceiveAtMs?: number | null;
-  readonly coordinatedSinceMs?: number;
+  /** Null if no worker has asked for jobs since `coordinatedSinceMs`. */
+  readonly lastReceiveAtMs: number | null;
+  readonly coordinatedSinceMs: number;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }
@@ -327,7 +323,7 @@ export interface StepExchange extends StepPage {
   readonly status: "running" | "stale";
   readonly stored: boolean;
   readonly nowMs: number;
-  readonly takesMarks?: true;
+  readonly takesMarks: true;
 }
 
 /** The requests of several jobs. One is null if the protocol has rejected it. */
@@ -347,8 +343,6 @@ export interface JobService {
   find(ref: string): Promise<FoundJob>;
   /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
   change(ref: string, action: "cancel" | "retry"): Promise<JobState>;
-  /** Returns null if a live node would not understand the tag, or if the job's dead letter is not stored yet. */
-  retryTagOf(job: Job): string | null;
   /** Retries the job only if it still has this tag. */
   retryIf(ref: string, tag: string): Promise<JobChange>;
   /** Cancels the job only if it is in this state. */
@@ -404,8 +398,6 @@ export interface QueueService {
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[];
   /** Rejects with `not_found` unless the queue exists and has this source. If it does, only the view is read. */
   requireSource(queue: string, source: string): Promise<void>;
-  /** Returns whether a stamp may have `isSender`. If not, it enables that in the background, since an append never waits for the database. */
-  tryEnableSenderPositions(): boolean;
   /** If the append was a retry, remembers its parts for the call of `locate` that a sender up to 0.6.0 makes next. */
   noteRetriedSend(source: string, stamp: ProducerStamp, parts: readonly StoredPart[]): Promise<void>;
   /** Appends to the queue's source, wherever that is. */

@@ -13,20 +13,27 @@ async function startWaiting(queue, name) {
   await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
 }
 
+async function fetchWithoutTags(url, init) {
+  const response = await fetch(url, init);
+  const { retryTag: _retryTag, ...document } = await response.json();
+  return Response.json(document, { status: response.status });
+}
+
 /** `intercept` gets a function that sends the first request for a retry, and that request's URL. */
-function jobWith(queue, ref, intercept) {
+function jobWith(queue, ref, intercept, request = fetch) {
   const pending = [intercept];
   const send = (url, init) =>
-    url.includes("/retry") && pending.length > 0 ? pending.pop()(() => fetch(url, init), url) : fetch(url, init);
+    url.includes("/retry") && pending.length > 0 ? pending.pop()(() => request(url, init), url) : request(url, init);
   return new PicoClient({ url: queue.node.url, seams: { fetch: send } }).queue("jobs").job(ref);
 }
 
 describe.each([
-  ["when all nodes are current", false],
-  ["while a node of 0.6.0 is live", true],
-])("%s", (_name, hasOlderNode) => {
+  ["with a current server", false],
+  ["with a server of 0.6.0, which gives no tags", true],
+])("%s", (_name, isOlderServer) => {
+  const request = isOlderServer ? fetchWithoutTags : fetch;
+
   async function sendJob(cluster) {
-    if (hasOlderNode) await cluster.start(2, 12);
     const queue = await JobRequests.create(cluster);
     return { queue, ref: await queue.post() };
   }
@@ -38,26 +45,36 @@ describe.each([
     await using cluster = new PayloadCluster();
     const { queue, ref } = await sendJob(cluster);
     await deliver(queue, "first");
-    const job = jobWith(queue, ref, async (send) => {
-      await send();
-      await cluster.clock.advance(5);
-      await deliver(queue, "second");
-      throw new Error("the connection was reset");
-    });
+    const job = jobWith(
+      queue,
+      ref,
+      async (send) => {
+        await send();
+        await cluster.clock.advance(5);
+        await deliver(queue, "second");
+        throw new Error("the connection was reset");
+      },
+      request,
+    );
     expect(await job.retry()).toBe(true);
     expect(await job.describe()).toMatchObject(expected);
   });
 
-  test("a retry whose request is lost is repeated, and has a tag only if all nodes know tags", async () => {
+  test("a retry whose request is lost is repeated, and has a tag only if the server knows tags", async () => {
     await using cluster = new PayloadCluster();
     const { queue, ref } = await sendJob(cluster);
     await startWaiting(queue, "first");
     let hasTag = null;
-    const job = jobWith(queue, ref, async (_send, url) => {
-      hasTag = url.includes("?tag=");
-      throw new Error("the connection was reset");
-    });
-    expect([await job.retry(), hasTag, await queue.fates(ref), await job.retry()]).toEqual([true, !hasOlderNode, ["ready"], false]);
+    const job = jobWith(
+      queue,
+      ref,
+      async (_send, url) => {
+        hasTag = url.includes("?tag=");
+        throw new Error("the connection was reset");
+      },
+      request,
+    );
+    expect([await job.retry(), hasTag, await queue.fates(ref), await job.retry()]).toEqual([true, !isOlderServer, ["ready"], false]);
   });
 });
 

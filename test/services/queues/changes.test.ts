@@ -1,7 +1,5 @@
 /** What a purge or a change of the delay does to the messages that were sent before it. */
 import { expect, test } from "bun:test";
-import { settled } from "../../support/manual-clock.ts";
-import { append, bodies, NodeGroup } from "../ownership/node-group.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests } from "./queue-requests.ts";
 
@@ -46,15 +44,4 @@ test("in a FIFO queue, a new delay applies to the waiting messages that have non
   expect(await queue.receive()).toEqual([]);
   expect(await queue.call("PATCH", "", { delayMs: 0 })).toMatchObject({ ready: 2, delayed: 1 });
   expect(bodiesOf(await queue.receive())).toEqual(["first"]);
-});
-
-test("a change of the delay writes no record that a live older node cannot read", async () => {
-  using nodes = new NodeGroup();
-  const node = await nodes.start(1);
-  await settled(node.queues.create("jobs", { delayMs: 5000 }));
-  await nodes.startWithVersion(2, 9);
-  await settled(node.metadata.catchUp());
-  await append(node, "/jobs", "a");
-  await settled(node.queues.update("jobs", { delayMs: 0 }));
-  expect(new Set((await bodies(node, "queue jobs")).map((body) => JSON.parse(body).version))).toEqual(new Set([1]));
 });

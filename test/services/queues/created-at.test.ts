@@ -3,9 +3,6 @@ import { expect, test } from "bun:test";
 import { toMessageRecord } from "../../../src/client/queue/sending/send-options.ts";
 import { createdAtOf, toDeadLetter } from "../../../src/services/queues/message-format.ts";
 import { digestOf, LATE_MS, MessageIds } from "../../../src/services/queues/state/message-ids.ts";
-import { PayloadCluster } from "../payloads/payload-cluster.ts";
-import { JobRequests } from "./job-requests.ts";
-import { bodiesOf } from "./queue-requests.ts";
 
 const ID = Uint8Array.of(1);
 const POSITION = { segmentId: 0, offset: 0 };
@@ -52,26 +49,8 @@ test.each([
   const reloaded = new MessageIds();
   for (const row of running.takeAdded()) reloaded.put(row);
   running.expireBefore(100 + lateMs - WINDOW_MS);
-  for (const ids of [running, reloaded]) expect(ids.admit(ID, { timestampMs: 100 + lateMs, createdAtMs: 101 }, WINDOW_MS)).toBe(isNew);
+  for (const ids of [running, reloaded])
+    expect(ids.admit(ID, { timestampMs: 100 + lateMs, createdAtMs: 101 }, WINDOW_MS, POSITION)).toBe(isNew);
   running.expireBefore(101 + lateMs + LATE_MS);
   expect(running.timesOf(digestOf(ID))).toBeNull();
-});
-
-test("the time is ignored while a node is live that could not read it in the queue's records", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 11);
-  const queue = await JobRequests.create(cluster);
-  const deliverPair = async (id: string) => {
-    for (const body of ["0", "900000"]) {
-      const headers = [
-        { name: "pico-message-id", value: id },
-        { name: "pico-created-at", value: body },
-      ];
-      await queue.post({ body, headers });
-    }
-    return bodiesOf(await queue.receive());
-  };
-  expect(await deliverPair("a")).toEqual(["0"]);
-  await cluster.start(2);
-  expect(await deliverPair("b")).toEqual(["0", "900000"]);
 });

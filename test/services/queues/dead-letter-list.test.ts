@@ -3,8 +3,8 @@ import { PicoClient } from "../../../src/client/index.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
 
-async function createWithLetters(cluster: PayloadCluster, commandVersion?: number): Promise<JobRequests> {
-  const queue = new JobRequests(cluster, await cluster.start(1, commandVersion));
+async function createWithLetters(cluster: PayloadCluster): Promise<JobRequests> {
+  const queue = new JobRequests(cluster, await cluster.start(1));
   await queue.call("PUT", "");
   await queue.sendAll(["1", "2", "3"]);
   await queue.rejectAll();
@@ -25,10 +25,10 @@ test.each(["deadLetters", "jobs"])("a loop over %s that retries each letter ends
   expect(seen).toEqual(refs);
 });
 
-test("the cursor keeps the form of 0.6.0 while a node of that release may have to read it", async () => {
+test("a cursor in the form of 0.6.0, which has no end, is accepted", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await createWithLetters(cluster, 12);
+  const queue = await createWithLetters(cluster);
   const { next } = await queue.call("GET", "/dead?limit=1");
-  expect(next).toMatch(/^\d+-\d+$/);
-  expect(await queue.call("GET", `/dead?cursor=${next}`)).toMatchObject({ messages: [{ body: "2" }, { body: "3" }] });
+  const [streamId, offset] = next.split("-");
+  expect(await queue.call("GET", `/dead?cursor=${streamId}-${offset}`)).toMatchObject({ messages: [{ body: "2" }, { body: "3" }] });
 });

@@ -15,9 +15,10 @@ const LATER = { delayMs: HOUR_MS };
 /** Starts the node, which kills it first if it runs. */
 async function start(cluster: PayloadCluster, nodeId = 1) {
   const node = await cluster.start(nodeId);
-  const network = { losesNext: null as RegExp | null, meanwhile: async (): Promise<unknown> => null, locates: 0 };
+  const network = { losesNext: null as RegExp | null, meanwhile: async (): Promise<unknown> => null, locates: 0, isServerOld: false };
   const send = async (url: string, init: RequestInit) => {
-    const response = await fetch(url, init);
+    // Without the name of the queue, a node does not remember where a send was stored, like one of 0.6.0.
+    const response = await fetch(network.isServerOld ? url.replace(/(?<=[?&])queue=jobs&?/, "") : url, init);
     if (url.endsWith("/locate")) network.locates += 1;
     if (init.method !== "POST" || !network.losesNext?.test(url)) return response;
     network.losesNext = null;
@@ -149,10 +150,10 @@ test("a job's own attempts survive a restart before its first delivery, and do n
   expect(await client.queue("failed").describe()).toMatchObject({ delayed: 1, dead: 0 });
 });
 
-test.each([[{}], [{ "pico-partitions": "5" }]])("beside an older node, a retried send finds its references, with %j", async (headers) => {
+test.each([[{}], [{ "pico-partitions": "5" }]])("with a server of 0.6.0, a retried send finds its references, with %j", async (headers) => {
   await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
   const { queue, http, network } = await start(cluster);
+  network.isServerOld = true;
   await http.node.create("/jobs", headers);
   await queue.create();
   network.meanwhile = () => cluster.clock.advance(5).then(() => http.send("0"));
@@ -166,10 +167,10 @@ test.each([[{}], [{ "pico-partitions": "5" }]])("beside an older node, a retried
   expect(network.locates).toBeLessThan(3);
 });
 
-test("beside an older node, a job that is trimmed before its sender learns its reference says so, and its id gets its result", async () => {
+test("with a server of 0.6.0, a job that is trimmed before its sender learns its reference says so, and its id gets its result", async () => {
   await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
   const { queue, client, network } = await create(cluster);
+  network.isServerOld = true;
   const send = () => queue.send("a", { id: "a", output: true });
   network.losesNext = /\/jobs\?/;
   network.meanwhile = async () => {

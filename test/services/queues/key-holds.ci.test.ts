@@ -80,16 +80,6 @@ test("an SQS delete with an old receipt holds the key until the worker that has 
   expect(await queue.refsReceived()).toEqual([next]);
 });
 
-test("while a node of 0.6.0 is live, the key is held in memory only", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
-  const { queue, running } = await withRunningJob(cluster, { ordered: true });
-  const next = await queue.post(KEYED);
-  await queue.cancel(running.ref);
-  expect(await queue.refsReceived()).toEqual([]);
-  expect(await (await queue.restart()).refsReceived()).toEqual([next]);
-});
-
 test("a worker frees the key when its cancelled handler ends", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { ordered: true });

@@ -3,7 +3,6 @@ import { describe, expect, test } from "bun:test";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
 import { DISPLACED_SENDER_MS, DISPLACED_SENDERS_MAX } from "../../../src/domain/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { supports } from "../../../src/metadata/commands/features.ts";
 import { streamsOf } from "../../../src/services/cluster/units.ts";
 import { parseRef } from "../../../src/wire/jobs.ts";
 import { noted } from "../../support/noted-log.ts";
@@ -304,25 +303,6 @@ test("if only one of two segments has stored its part before they merge, the ret
   const sent = await fixture.send();
   expect(sent).toEqual(await fixture.finish());
   expect([segmentsOf(sent), fixture.locateCount]).toEqual([[1, 2, 4], 0]);
-});
-
-test("no position is stored while an older node is live, and a send does not wait for the database to change that", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
-  const fixture = await Fixture.open(cluster, STREAM);
-  const hasPosition = async (id: string): Promise<boolean> => {
-    expect((await fixture.append("/jobs?queue=jobs", id, 1)).status).toBe(200);
-    return (await fixture.append("/jobs?queue=jobs", id, 1)).headers.has("pico-start-seq");
-  };
-  expect(await hasPosition("queue-sender-1")).toBe(false);
-
-  await cluster.start(2);
-  cluster.isDatabaseDown = true;
-  expect(await hasPosition("queue-sender-2")).toBe(false);
-
-  cluster.isDatabaseDown = false;
-  while (!supports(fixture.node.core.metadata.view, "senderPositions")) await cluster.clock.advance(100);
-  expect(await hasPosition("queue-sender-3")).toBe(true);
 });
 
 test.each([

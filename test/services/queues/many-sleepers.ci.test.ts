@@ -7,7 +7,6 @@ import { EntryTable, SLEEPERS_PER_RECORD_MAX } from "../../../src/services/queue
 import { Entry } from "../../../src/services/queues/state/entry.ts";
 import { toEntryRows } from "../../../src/services/queues/state/entry-rows.ts";
 import type { QueueRecord } from "../../../src/services/queues/state/record.ts";
-import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { collectedLog } from "../../support/node-logs.ts";
 import { create } from "../ownership/node-group.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -32,7 +31,7 @@ async function storeSleepers(cluster: PayloadCluster): Promise<JobRequests> {
   const dueAtMs = sentAtMs + HOUR_MS;
   const traits = { wait: { type: "wait", name: "go", untilMs: dueAtMs } };
   const first = Object.assign(new Entry(streamId, 0, dueAtMs, 0), { leaseId: 1, sentAtMs, dueAtMs, traits });
-  const entries = toEntryRows([first], true).map((row) => ({ ...row, count: COUNT }));
+  const entries = toEntryRows([first]).map((row) => ({ ...row, count: COUNT }));
   await appendRecord(queue, { cursors: [{ streamId, kind: "source", position: COUNT }], entries });
   return queue;
 }
@@ -95,7 +94,6 @@ test("after a loss of data, the sleepers are woken in several records, and a mar
   const records = await writtenRecords(queue);
   expect(records.map(entryCountOf)).toEqual([SLEEPERS_PER_RECORD_MAX, 1000]);
   expect(records.map(({ config }) => config && "isWakingAll" in config)).toEqual([true, false]);
-  expect(records.map(versionOfRecord)).toEqual([5, 4]);
 });
 
 test("a load that finds the marker wakes the remaining sleepers", async () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { DUPLICATE_LINKS_MAX, DuplicateLinks } from "../../../src/services/queues/state/duplicate-links.ts";
 import { ORIGINALS_MAX } from "../../../src/services/queues/state/originals.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 
@@ -11,23 +11,19 @@ const at = (offset) => ({ segmentId: 2, offset, timestampMs: 1000 + offset });
 function withDuplicates(count) {
   const state = new QueueState(lookupsOfSegment());
   state.apply({ config: { settings: {} } });
-  state.ids.admit(ID, { timestampMs: at(0).timestampMs, createdAtMs: null }, 1000);
+  state.ids.admit(ID, { timestampMs: at(0).timestampMs, createdAtMs: null }, 1000, at(0));
   state.originals.noteOriginal(ID, at(0));
   for (let offset = 1; offset <= count; offset++) state.originals.noteDuplicate(ID, at(offset));
   return state;
 }
 
-test("originals are stored only once every node can read them", () => {
+test("originals are stored once", () => {
   const state = withDuplicates(1);
-  expect([state.takeChange(), ...state.snapshot()].filter((record) => "originals" in record)).toEqual([]);
-  state.canStoreVersion2 = true;
-  const change = state.takeChange();
-  expect([change.originals.length, versionOfRecord(change), state.takeChange()]).toEqual([2, 2, null]);
+  expect([state.takeChange().originals.length, state.takeChange()]).toEqual([2, null]);
 });
 
 test("a snapshot keeps the original of a duplicate after its id has expired", () => {
   const [state, loaded] = [withDuplicates(1), new QueueState(lookupsOfSegment())];
-  state.canStoreVersion2 = true;
   state.ids.expireBefore(5000);
   const records = [...state.snapshot()];
   for (const record of records) loaded.apply(record);
@@ -42,7 +38,6 @@ test("the oldest duplicates are forgotten at the limit", () => {
 test("the stored link of a duplicate is pinned, shares no output, and leaves the snapshot once its original has ended", () => {
   const state = new QueueState(lookupsOfSegment());
   state.apply({ config: { settings: {} } });
-  state.canStoreVersion2 = true;
   state.duplicateLinks.add(at(1), at(0));
   const { originals } = state.takeChange();
   const stored = { originals: [["--2-1-1001", 2, 0, 1000]] };

@@ -201,13 +201,13 @@ test("a delete does not wait, and logs the group", async () => {
 });
 
 describe("in a cluster", () => {
-  test.each(["is unreachable", "runs 0.6.0"])("only purged jobs are trimmed while a group's node %s", async (problem) => {
+  test("only purged jobs are trimmed while a group's node is unreachable", async () => {
     await using cluster = new PayloadCluster();
     const warnings = watchWarnings(cluster, "failed to ask");
-    const other = await cluster.start(2, problem === "runs 0.6.0" ? 12 : undefined);
+    const other = await cluster.start(2);
     const queue = await QueueRequests.create(cluster);
     await commit(other.core, 4);
-    if (problem === "is unreachable") cluster.unreachable.add(2);
+    cluster.unreachable.add(2);
     await finish(queue, 2);
     expect(trimPoints(queue)).toEqual([0]);
     await queue.call("POST", "/purge", {});

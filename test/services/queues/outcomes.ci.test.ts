@@ -226,29 +226,3 @@ describe("the id of a dead job is free again", () => {
     expect(await queue.refsReceived()).toEqual([again]);
   });
 });
-
-test("while an older node is live, nothing is remembered or dropped as unique, and what it would ignore gets 503", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 10);
-  let queue = await JobRequests.create(cluster);
-  const refs = [await queue.post({ unique: "a", id: "a" }), await queue.post({ unique: "a" })];
-  const [first, second] = receiptsOf(await queue.receive());
-  const older = /^503 .*node 2 runs an older version/;
-  expect(await queue.errorOf("POST", "/settle", { ack: [first], snooze: [{ receipt: second, delayMs: 1 }] })).toMatch(older);
-  expect(await queue.errorOf("POST", "/receive", { snooze: [{ receipt: second, delayMs: 1 }] })).toMatch(older);
-  expect(await queue.errorOf("PATCH", "", { historyMax: 5 })).toMatch(older);
-  expect(await queue.errorOf("GET", "/messages?state=done")).toMatch(older);
-  await queue.settle({ ack: [first] });
-  const { slices } = await queue.node.core.streams.read({ name: "queue jobs", from: "start", recordsMax: 0, bytesMax: 1 << 20 });
-  const records = slices.flatMap(({ batch, from, to }) => Array.from(batch.records(from).take(to - from)));
-  expect(Math.max(...records.map(({ body }) => JSON.parse(Buffer.from(body).toString()).version))).toBe(1);
-
-  await cluster.start(2);
-  queue = await queue.restart();
-  // Its lease was stored without its origin.
-  await queue.settle({ ack: [second] });
-  refs.push(await queue.post({ id: "a" }), await queue.post());
-  await queue.ackAll();
-  expect(await queue.fates(...refs)).toEqual(["done", "done", "duplicate", "succeeded"]);
-  expect(await queue.job(refs[2])).not.toHaveProperty("duplicateOf");
-});

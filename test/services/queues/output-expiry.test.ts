@@ -1,4 +1,4 @@
-/** What the model of queues leaves out about the expiry of outputs: several nodes, older nodes, and streams that only look like an output. */
+/** What the model of queues leaves out about the expiry of outputs: several nodes, and streams that only look like an output. */
 import { expect, test } from "bun:test";
 import { isOutputOfQueue } from "../../../src/services/queues/service/output-expiry.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -100,7 +100,7 @@ test.each(["a plain send", "another parent's child"])(
   },
 );
 
-test("only a stream with an output's name and TTL needs consent, and none does while an older node is live", async () => {
+test("only a stream with an output's name and TTL needs consent", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const { view } = queue.node.core.metadata;
@@ -114,11 +114,4 @@ test("only a stream with an output's name and TTL needs consent, and none does w
   expect(await needsConsent(`/jobs${prefix}-0-2-5`, { "pico-ttl": "60" })).toBe(false);
   expect(await needsConsent(`/other${prefix}-0-1-5`, TTL)).toBe(false);
   expect(await needsConsent(`/jobs${prefixOfSource}-0-1-5`, TTL)).toBe(false);
-
-  await using mixed = new PayloadCluster();
-  const older = await mixed.start(2, 11);
-  const mixedQueue = await JobRequests.create(mixed);
-  const stream = await mixedQueue.openOutput(await mixedQueue.post({ output: true }));
-  await mixed.clock.advance(1000);
-  expect(isOutputOfQueue(older.core.metadata.view, older.core.metadata.view.streamByName(stream))).toBe(false);
 });

@@ -54,10 +54,3 @@ test("a create that names the default agrees with a queue that has it, and with 
   expect(await queue.errorOf("PUT", "", { outputTtlMs: DAY_MS })).toContain(`outputTtlMs ${2 * DAY_MS}`);
   expect(await queue.call("PUT", "?update=true", { outputTtlMs: DAY_MS })).toMatchObject({ outputTtlMs: DAY_MS });
 });
-
-test("another TTL is refused while a node is live that would expire the output of an unfinished job", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
-  const queue = await JobRequests.create(cluster, { outputTtlMs: DAY_MS });
-  expect(await queue.errorOf("PATCH", "", { outputTtlMs: 10 * MINUTE_MS })).toContain("the setting outputTtlMs");
-});

@@ -422,15 +422,6 @@ describe("a cluster", () => {
     expect(await cluster.during(queue.dead())).toMatchObject([{ body: "x", segment: 1, error: "failed" }]);
   });
 
-  test("refuses queues and their headers until every node has been upgraded", async () => {
-    await using cluster = new PayloadCluster();
-    await cluster.start(2, 7);
-    const queue = new QueueRequests(cluster, await cluster.start(1));
-    expect(await queue.errorOf("PUT", "")).toStartWith("503 queues cannot be used yet: node 2 runs an older version");
-    await queue.node.create("/jobs");
-    await expect(queue.send("a", { "pico-delay-ms": "5" })).rejects.toThrow("cannot be used yet");
-  });
-
   test("keeps a queue and a group working through their snapshots while the database is down", async () => {
     await using cluster = new PayloadCluster();
     const queue = await QueueRequests.create(cluster);

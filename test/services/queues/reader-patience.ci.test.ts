@@ -2,7 +2,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
-import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { entryOf } from "../ownership/node-group.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -83,13 +82,13 @@ describe("the wait is bounded", () => {
     expect(trimPoints(queue)).toEqual([2]);
   });
 
-  test.each(["is unreachable", "runs 0.6.0"])("and shown, if the node of an unrelated group %s", async (problem) => {
+  test("and shown, if the node of an unrelated group is unreachable", async () => {
     await using cluster = new PayloadCluster();
-    const other = await cluster.start(2, problem === "runs 0.6.0" ? 12 : undefined);
+    const other = await cluster.start(2);
     const queue = await QueueRequests.create(cluster);
     await other.create("/other");
     await commit(other.core, 0, "/other", "unrelated");
-    if (problem === "is unreachable") cluster.unreachable.add(2);
+    cluster.unreachable.add(2);
     await finish(queue, 5);
     await cluster.clock.advance(STORE_MS + IDLE_MS);
     using loads = spyOn(Coordinator, "load");
@@ -203,19 +202,15 @@ test.each(["not JSON", '{"version":2}'])("a stored hold that is %s is ignored, a
   expect(await queue.describe()).toMatchObject({ slowestReader: { name: "audit", messages: 5 } });
 });
 
-test.each([
-  [12, []],
-  [13, [5]],
-])("beside a node of command version %d, purge points are in records of the versions %j", async (commandVersion, versions) => {
+test("a purge stores how far it reached, and the queue trims that far although a group is behind", async () => {
   await using cluster = new PayloadCluster();
-  await cluster.start(2, commandVersion);
   const queue = await QueueRequests.create(cluster);
   await commit(queue.node.core, 0);
   await finish(queue, 2);
   using writes = spyOn(StateLog.prototype, "write");
   await queue.call("POST", "/purge", {});
   const records = writes.mock.calls.map(([record]) => record).filter(({ config }) => config?.purgePoints !== undefined);
-  expect(records.map(versionOfRecord)).toEqual(versions);
+  expect(records).toHaveLength(1);
   await cluster.clock.advance(TRIM_MS);
   expect(trimPoints(queue)).toEqual([2]);
 });

@@ -6,7 +6,7 @@ import { endEntry, endUnread } from "../../../src/services/queues/endings/ending
 import { applySettlement } from "../../../src/services/queues/endings/settlement.ts";
 import { Entry } from "../../../src/services/queues/state/entry.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../src/services/queues/state/record-format.ts";
 import { REDRIVEN_CHILDREN_MAX } from "../../../src/services/queues/state/redriven-children.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
@@ -16,14 +16,14 @@ const SEGMENT = 2;
 const NAME = Uint8Array.of(1);
 
 const { encode, decode } = QUEUE_RECORD;
+const textOf = (record) => Buffer.from(encodeStateRecord(QUEUE_RECORD_VERSION, encode(record))).toString();
+const inVersion5 = (golden: string) => golden.replace(/"version":\d/, '"version":5');
 
 /** Takes records in their stored form. */
 function load(records) {
   const state = new QueueState(lookupsOfSegment(SEGMENT));
   for (const record of records) state.apply(decode(JSON.parse(JSON.stringify(record))));
   state.finishLoad(0);
-  state.canStoreVersion2 = true;
-  state.canStoreVersion3 = true;
   return state;
 }
 
@@ -49,7 +49,7 @@ const GOLDEN =
 const SCHEDULE = { schedules: [{ put: { name: "nightly" } }] };
 const ORIGINAL = { segmentId: SEGMENT, offset: 10, timestampMs: 800 };
 
-test("version 3 is written as its golden text", () => {
+test("the members of version 3 are written as in its golden text", () => {
   const state = load([configOf(1000), SCHEDULE]);
   const tick = { hasOutput: true, schedule: "nightly", sentTo: { segmentId: 1, offset: 40 } };
   for (const entry of [lease(state, 3, 800), lease(state, 4, 800), lease(state, 5, 700, tick)]) endEntry(state, entry, "succeeded", 2000);
@@ -63,7 +63,7 @@ test("version 3 is written as its golden text", () => {
   state.history.add({ origin, outcome: "duplicate", endedAtMs: 2000, attempts: 0, duplicateOf: ORIGINAL, owesEvent: false });
   endUnread(state, { streamId: STREAM, from: 20, to: 24 }, "purged", 1900, 600);
   const record = state.takeChange(2001);
-  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString()).toBe(GOLDEN);
+  expect(textOf(record)).toBe(inVersion5(GOLDEN));
 });
 
 test("the golden text of version 3 is read, and a snapshot keeps all of it", () => {
@@ -81,13 +81,13 @@ test("the golden text of version 3 is read, and a snapshot keeps all of it", () 
   }
 });
 
-test("an id with a creation time is written as the golden text of version 4, and a snapshot keeps it", () => {
+test("an id with a creation time is written as in the golden text of version 4, and a snapshot keeps it", () => {
   const golden = '{"version":4,"ids":[["S/USLzRFVMU73i67",800,2,10,500]]}';
   const times = { timestampMs: 800, createdAtMs: 500 };
   const state = load([configOf(1000)]);
   state.ids.admit(NAME, times, 1000, ORIGINAL);
   const record = state.takeChange(2001);
-  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString()).toBe(golden);
+  expect(textOf(record)).toBe(inVersion5(golden));
   const { ids } = load(
     load([configOf(1000), JSON.parse(golden)])
       .snapshot(() => 2001)
@@ -123,44 +123,38 @@ test.each([
 });
 
 test("a hold and its release are written as the golden text of version 5, and a snapshot keeps the hold", () => {
-  const textOf = (record) => Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString();
-  const state = Object.assign(load([configOf(0)]), { canStoreVersion5: true });
+  const state = load([configOf(0)]);
   const entry = new Entry(STREAM, 3, 900, 44);
   state.entries.add(entry, "waiting", 1000);
   state.entries.lease(entry, 5, 1000, 30_000);
   endEntry(state, entry, "cancelled", 2000);
   expect(textOf(state.takeChange(2000))).toBe('{"version":5,"settled":[[7,3,1]],"atMs":2000,"keyHolds":[[7,3,5,[44,0,31000]]]}');
-  const loaded = Object.assign(load(state.snapshot(() => 2000).map(encode)), { canStoreVersion5: true });
+  const loaded = load(state.snapshot(() => 2000).map(encode));
   loaded.entries.shiftTimers(-500);
   expect([loaded.entries.holds.has(44), loaded.entries.nextDueAtMs]).toEqual([true, 30_500]);
   loaded.entries.releaseKey(entry);
   expect(textOf(loaded.takeChange(2001))).toBe('{"version":5,"atMs":2001,"keyHolds":[[7,3,5,null]]}');
 });
 
-test.each([
-  [true, 5, '[["declined",null,[[7,3]],"charge"]]'],
-  [false, 3, '[["declined",null,[[7,3]]]]'],
-])("a failed step is written only if every node can read it: %p", (canStoreVersion5, version, golden) => {
-  const state = Object.assign(load([configOf(0)]), { canStoreVersion5 });
+test("a failed step is written as its golden text, and a snapshot keeps it", () => {
+  const state = load([configOf(0)]);
   const entry = new Entry(STREAM, 3, 900, 0);
   state.entries.add(entry, "waiting", 1000);
   state.entries.lease(entry, 5, 1000, 30_000);
   const retry = [{ receipt: "1-7-3-5", delayMs: 0, error: "declined", failedStep: "charge" }];
   applySettlement(state, { queueId: 1, isDeleted: () => false }, { retry }, 2000, () => 0);
   const record = state.takeChange(2000);
-  expect([versionOfRecord(record), JSON.stringify(encode(record).details)]).toEqual([version, golden]);
+  expect(JSON.stringify(encode(record).details)).toBe('[["declined",null,[[7,3]],"charge"]]');
   const loaded = load(state.snapshot(() => 2000).map(encode));
   expect(loaded.details.of(loaded.entries.find(STREAM, 3))).toEqual(state.details.of(entry));
 });
 
-test("losses are written as the golden text of version 5 once every node can read it, and a snapshot keeps the latest", () => {
+test("losses are written as the golden text of version 5, and a snapshot keeps the latest", () => {
   const state = load([configOf(1)]);
   endUnread(state, { streamId: STREAM, from: 0, to: 20 }, "lost", 1800);
   endUnread(state, { streamId: STREAM, from: 20, to: 24 }, "lost", 1900);
-  expect(Math.max(...[state.takeChange(2000), ...state.snapshot(() => 2000)].map(versionOfRecord))).toBe(3);
-  state.canStoreVersion5 = true;
   const record = state.takeChange(2000);
-  expect([versionOfRecord(record), JSON.stringify(encode(record))]).toEqual([5, '{"losses":[[1,2,20,4,0,1900]]}']);
+  expect(textOf(record)).toBe('{"version":5,"totals":{"dead":0,"lost":24,"lastBatch":0},"losses":[[1,2,20,4,0,1900]]}');
   const { losses } = load(state.snapshot(() => 2000).map(encode));
   expect([19, 20, 23, 24].map((offset) => losses.has({ ...ORIGINAL, offset }))).toEqual([false, true, true, false]);
 });
@@ -170,17 +164,10 @@ test("redriven children are written as the golden text of version 5, and a snaps
   const childAt = (offset: number) => ({ segmentId: 2, offset, timestampMs: 900 });
   state.redrivenChildren.add(childAt(0), "a-0-7-800");
   const record = state.takeChange(2000);
-  expect([versionOfRecord(record), JSON.stringify(encode(record))]).toEqual([5, '{"redrivenChildren":[[2,0,900,"a-0-7-800"]]}']);
+  expect(textOf(record)).toBe('{"version":5,"redrivenChildren":[[2,0,900,"a-0-7-800"]]}');
   for (let offset = 1; offset <= REDRIVEN_CHILDREN_MAX; offset++) state.redrivenChildren.add(childAt(offset), "a-0-8-800");
   const { redrivenChildren } = load(state.snapshot(() => 2000).map(encode));
   expect([0, REDRIVEN_CHILDREN_MAX].map((offset) => redrivenChildren.parentOf(childAt(offset)))).toEqual([undefined, "a-0-8-800"]);
-});
-
-test("each new member alone makes a record version 3", () => {
-  const { version: _version, settled, ...members } = JSON.parse(GOLDEN);
-  const records = [configOf(5), ...Object.entries(members).map(([name, value]) => ({ [name]: value }))];
-  expect(records.map(decode).map(versionOfRecord)).toEqual(records.map(() => 3));
-  expect([configOf(1000), { settled }].map(decode).map(versionOfRecord)).toEqual([1, 1]);
 });
 
 test("ends keep their order and come once if changes interrupt a snapshot, or a crash cuts it short", () => {

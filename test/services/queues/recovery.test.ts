@@ -100,7 +100,7 @@ test("dead letters are stored in the order in which they died, whichever is read
   expect(letters.messages.map(({ record }) => record.offset)).toEqual([0, 99]);
 });
 
-test("the stored form of version 1 is read, and written again the same", () => {
+test("the stored form of version 1 is read, and a snapshot keeps its rows", () => {
   const entries = [
     [7, 0, 2, 1, 1, 5, 9000, 1000, 900, 0, null],
     [7, 2, 1, 2, 3, 4, 0, 1000, 900, 0, "failed"],
@@ -113,7 +113,12 @@ test("the stored form of version 1 is read, and written again the same", () => {
   for (const record of JSON.parse(JSON.stringify([...snapshot, ...settledLater]))) state.apply(QUEUE_RECORD.decode(record));
   state.finishLoad(2000);
   expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
-  expect<unknown>(Array.from(state.snapshot(), QUEUE_RECORD.encode)).toEqual(snapshot);
+  expect<unknown>(
+    Array.from(
+      state.snapshot(() => 2000),
+      QUEUE_RECORD.encode,
+    ),
+  ).toEqual(snapshot.with(1, { atMs: 2000, entries }));
 });
 
 test("after a restore, the cancel of a lost job does not skip the job that reuses its offset", async () => {

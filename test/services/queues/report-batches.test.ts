@@ -43,12 +43,9 @@ test("each report has its own status, and a repeat stores nothing", async () => 
   expect(await queue.errorOf("POST", "/reports", { requests: Array(101).fill(other) })).toStartWith("400");
 });
 
-test.each([
-  ["in one call", undefined, 1],
-  ["one by one while an older node is live", 12, 0],
-])("another node passes reports on %s, with their values as written", async (_name, version, batchCount) => {
+test("another node passes reports on in one call, with their values as written", async () => {
   await using cluster = new PayloadCluster();
-  const other = await cluster.start(2, version);
+  const other = await cluster.start(2);
   const [queue, job] = await leasedJobs(cluster, 1);
   using writeBatch = spyOn(Outputs.prototype, "writeBatch");
   const value = '{"record":{"headers":9007199254740993}}';
@@ -56,7 +53,7 @@ test.each([
   const response = await fetch(`${other.url}/_sys/queues/jobs/reports`, { method: "POST", body });
   expect(statusesOf(await response.json())).toEqual(["finished"]);
   expect(await (await queue.fetch("GET", `/messages/${job.ref}/output`)).text()).toContain(value);
-  expect(writeBatch).toHaveBeenCalledTimes(batchCount);
+  expect(writeBatch).toHaveBeenCalledTimes(1);
 });
 
 test("a report that is not durable gets alone, and does not hold up the others", async () => {

@@ -178,7 +178,6 @@ describe("a unique name", () => {
   test("drops a Kafka record only for a job that still waits, because its transaction may have been committed after that job started", () => {
     const state = new QueueState(lookupsOfSegment());
     state.apply({ config: { settings: { deduplicationMs: 0 } } });
-    state.canStoreVersion3 = true;
     const name = Buffer.from("sync");
     const recordAt = (offset, more) => ({ offset, timestampMs: 1000, headers: [{ name: "pico-unique", value: name }], ...more });
     const isDropped = (record) => dropIfDuplicate(state, { streamId: 1, isCompacted: false }, record, 9000);

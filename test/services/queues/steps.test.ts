@@ -1,7 +1,6 @@
-/** What the model of queues leaves out about steps: their stored form, limits, upgrades, several nodes and deep backlogs. */
+/** What the model of queues leaves out about steps: their stored form, limits, several nodes and deep backlogs. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { fromStepRecord, isSameValue, stepStreamName, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
 import { QUEUE_LOOKAHEAD } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -43,10 +42,6 @@ describe("the stored form", () => {
 
   test("of a stream's name is pinned", () => {
     expect(stepStreamName(36 ** 8, { segmentId: 2, offset: 17, timestampMs: 5 })).toBe("steps 100000000-2-17-5");
-  });
-
-  test.each(["firstOrigin", "wait", "isWoken"])("of an entry with the trait %s needs version 4", (trait) => {
-    expect(versionOfRecord(QUEUE_RECORD.decode({ entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { [trait]: true }]] }))).toBe(4);
   });
 });
 
@@ -92,15 +87,6 @@ test("workers get the marks of records back, alone and in a batch, and the list 
   expect((await exchange(queue, message, 0)).steps).toEqual(withTimes(marked));
   expect((await batch(0)).steps).toEqual(withTimes(marked));
   expect((await queue.call("GET", `/messages/${ref}/steps`)).steps).toEqual(withTimes([CHARGE, WAIT]));
-});
-
-test("marks are announced only while no node of 0.6.0 is live", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
-  const { queue, message } = await leasedJob(cluster);
-  expect(await exchange(queue, message, 0)).not.toHaveProperty("takesMarks");
-  await cluster.start(2);
-  expect((await exchange(queue, message, 0, CHARGE)).takesMarks).toBe(true);
 });
 
 test("a job shows its newest open wait, rather than a later sleep or a wait that started after its signal", async () => {
@@ -162,18 +148,6 @@ test("a wait that would outlast the retention makes a dead letter that names it,
   expect((await queue.dead())[0].error).toMatch(/would outlast the retention.*redrive.*the job reached its wait "approval"$/);
   await queue.call("POST", "/redrive");
   expect((await exchange(queue, await queue.receiveOne(), 0)).steps).toMatchObject([CHARGE, WAIT]);
-});
-
-test("steps wait until no older node is live", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 11);
-  const { queue, message } = await leasedJob(cluster);
-  const older = "503 the steps and signals of jobs cannot be used yet: node 2 runs an older version";
-  expect(await queue.errorOf("POST", `/messages/${message.ref}/steps`, { receipt: message.receipt, from: 0 })).toStartWith(older);
-  expect(await queue.errorOf("POST", `/messages/${message.ref}/signals`, { name: "a" })).toStartWith(older);
-  expect([await namesOf(queue, message.ref), streamCount(queue)]).toEqual([[], 0]);
-  await cluster.start(2);
-  expect((await exchange(queue, message, 0, CHARGE)).stored).toBe(true);
 });
 
 test("a start, the upkeep and the list of sleeping jobs open none of their streams", async () => {

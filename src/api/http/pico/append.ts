@@ -39,7 +39,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   checkFields(picoAppendHeaders, headers);
   rejectUnsupportedHeaders(headers);
   rejectRetentionHeaders(headers);
-  const request = readAppendRequest(headers, name, readStamp(context, exchange));
+  const request = readAppendRequest(headers, name, readStamp(exchange));
   const attempt = (next: UndecodedAppend) => {
     const records = packPicoBody(context, exchange, body);
     return records instanceof Promise

@@ -5,7 +5,6 @@ import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
 import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../wire/jobs.ts";
 import { parsePartitionCount } from "../../../wire/topic-headers.ts";
-import type { ProtocolContext } from "../pipeline/context.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
 import { readProducer, readU64 } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
@@ -24,11 +23,11 @@ export function checkQueueSource({ queues }: PicoContext, exchange: Exchange, na
 }
 
 /** Reads the producer headers. The stamp is marked as a sender's if the append names a queue and has one of the shared ids. */
-export function readStamp({ queues }: ProtocolContext, { headers, rawQuery }: Exchange): ProducerStamp | null {
+export function readStamp({ headers, rawQuery }: Exchange): ProducerStamp | null {
   const stamp = readProducer(headers, PICO_HEADERS, U64_MAX);
   if (stamp === null || rawQuery === "") return stamp;
   const { producerId, producerEpoch, seq } = stamp;
-  const isSender = NAMES_QUEUE.test(rawQuery) && SHARED_PRODUCER_ID.test(producerId) && queues.tryEnableSenderPositions();
+  const isSender = NAMES_QUEUE.test(rawQuery) && SHARED_PRODUCER_ID.test(producerId);
   return isSender ? { producerId, producerEpoch, seq, isSender } : stamp;
 }
 

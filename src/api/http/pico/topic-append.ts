@@ -25,7 +25,7 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
   const { headers } = exchange;
   const body = await bodies.read(exchange);
   checkHeaders(headers, topic);
-  const producer = readStamp(protocol.context, exchange);
+  const producer = readStamp(exchange);
   const { expectedPartitions, retryAgeMs } = readExpectation(exchange);
   const close = isFlagSet(headers[PICO_HEADERS.closed]);
   const records = await decodePicoBody(protocol.context, exchange, body);

@@ -23,7 +23,8 @@ const BASELINE_SHOWN_MS = 120_000;
 const NEVER_MS = Number.MIN_SAFE_INTEGER;
 const COUNTS = ["ready", "leased", "delayed", "dead"] as const;
 
-export interface QueueSample extends Omit<QueueCounts, "nodeId"> {
+export interface QueueSample
+  extends Omit<QueueCounts, "nodeId" | "blocked" | "deduplicationKeptMs" | "lastReceiveAtMs" | "coordinatedSinceMs"> {
   readonly queue: string;
 }
 

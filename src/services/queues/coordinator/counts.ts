@@ -7,7 +7,7 @@ import type { Intake } from "../messages/intake.ts";
 import type { QueueDescription, QueueInfo } from "../queue-service.ts";
 import { findBusiestKey, findHeld } from "./diagnosis.ts";
 
-type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId">;
+type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId" | "lastReceiveAtMs" | "coordinatedSinceMs">;
 
 /** The records that the queue has not taken count as ready. */
 export async function countMessages(context: QueueContext, intake: Intake, deadLetters: DeadLetters): Promise<Counts> {

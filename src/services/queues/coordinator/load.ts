@@ -20,7 +20,6 @@ import { wakeAll } from "../steps/waits.ts";
 import { forgetPurgePoints } from "../trimming/purge-points.ts";
 import { openQueueLog } from "./queue-log.ts";
 import { QueueTime } from "./queue-time.ts";
-import { RecordVersions } from "./record-versions.ts";
 import { type RestoreRepairDeps, repairAfterRestore } from "./restore-repair.ts";
 import { streamLookupsOf } from "./stream-lookups.ts";
 
@@ -44,7 +43,6 @@ export interface LoadedQueue {
   readonly state: QueueState;
   readonly ledger: LetterLedger;
   readonly time: QueueTime;
-  readonly versions: RecordVersions;
 }
 
 /** Resolves once the state is durable, with any repair that a restore has called for. */
@@ -54,7 +52,6 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   const log = await openQueueLog(deps, streamName, (record) => state.apply(record));
   if (!state.hasConfig) throw settingsLost(streamName);
   log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
-  const versions = new RecordVersions(metadata, clock, state);
   const time = new QueueTime(metadata, clock, state);
   const loadedAtMs = time.nowMs();
   for (const _ of state.addLoadedEntries(loadedAtMs)) await new Promise<void>((resolve) => clock.soon(resolve));
@@ -71,7 +68,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   };
   if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
   // The steps may be newer than the state, and hold the queue's first call.
-  const mayHaveMissedCalls = isRestoreOrAcceptedLoss(historyBreak) && state.canStoreVersion5 && !state.config.hasCalls;
+  const mayHaveMissedCalls = isRestoreOrAcceptedLoss(historyBreak) && !state.config.hasCalls;
   if (mayHaveMissedCalls && metadata.view.listStreams(stepStreamPrefix(log.streamId), null, 1).length > 0) {
     state.configure({ ...state.config, hasCalls: true });
   }
@@ -80,7 +77,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
     for (const _ of wakeAll(state, time.nowMs())) await store();
   }
   await store();
-  return { log, state, ledger, time, versions };
+  return { log, state, ledger, time };
 }
 
 /**

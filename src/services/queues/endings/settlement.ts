@@ -72,18 +72,16 @@ export function applySettlement(
       !acceptsOldReceipts,
     );
   }
-  // An older node could not read the name in the queue's record, and would take a dead letter's header for one of the job's own.
-  const storable = (failedStep?: string | null): string | undefined => (state.canStoreVersion5 ? failedStep?.toWellFormed() : undefined);
   for (const { receipt, delayMs, error, failedStep } of retry) {
     plan(receipt, isLeased, (entry) => {
       const waitMs = delayMs ?? backoffMs(state.config.settings, entry.attempts, fraction());
-      fail(state, entry, error || "the worker gave no error", nowMs, waitMs, storable(failedStep));
+      fail(state, entry, error || "the worker gave no error", nowMs, waitMs, failedStep?.toWellFormed());
     });
   }
   for (const { receipt, error, failedStep } of reject) {
     plan(receipt, isLeased, (entry) => {
       state.countAttempt("failed");
-      kill(state, entry, error || "the worker rejected it", nowMs, storable(failedStep));
+      kill(state, entry, error || "the worker rejected it", nowMs, failedStep?.toWellFormed());
     });
   }
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));

@@ -1,6 +1,6 @@
 /**
  * Filters a list of jobs or dead letters. The node that has the request fetches ordinary pages and tests their jobs, so the coordinator
- * does nothing new, and may run an older release.
+ * spends no time on filters.
  *
  * As in a search, a request does a short part of the work, and all state is in its cursor. So it stops when the client stops asking.
  */

@@ -3,7 +3,6 @@
  * has settled is gone, and one that is redriven must leave it.
  */
 import { unavailable } from "../../../lib/errors.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { DEAD_LETTER_QUEUE_LABEL, defaultSource, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { letterSendersOf, queuesOf } from "../directory.ts";
@@ -28,7 +27,7 @@ export interface DeadLetterQueue {
 /** Returns the queue that a redrive policy names, or else one that trims the dead letters. */
 export async function findDeadLetterQueue({ state, view }: QueueContext, queues: OtherQueues): Promise<DeadLetterQueue | null> {
   const { source, deadLetters, labels, trim } = state.config.settings;
-  const readers = hasFeature(view, "deadLetterQueues") ? queuesOf(view, deadLetters) : [];
+  const readers = queuesOf(view, deadLetters);
   const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
   if (named !== undefined) return { id: named.streamId, allowsMoves: true };
   const allowsMoves = trim && queuesOf(view, source).length <= 1;
@@ -81,8 +80,7 @@ export async function withdrawMessages(
   offsets: readonly number[],
 ): Promise<void> {
   const isUnread = (offset: number) => offset >= (state.cursors.get(streamId)?.position ?? 0);
-  const canMark = () =>
-    state.canStoreVersion2 && state.cursors.has(streamId) && (state.marks.of(streamId)?.size ?? 0) + offsets.length <= MARKS_MAX;
+  const canMark = () => state.cursors.has(streamId) && (state.marks.of(streamId)?.size ?? 0) + offsets.length <= MARKS_MAX;
   const hasReadEnough = () => !offsets.some(isUnread) || (state.entries.size >= QUEUE_LOOKAHEAD && canMark());
   if (!hasReadEnough()) await intake.fill(hasReadEnough);
   if (offsets.some(isUnread) && !canMark()) {
@@ -95,7 +93,7 @@ export async function withdrawMessages(
   for (const offset of unsettled) {
     const entry = state.entries.find(streamId, offset);
     if (entry?.state !== "leased") jobs.push(jobAtPosition(state, { streamId, offset }));
-    else if (state.canStoreVersion5) state.entries.changeTraits(entry, { isWithdrawn: true });
+    else state.entries.changeTraits(entry, { isWithdrawn: true });
   }
   endJobs(state, jobs, "withdrawn", nowMs());
 }

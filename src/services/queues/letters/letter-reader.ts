@@ -6,7 +6,6 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
@@ -141,7 +140,7 @@ export class LetterReader {
    * letter would never end, if the jobs die again.
    */
   async #listPage(cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    const { cluster, ledger, view } = this.context;
+    const { cluster, ledger } = this.context;
     const { firstId, firstOffset, firstEnd } = parseListCursor(cursor);
     const holder = await this.findDeadLetterQueue();
     const messages: DeadLetter[] = [];
@@ -152,7 +151,7 @@ export class LetterReader {
       let from = streamId < firstId ? tail : Math.max(ledger.firstOffset(streamId), streamId === firstId ? firstOffset : 0);
       while (from < tail) {
         if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX) {
-          return { messages, next: hasFeature(view, "letterListEnds") ? `${streamId}-${from}-${tail}` : `${streamId}-${from}` };
+          return { messages, next: `${streamId}-${from}-${tail}` };
         }
         const page = await this.#read(holder, streamId, from, Math.min(tail, from + limit - messages.length));
         for (const record of page.listed) {
@@ -230,7 +229,7 @@ export class LetterReader {
   }
 }
 
-/** A cursor is `STREAM-OFFSET-END`. A node of 0.6.0 writes and reads only the first two parts. */
+/** A cursor is `STREAM-OFFSET-END`. A client may still have one from 0.6.0, which has only the first two parts. */
 function parseListCursor(cursor: string | null): { readonly firstId: number; readonly firstOffset: number; readonly firstEnd: number } {
   const parts = /^(?<position>\d+-\d+)-(?<end>\d{1,15})$/.exec(cursor ?? "")?.groups;
   const [firstId, firstOffset] = parsePageCursor(parts?.position ?? cursor);

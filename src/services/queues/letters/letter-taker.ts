@@ -256,8 +256,7 @@ export class LetterTaker {
     const statuses = await queues.statuses(holder.id, [streamId, offsets]);
     const withdrawn = offsets.filter((_, index) => {
       const status = statuses?.result[index];
-      // A node of 0.6.0 would take a leased letter from its worker.
-      return status === "waiting" || (status === "leased" && this.context.state.canStoreVersion5);
+      return status === "waiting" || status === "leased";
     });
     if (withdrawn.length > 0) await queues.discard(holder.id, [streamId, withdrawn]);
   }

@@ -63,7 +63,7 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   let storedBatch = 0;
   for (const entry of streams) {
     try {
-      // The epoch is null if the stream is gone, or its owner's version cannot report it. Every batch then counts as stored.
+      // The epoch is null if the stream is gone. Every batch then counts as stored.
       storedBatch = Math.max(
         storedBatch,
         (await deps.cluster.epochOf(entry, deadLetterProducerId(log.streamId))) ?? Number.POSITIVE_INFINITY,

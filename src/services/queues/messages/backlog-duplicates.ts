@@ -205,8 +205,7 @@ export class BacklogDuplicates {
     const { state, cluster, records } = this.context;
     const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;
     if (tail instanceof PicoError) throw tail;
-    // Marks need version 2 of the queue's records, so nothing can be dropped early until all nodes can read that.
-    if (!state.canStoreVersion2 || tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
+    if (tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
     const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
     // The search for an id ends with its window, plus a fixed allowance for duplicates that an outbox appends late. A name has no window.
     const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateAllowanceMsOf(times)), 0);
@@ -233,7 +232,7 @@ export class BacklogDuplicates {
     );
     return {
       origin,
-      times: timesOf(this.context.state, record),
+      times: timesOf(record),
       hasOutput: wantsOutput(record),
       id: id === null ? null : digestOf(id),
       name: name === null ? null : digestOf(name),

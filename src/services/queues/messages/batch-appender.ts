@@ -19,6 +19,7 @@ import type { QueueContext } from "./context.ts";
 /** A batch's number, and the number of partitions over which it is spread. A repeat needs both, so they are stored with the batch. */
 export interface BatchStamp {
   readonly epoch: number;
+  /** Absent in a batch that was stored before version 3 of the record. */
   readonly partitionCount?: number | undefined;
 }
 
@@ -81,10 +82,10 @@ export abstract class BatchAppender<Batch extends BatchStamp> {
   }
 
   /** Numbers a new batch for the stream or topic `target`. The number is at least the time, so that it is not used again after a restore. */
-  protected newStamp(lastEpoch: number, target: string): BatchStamp {
-    const { state, cluster, nowMs } = this.context;
+  protected newStamp(lastEpoch: number, target: string): BatchStamp & { readonly partitionCount: number } {
+    const { cluster, nowMs } = this.context;
     const epoch = Math.max(lastEpoch + 1, nowMs());
-    return state.canStoreVersion3 ? { epoch, partitionCount: cluster.partitionCountOf(target) } : { epoch };
+    return { epoch, partitionCount: cluster.partitionCountOf(target) };
   }
 
   async #appendAll(): Promise<void> {

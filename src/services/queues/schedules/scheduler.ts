@@ -10,10 +10,7 @@ import { RECORD_HEADERS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
-import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
-import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import type { Payer } from "../../auth/account.ts";
 import { streamsOf } from "../../cluster/units.ts";
@@ -33,7 +30,6 @@ const RESERVED_HEADERS: readonly string[] = [...Object.values(TICK_HEADERS), ...
 export class Scheduler {
   constructor(
     private readonly context: QueueContext,
-    private readonly metadata: Metadata,
     private readonly limits: ScheduleLimits,
   ) {
     context.runMark.addReason(() => context.state.schedules.byName.size > 0);
@@ -41,12 +37,9 @@ export class Scheduler {
 
   /** `payers` are the accounts of the caller's token. */
   async put(input: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
-    const { clock, view, store } = this.context;
     this.#checkMessage(input.record);
-    await enableFeature(this.metadata, "queueSchedules", clock);
-    if (payers.length > 0 && hasFeature(view, "thirdQueueRecord")) await enableFeature(this.metadata, "thirdQueueRecord", clock);
     const result = await this.limits.inTurn(payers, () => this.#set(input, payers));
-    await store();
+    await this.context.store();
     return result;
   }
 
@@ -59,7 +52,7 @@ export class Scheduler {
   }
 
   #change(definition: Definition, cost: ScheduleCost | undefined): Schedule & { readonly isNew: boolean } {
-    const { state, view, nowMs } = this.context;
+    const { state, nowMs } = this.context;
     const { byName } = state.schedules;
     const { name, timing } = definition;
     this.#checkCapacity(definition);
@@ -67,8 +60,7 @@ export class Scheduler {
     const lastAtMs = before?.lastAtMs ?? null;
     const keepsTime = before !== undefined && Bun.deepEquals(before.timing, timing);
     const nextAtMs = keepsTime ? before.nextAtMs : tickAfter(timing, Math.max(nowMs(), lastAtMs ?? 0));
-    const canStoreCost = cost !== undefined && supports(view, "thirdQueueRecord");
-    const put: StoredSchedule = { ...definition, nextAtMs, lastAtMs, ...(canStoreCost && { cost }) };
+    const put: StoredSchedule = { ...definition, nextAtMs, lastAtMs, ...(cost !== undefined && { cost }) };
     if (!Bun.deepEquals(before, put)) state.schedules.change({ put });
     return { ...toSchedule(put), lastRun: state.schedules.lastRuns.get(name), isNew: before === undefined };
   }

@@ -20,7 +20,6 @@ export class TickAppender extends BatchAppender<TickBatch> {
 
   constructor(
     context: QueueContext,
-    private readonly enableVersions: () => Promise<void> | null,
     private readonly limits: ScheduleLimits,
     private readonly log: Logger,
   ) {
@@ -40,8 +39,6 @@ export class TickAppender extends BatchAppender<TickBatch> {
 
   protected async nextBatch(): Promise<TickBatch> {
     const { state, nowMs } = this.context;
-    // The number of partitions needs version 3 of the queue's record, and the queue may have had no request that enables it.
-    await this.enableVersions();
     if (state.schedules.batch.ticks.length === 0) this.#beginBatch(nowMs());
     return state.schedules.batch;
   }
@@ -57,7 +54,7 @@ export class TickAppender extends BatchAppender<TickBatch> {
       return { name, atMs: lastAtMs };
     });
     const { epoch, partitionCount } = this.newStamp(schedules.batch.epoch, config.settings.source);
-    schedules.change({ batch: { epoch, ticks, ...(partitionCount !== undefined && { partitionCount }) } });
+    schedules.change({ batch: { epoch, ticks, partitionCount } });
   }
 
   #logSkip(schedule: string, firstMissedAtMs: number, latestAtMs: number): void {

@@ -8,7 +8,6 @@
  * A redriven child counts as ended only once its parent has ended too (`children/parent-finder.ts`).
  */
 import { isPicoError } from "../../../lib/errors.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -30,12 +29,12 @@ interface Output {
   readonly origin: JobOrigin;
 }
 
-/** Whether the stream is a job's output whose queue must be asked before it expires. False while any node is too old to know that call. */
+/** Whether the stream is a job's output whose queue must be asked before it expires. */
 export function isOutputOfQueue(view: View, { name, settings }: StreamEntry): boolean {
   const output = (settings.ttlSeconds ?? 0) >= OUTPUT_TTL_MS_MIN / 1000 ? parseOutputName(name) : null;
   const queue = output === null ? null : liveEntry(view, output.queueId);
   if (output === null || queue === null || !queue.name.startsWith(queueStreamName(""))) return false;
-  return name === outputName(sourceOfQueue(queue), output.queueId, output.origin) && hasFeature(view, "outputExpiry");
+  return name === outputName(sourceOfQueue(queue), output.queueId, output.origin);
 }
 
 /** Asks each queue, in one call, which of these outputs may expire. The result is by stream id, and omits a queue whose call has failed. */

@@ -1,6 +1,5 @@
 /** Implements a queue's setting `protected`. The queue does not store it, but reads and changes the setting of its source. */
 import { PicoError } from "../../../lib/errors.ts";
-import { requireFeature } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { checkSettingsChange, isProtectedName, protectedError, protectedQueueError, settingsOfName } from "../../streams/protection.ts";
 import { permissionsForChange } from "../../streams/settings-rights.ts";
@@ -46,7 +45,6 @@ export class QueueProtection {
   checkChange(source: string, wanted: boolean | undefined): void {
     const { view } = this.deps.metadata;
     if (wanted === undefined || wanted === this.isOn(source)) return;
-    if (wanted) requireFeature(view, "protection");
     const settings = settingsOfName(view, source);
     if (settings === null) return;
     this.#requireRights(source, wanted ? "on" : "off");

@@ -9,7 +9,6 @@
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { SentStamp } from "../../cluster/cluster-streams.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
@@ -48,7 +47,7 @@ export class RetriedSends {
   /** Returns the origins in the order of the request's records, or null if they are not known. */
   async find(source: string, stamp: SentStamp): Promise<JobOrigin[] | null> {
     const streamId = this.#firstSegmentOf(source);
-    if (streamId === undefined || !supports(this.deps.metadata.view, "senderPositions")) return null;
+    if (streamId === undefined) return null;
     return (await this.#findAtOwner(streamId, keyOf(streamId, stamp)))?.result ?? null;
   }
 

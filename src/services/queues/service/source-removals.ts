@@ -9,7 +9,6 @@
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -50,8 +49,6 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
       const { streamId } = queue;
       if (due.has(streamId) || !isResponsibleFor(queue)) continue;
       if (!isDelete && !hasOutputOrSteps(view, queue)) continue;
-      // An older coordinator does not know the call.
-      if (!hasFeature(view, "thirdQueueRecord")) return;
       due.add(streamId);
       clock.soon(() => void tell(streamId));
     }

@@ -7,21 +7,22 @@ export interface LoadedEntry {
   readonly kind: EntriesRow["kind"];
 }
 
-/** Consecutive entries that were sent and received together share a row. `withOrigins` adds `sentAtMs` and `traits`, which need version 3. */
-export function toEntryRows(entries: Iterable<Entry>, withOrigins: boolean): EntriesRow[] {
+/** Consecutive entries that were sent and received together share a row. */
+export function toEntryRows(entries: Iterable<Entry>): EntriesRow[] {
   const rows: EntriesRow[] = [];
   let previous: Entry | null = null;
   for (const entry of entries) {
     const row = rows.at(-1);
     if (row !== undefined && previous !== null && canShareRow(previous, entry)) row.count += 1;
-    else rows.push(toRow(entry, withOrigins));
+    else rows.push(toRow(entry));
     previous = entry;
   }
   return rows;
 }
 
-function toRow(entry: Entry, withOrigins: boolean): EntriesRow {
-  const hasOrigin = withOrigins && entry.sentAtMs !== 0;
+function toRow(entry: Entry): EntriesRow {
+  // An entry from before version 3 of the record lacks its origin until its job is read again.
+  const hasOrigin = entry.sentAtMs !== 0;
   return {
     streamId: entry.streamId,
     offset: entry.offset,

@@ -14,11 +14,6 @@ export class KeyHolds {
   /** The number of holds by `keyHash`. An ordered key has several if one SQS receive has leased several of its jobs. */
   readonly #counts = new Map<number, number>();
   readonly #changed = new Map<string, KeyHoldRow>();
-  /**
-   * Whether `takeChanged` has ever returned a row. Until then no hold is stored, so a release needs no row. This keeps releases from piling
-   * up in `#changed` during an upgrade, when holds cannot be stored yet.
-   */
-  #hasStored = false;
 
   get size(): number {
     return this.#byDelivery.size;
@@ -60,15 +55,13 @@ export class KeyHolds {
     this.#byDelivery.delete(name);
     this.#byTime.remove(hold);
     this.#count(hold, -1);
-    if (this.#hasStored) this.#changed.set(name, { streamId: hold.streamId, offset: hold.offset, leaseId: hold.leaseId, isReleased: true });
-    else this.#changed.delete(name);
+    this.#changed.set(name, { streamId: hold.streamId, offset: hold.offset, leaseId: hold.leaseId, isReleased: true });
     return hold;
   }
 
   takeChanged(): KeyHoldRow[] {
     const rows = [...this.#changed.values()];
     this.#changed.clear();
-    this.#hasStored ||= rows.length > 0;
     return rows;
   }
 

@@ -121,7 +121,7 @@ export class LetterLedger {
     const mayMove = !isRedriving(this.#cursorOf(streamId));
     let next = mayMove && cleared !== null && cleared.from <= first ? Math.max(first, cleared.to) : first;
     for (const offset of offsets) {
-      if (offset >= next && state.canStoreVersion2 && !state.marks.isFull(streamId)) state.marks.put({ streamId, offset, mark: "skip" });
+      if (offset >= next && !state.marks.isFull(streamId)) state.marks.put({ streamId, offset, mark: "skip" });
     }
     if (!mayMove) return;
     // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.

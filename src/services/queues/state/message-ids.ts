@@ -50,11 +50,6 @@ function windowStartOf({ timestampMs, createdAtMs }: JobTimes): number {
   return createdAtMs ?? timestampMs;
 }
 
-function toRow(digest: string, { timestampMs, createdAtMs }: JobTimes, position?: Pick<JobOrigin, "segmentId" | "offset">): TakenId {
-  if (position === undefined) return { digest, timestampMs, segmentId: null, offset: null, createdAtMs: null };
-  return { digest, timestampMs, segmentId: position.segmentId, offset: position.offset, createdAtMs };
-}
-
 export class MessageIds {
   /** How many ids were forgotten for lack of room while their window was still open, since the queue was loaded. */
   forgottenEarly = 0;
@@ -105,12 +100,12 @@ export class MessageIds {
     return row !== undefined && isOfJob(row, job);
   }
 
-  /** Returns false for a duplicate. Otherwise it remembers the id, with the position of its job if that is given. */
-  admit(id: Uint8Array, times: JobTimes, windowMs: number, position?: Pick<JobOrigin, "segmentId" | "offset">): boolean {
+  /** Returns false for a duplicate. Otherwise it remembers the id, with the position of its job. */
+  admit(id: Uint8Array, times: JobTimes, windowMs: number, { segmentId, offset }: Pick<JobOrigin, "segmentId" | "offset">): boolean {
     const digest = digestOf(id);
     const holder = this.timesOf(digest);
     if (holder !== null && isWithinWindow(times, holder, windowMs)) return false;
-    const row = toRow(digest, times, position);
+    const row = { digest, timestampMs: times.timestampMs, segmentId, offset, createdAtMs: times.createdAtMs };
     const evicted = this.put(row);
     if (evicted !== null && times.timestampMs - evicted.timestampMs < windowMs) this.forgottenEarly += 1;
     this.#added.push(row);

@@ -16,10 +16,6 @@ export class Originals {
 
   constructor(private readonly ids: MessageIds) {}
 
-  get hasChanges(): boolean {
-    return this.#changed.size > 0;
-  }
-
   of(duplicate: JobOrigin): JobOrigin | null {
     return this.#rows.get(formatRef("", duplicate))?.original ?? null;
   }

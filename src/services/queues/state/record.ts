@@ -26,7 +26,7 @@ export interface QueueConfig {
   readonly sourceId?: number;
   /** Oldest first. Since version 2. */
   readonly earlierDelays?: readonly EarlierDelay[];
-  /** See `trimming/purge-points.ts`. Version 5, because an older node would keep the points after a restore. */
+  /** See `trimming/purge-points.ts`. Since version 5. */
   readonly purgePoints?: readonly (readonly [streamId: number, offset: number])[];
   /** See `wakeAll` in `steps/waits.ts`. Since version 5. */
   readonly isWakingAll?: true;
@@ -300,7 +300,7 @@ export interface MarkRow {
 /** The last error and the limit of attempts that these entries have in common. */
 export interface DetailsRow {
   readonly error: string | null;
-  /** The step that ended the last failed attempt. It needs version 5. */
+  /** The step that ended the last failed attempt. Since version 5. */
   readonly failedStep?: string | undefined;
   readonly attemptsMax: number | null;
   readonly entries: readonly { readonly streamId: number; readonly offset: number }[];

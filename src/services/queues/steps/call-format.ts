@@ -1,5 +1,5 @@
 /**
- * The records about child jobs among a job's steps. They need the feature `childJobs`. Pure.
+ * The records about child jobs among a job's steps. Pure.
  *
  *   {"type":"call","name":"bill","value":{"queue":"invoices","queueId":9,"parent":"<ref>","refs":["<ref>"]}}
  *   {"type":"ended","name":"bill","value":{"index":0,"end":{"type":"result","value":7}}}

@@ -12,7 +12,7 @@
  *
  * `call-format.ts` has the two types of record about child jobs.
  *
- * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"` (see `StepMarks`). A node of 0.6.0 ignores them.
+ * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"` (see `StepMarks`).
  *
  * If a name has several values, several starts or several ends, only the first of each counts.
  * Values stay JSON text, because parsing them would round their numbers.

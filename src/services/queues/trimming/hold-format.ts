@@ -3,7 +3,7 @@
  * for each stream, partition or segment in which it is behind.
  *
  * The holds that last are stored as options of the queue's hidden stream. They are therefore in the view, where they survive restarts, and
- * where a node can watch them while the queue is not in memory. An older node keeps these options, and ignores them.
+ * where a node can watch them while the queue is not in memory.
  *
  * - The name is `hold:{readerId}:{stream}`, or `hold:unreachable:{stream}`.
  * - The value is a JSON object with `version`, `readerId` and `rows`. Each row is `[streamId, position, sinceMs, skippedTo, isPassedOver]`.

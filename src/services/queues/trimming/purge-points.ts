@@ -12,13 +12,12 @@ export function notePurgePoints({ state, view }: QueueContext, points: Floors): 
   if (!config.settings.trim) return;
   const latest = new Map([...purgePointsOf(state), ...points]);
   const untrimmed = [...latest].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
-  if (!state.canStoreVersion5) state.unstoredPurgePoints = untrimmed;
-  else if (untrimmed.length > 0) state.configure({ ...config, purgePoints: untrimmed });
+  if (untrimmed.length > 0) state.configure({ ...config, purgePoints: untrimmed });
 }
 
 /** By stream id. */
 export function purgePointsOf(state: QueueState): Map<number, number> {
-  return new Map(state.config.purgePoints ?? state.unstoredPurgePoints);
+  return new Map(state.config.purgePoints);
 }
 
 /** Call it after a purge of the dead letters. The caller must store the change. */

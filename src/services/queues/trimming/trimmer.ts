@@ -157,6 +157,6 @@ function hasSettledRecords({ state, view }: QueueContext, name: string, needs: N
   return needs.some(([streamId, floor, reach]) => {
     const entry = streams.get(streamId);
     if (entry === undefined) return false;
-    return floor > entry.startOffset || (state.isSource(streamId) && reach !== undefined && thinningPointOf(view, entry, [reach]) !== null);
+    return floor > entry.startOffset || (state.isSource(streamId) && thinningPointOf(view, entry, [reach]) !== null);
   });
 }

@@ -8,7 +8,7 @@ import { toStorableEnd, withinTotal } from "../../../../src/services/queues/chil
 import { askCalledQueue } from "../../../../src/services/queues/children/messages.ts";
 import { Parents } from "../../../../src/services/queues/children/parents.ts";
 import { Watchers } from "../../../../src/services/queues/children/watchers.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD } from "../../../../src/services/queues/state/record-format.ts";
 import { formatCall, parseCall, parseEndedStep, toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
 import { CallTable } from "../../../../src/services/queues/steps/call-table.ts";
 import { Outline, Outlines } from "../../../../src/services/queues/steps/outlines.ts";
@@ -48,9 +48,9 @@ describe("the stored form", () => {
     { entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { call: "bill" }]] },
     { config: { settings: {}, hasCalls: true } },
     { originals: [["--0-2-6", 0, 1, 5, "a-0-1-5"]] },
-  ])("of the queue's record %j needs version 5", (stored) => {
+  ])("of the queue's record %j is read and written unchanged", (stored) => {
     const record = QUEUE_RECORD.decode(stored);
-    expect([versionOfRecord(record), QUEUE_RECORD.encode(record)]).toEqual([5, stored]);
+    expect(QUEUE_RECORD.encode(record)).toEqual(stored);
   });
 });
 
@@ -180,17 +180,6 @@ test("after its lease, a worker can store a call but not a later round", async (
   await family.parents.settle({ release: [parent.receipt] });
   expect(await family.exchange(parent, 0, family.callOf(refs))).toMatchObject({ status: "stale", stored: true });
   expect(await family.exchange(parent, 1, family.callOf(refs, "work (redriven 1)"))).toMatchObject({ stored: false });
-});
-
-test("a call is unavailable while a node of 0.6.0 is live", async () => {
-  const cluster = new PayloadCluster();
-  await cluster.start(2, 12);
-  await using family = await Family.create(cluster);
-  const parent = await family.startParent();
-  const request = { receipt: parent.receipt, from: 0, step: family.callOf([]) };
-  expect(await family.parents.errorOf("POST", `/messages/${parent.ref}/steps`, request)).toMatch(/^503 .*child jobs/);
-  await cluster.start(2);
-  expect((await family.exchange(parent, 0, request.step)).status).toBe("running");
 });
 
 test("a stored call does not reach another queue that has got its id after a restore", async () => {

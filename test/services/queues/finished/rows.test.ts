@@ -6,7 +6,7 @@ import { endEntry, endJobs, endUnread } from "../../../../src/services/queues/en
 import { newSettings } from "../../../../src/services/queues/settings.ts";
 import { Entry } from "../../../../src/services/queues/state/entry.ts";
 import type { QueueRecord } from "../../../../src/services/queues/state/record.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
 
@@ -18,7 +18,7 @@ const GOLDEN =
   '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null,null],null,null]],' +
   '"finishedProgress":[2000001,2000004,3],"finishedStops":[2000010]}';
 
-const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
+const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(QUEUE_RECORD_VERSION, QUEUE_RECORD.encode(record))).toString();
 
 function load(texts: Iterable<string> = [], finishedJobs: string | null = "/finished"): QueueState {
   const state = new QueueState(lookupsOfSegment(2));
@@ -55,11 +55,10 @@ test("each kind of row is written as the golden text, and survives a load and a 
   expect([finished.nextStop, finished.nextNumber, finished.floorOf(STREAM)]).toEqual([2_000_010, 2_000_014, 4]);
 });
 
-test("only a queue with the setting stores anything about it, or needs version 5", () => {
+test("only a queue with the setting stores anything about it", () => {
   const state = load([], null);
   succeed(state, 3, "busy");
-  expect([state.takeChange(0), ...state.snapshot(() => 0)].map(textOf).join()).not.toMatch(/finished|"version":5/);
-  expect(versionOfRecord({ config: load().config })).toBe(5);
+  expect([state.takeChange(0), ...state.snapshot(() => 0)].map(textOf).join()).not.toContain("finished");
 });
 
 test("a purge of scattered delayed jobs makes no more rows than they had blocks", () => {

@@ -39,14 +39,6 @@ test("queues may form a chain, but no cycle", async () => {
   expect(await settled(queues.describe("second"))).toMatchObject({ ready: 1 });
 });
 
-test("the setting is refused while an older node is live", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 12);
-  const queue = await JobRequests.create(cluster, { finishedJobs: null });
-  expect(await queue.errorOf("PATCH", "", { finishedJobs: TARGET })).toContain("a stream of finished jobs");
-  expect([(await queue.describe()).finishedJobs, queue.node.core.cluster.exists(TARGET)]).toEqual([null, false]);
-});
-
 test("a deleted stream is created again, and a compacted one gets a key for each record", async () => {
   using stage = await Stage.start();
   await settled(stage.node.cluster.delete(TARGET));

@@ -2,7 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { awaitsThinning } from "../../../../src/services/queues/directory.ts";
 import { failure } from "../../../support/faulty-store.ts";
-import { advanceUntil, settled } from "../../../support/manual-clock.ts";
+import { advanceUntil } from "../../../support/manual-clock.ts";
 import { ownerOf } from "../../ownership/node-group.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -171,18 +171,6 @@ test("a source is thinned on its own node", async () => {
   await cluster.during(runJobs(queue));
   await nextPass(atOwner);
   expect([ownerOf(queue.node.core, "queue jobs"), await storedOffsets(atOwner)]).toEqual([2, [0, FINISHED]]);
-});
-
-test("nothing is thinned while a node of 0.6.0 is live", async () => {
-  await using cluster = new PayloadCluster();
-  const old = await cluster.start(2, 12);
-  const { queue } = await cluster.during(startWithSleeper(cluster));
-  expect(await passesAfterUpkeep(queue)).toBe(0);
-  expect(old.core.metadata.view.commandVersion).toBe(12);
-  await cluster.start(2);
-  await settled(queue.node.core.queues.describe("jobs"));
-  await nextPass(queue);
-  expect(await storedOffsets(queue)).toEqual([0, FINISHED]);
 });
 
 test("a description no longer reports the bytes that a pass has removed", async () => {
