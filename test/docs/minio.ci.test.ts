@@ -19,7 +19,7 @@ test.skipIf(!isMinioThere() && process.env.CI === undefined)(
   async () => {
     await using folder = await makeTemporaryFolder();
     const walkthrough =
-      [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("minio server")) ?? "";
+      [...page.matchAll(/^```sh\b.*\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("minio server")) ?? "";
     const { pico, durableStreams, admin } = await freePorts();
     const minio = await freePort();
     const program = join(folder.path, "pico");

@@ -6,9 +6,9 @@ import { Machine } from "./recovery/support/machine.ts";
 import { RUNBOOK_MS_MAX, Runbook } from "./recovery/support/runbook.ts";
 
 /** `page` is relative to `docs`. */
-async function expectAsShown(machine: Machine, page: string, heading: string): Promise<void> {
+async function expectAsShown(machine: Machine, page: string, label: string): Promise<void> {
   const runbook = new Runbook(`../../${page}`, machine);
-  await runbook.follow(heading);
+  await runbook.follow(label);
   expect(runbook.differences).toEqual([]);
 }
 
@@ -30,12 +30,12 @@ function testOnNode(name: string, scenario: (machine: Machine) => Promise<void>,
 
 testOnNode("a duplicate job shows its original", async (machine) => {
   await clientOf(machine).queue("emails").create();
-  await expectAsShown(machine, "guides/queue-troubleshooting.md", "Why was my job dropped?");
+  await expectAsShown(machine, "guides/queue-troubleshooting.md", "duplicate");
 });
 
 testOnNode("a queue's limits are set with flags", async (machine) => {
   await clientOf(machine).queue("calls").create();
-  await expectAsShown(machine, "guides/workers.md", "Concurrency and rate limits");
+  await expectAsShown(machine, "guides/workers.md", "limits");
 });
 
 testOnNode("only the selected dead letters are redriven", async (machine) => {
@@ -46,9 +46,9 @@ testOnNode("only the selected dead letters are redriven", async (machine) => {
   await refunds.send({ cents: 900 }, { key: "globex" });
   await refunds.work(() => Promise.reject(new PermanentError("the bank is down")), { untilEmpty: true, onError: () => {} });
 
-  await expectAsShown(machine, "guides/dead-letters.md", "Redriving some of them");
+  await expectAsShown(machine, "guides/dead-letters.md", "redrive-some");
   expect((await refunds.job(selected).describe()).state).toBe("ready");
-  await expectAsShown(machine, "guides/dead-letters.md", "Redriving by error");
+  await expectAsShown(machine, "guides/dead-letters.md", "redrive-by-error");
 });
 
 testOnNode("a waiting workflow is found and approved", async (machine) => {
@@ -68,7 +68,7 @@ testOnNode("a waiting workflow is found and approved", async (machine) => {
   await working;
 
   machine.environment.ref = ref;
-  await expectAsShown(machine, "guides/workflows.md", "From a shell");
+  await expectAsShown(machine, "guides/workflows.md", "from-shell");
 });
 
 testOnNode("a group shows its lag, and is reset", async (machine) => {
@@ -77,7 +77,7 @@ testOnNode("a group shows its lag, and is reset", async (machine) => {
     seq 5 | pico append /clicks --partition 0
     seq 3 | pico append /clicks --partition 1
     pico group reset billing /clicks --to start`);
-  await expectAsShown(machine, "guides/groups.md", "Lag and resetting");
+  await expectAsShown(machine, "guides/groups.md", "lag-resetting");
 });
 
 testOnNode(
@@ -87,8 +87,8 @@ testOnNode(
     await machine.succeed(`
       pico queue create emails
       pico queue send emails a --token "$(pico admin tokens issue sender --stream /emails --op append)"`);
-    await expectAsShown(machine, "operate/security.md", "Rotating");
-    await expectAsShown(machine, "guides/job-results.md", "How output is stored");
+    await expectAsShown(machine, "operate/security.md", "rotating");
+    await expectAsShown(machine, "guides/job-results.md", "stored-output");
   },
   "--auth required",
 );

@@ -17,7 +17,7 @@ describeOnPostgres("the three-node walkthrough", (server) => {
     test("prints the output that the page shows", async () => {
       await using folder = await makeTemporaryFolder();
       const walkthrough =
-        [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("--node-id 3")) ?? "";
+        [...page.matchAll(/^```sh\b.*\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("--node-id 3")) ?? "";
       const program = join(folder.path, "pico");
       writeFileSync(program, `#!/bin/sh\nexec ${CURRENT_PROGRAM_IN_SHELL} "$@"\n`);
       chmodSync(program, 0o755);

@@ -15,7 +15,7 @@ test.each(["topics.md", "groups.md", "queues.md", "schedules.md", "subscriptions
     const page = readFileSync(join(import.meta.dir, "../../docs/guides", file), "utf8");
     await using directory = await makeTemporaryFolder();
     const node = await serveNode(join(directory.path, "data"));
-    const walkthrough = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
+    const walkthrough = /^```sh\b.*\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
     const shell = Bun.spawn(
       ["bash", "-c", walkthrough.replace("http://127.0.0.1:4437", node.picoUrl).replace("http://127.0.0.1:4438", node.durableStreamsUrl)],
       {

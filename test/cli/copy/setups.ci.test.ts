@@ -116,12 +116,12 @@ test(
     }));
     expect(since).toEqual(expect.arrayContaining(writer.acknowledged.slice(-19)));
 
-    const commandsUnder = (heading: string): string[] =>
+    const commandsLabelled = (label: string): string[] =>
       readBlocks("deleted-topic.md")
-        .filter((block) => block.heading === heading)
+        .filter((block) => block.label === label)
         .map(({ text }) => text.replaceAll("/mnt/backup/pico", archive).replaceAll("http://127.0.0.1:4437", server.url));
-    expect(commandsUnder("Copy the topic back").flatMap((text) => text.split("\n"))).toContain(`pico copy /orders --from ${archive}`);
-    const [remedy = ""] = commandsUnder("Put the backup before the new records");
+    expect(commandsLabelled("copy-topic-back").flatMap((text) => text.split("\n"))).toContain(`pico copy /orders --from ${archive}`);
+    const [remedy = ""] = commandsLabelled("prepend-backup");
     expect((await server.pico(["copy", "/orders", "--from", archive])).errors).toContain("has 1 partition, and the original has 3");
     await server.follow(remedy);
 

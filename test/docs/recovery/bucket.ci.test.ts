@@ -20,7 +20,7 @@ describeOnMinio("on a bucket", (minio) => {
   test(
     "a new machine rebuilds the database from the mirror, and has every record",
     () =>
-      rehearseSections("lost-database.md", ["If the SQLite file is lost", "Rebuild the database"], async (runbook, machine) => {
+      rehearseSections("lost-database.md", ["sqlite-lost", "rebuild-database"], async (runbook, machine) => {
         await machine.useBucket(minio(), "lost-database");
         await machine.startNode("--storage s3://picomq");
         await machine.append("/orders", "order 0", "order 1");
@@ -33,9 +33,9 @@ describeOnMinio("on a bucket", (minio) => {
         await machine.node.stop("SIGKILL");
         await machine.succeed(`rm -r ${DATA_DIRECTORY}`);
 
-        await runbook.follow("If the SQLite file is lost");
+        await runbook.follow("sqlite-lost");
         expect(machine.node.exitCode).toBe(1);
-        await runbook.follow("Rebuild the database");
+        await runbook.follow("rebuild-database");
       }),
     RUNBOOK_MS_MAX,
   );
@@ -54,10 +54,10 @@ describeOnMinio("on a bucket", (minio) => {
         // Its outcome is unknown, so it goes to a stream that the page does not read.
         await machine.run("curl -s -H 'Content-Type: text/plain' -d click http://127.0.0.1:4437/clicks");
 
-        await runbook.follow("Symptom", "Find the cause");
+        await runbook.follow("symptom", "cause");
 
         link.faults.clear();
-        await runbook.follow("Check the result");
+        await runbook.follow("check");
       }),
     RUNBOOK_MS_MAX,
   );
@@ -80,7 +80,7 @@ describeOnMinio("on a bucket", (minio) => {
         for (const key of lostKeys) await bucket.delete(key);
 
         const waiting = await machine.launch("pico serve", "is older than the database");
-        runbook.expectInLog("Symptom", waiting.output);
+        runbook.expectInLog("symptom", waiting.output);
         expect(await machine.run("curl -s http://127.0.0.1:9090/ready")).toContain('"ready":false');
 
         // This is what the runbooks do with aws s3 cp.
@@ -90,7 +90,7 @@ describeOnMinio("on a bucket", (minio) => {
 
         await waiting.stop();
         for (const key of lostKeys) await bucket.delete(key);
-        await runbook.follow("If no newer copy exists", "Check the result");
+        await runbook.follow("no-newer-copy-exists", "check");
       }),
     RUNBOOK_MS_MAX,
   );

@@ -16,17 +16,17 @@ interface Rule {
 
 const pages = readdirSync(RUNBOOKS).filter((name) => name.endsWith(".md"));
 
-/** Returns the page's sections that have commands or an excerpt of a log, each as `page: heading`. */
+/** Returns the page's sections that have commands or an excerpt of a log, each as `page: label`. */
 function sectionsToTest(page: string): string[] {
   const blocks = readBlocks(page).filter(needsTest);
-  return [...new Set(blocks.map(({ heading }) => `${page}: ${heading}`))];
+  return [...new Set(blocks.map(({ label }) => `${page}: ${label}`))];
 }
 
 /** Returns the sections that the calls of `rehearse` and `rehearseSections` in the source cover. */
 function findRehearsedSections(source: string): string[] {
   const ofWholePages = [...source.matchAll(/\brehearse\("([^"]+)"/g)].flatMap(([, page = ""]) => sectionsToTest(page));
-  const named = [...source.matchAll(/\brehearseSections\(\s*"([^"]+)",\s*\[([^\]]+)\]/g)].flatMap(([, page, headings = ""]) =>
-    [...headings.matchAll(/"([^"]+)"/g)].map(([, heading]) => `${page}: ${heading}`),
+  const named = [...source.matchAll(/\brehearseSections\(\s*"([^"]+)",\s*\[([^\]]+)\]/g)].flatMap(([, page, labels = ""]) =>
+    [...labels.matchAll(/"([^"]+)"/g)].map(([, label]) => `${page}: ${label}`),
   );
   return [...ofWholePages, ...named];
 }
@@ -39,6 +39,10 @@ describe("the runbooks", () => {
     const rehearsed = findRehearsedSections(sources);
     expect(rehearsed).not.toBeEmpty();
     expect(rehearsed.sort()).toEqual(pages.flatMap(sectionsToTest).sort());
+  });
+
+  test("have a label on each block that a test checks", () => {
+    expect(pages.flatMap(readBlocks).filter((block) => needsTest(block) && block.label === "")).toEqual([]);
   });
 
   test("have no other blocks than diagrams, and commands that cannot run in a test", () => {
@@ -66,11 +70,11 @@ test("every alert links to a section of its own, and every such section has its 
 });
 
 describe("the rehearsal", () => {
-  test("finds blocks in lists, and takes no comment for a heading", () => {
-    const markdown = "## Steps\n\n```sh\n# first\none\n```\n\n1. Then:\n\n   ```sh\n   two\n   #> done\n   ```\n";
+  test("finds blocks with their labels, also in lists", () => {
+    const markdown = "## Steps\n\n```sh prepare\n# first\none\n```\n\n1. Then:\n\n   ```sh check\n   two\n   #> done\n   ```\n";
     expect(parseBlocks(markdown)).toEqual([
-      { heading: "Steps", language: "sh", text: "# first\none", output: [] },
-      { heading: "Steps", language: "sh", text: "two", output: ["done"] },
+      { label: "prepare", language: "sh", text: "# first\none", output: [] },
+      { label: "check", language: "sh", text: "two", output: ["done"] },
     ]);
   });
 

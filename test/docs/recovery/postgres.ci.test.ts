@@ -36,15 +36,15 @@ describeOnPostgres("on Postgres", (postgres) => {
         await first.stop("SIGKILL");
         await second.whenPrinted("recovered a fenced node");
 
-        runbook.expectInLog("Symptom", second.output);
-        await runbook.follow("Confirm the takeover", "Start it again");
+        runbook.expectInLog("symptom", second.output);
+        await runbook.follow("confirm-takeover", "start-again");
 
         for (const port of [4437, 9090]) machine.alias(`10.0.0.4:${port}`, `127.0.0.1:${await freePort()}`);
-        for (const heading of ["With the same id", "With a new id"]) {
+        for (const label of ["with-same-id", "with-new-id"]) {
           await machine.node.stop();
-          await runbook.follow(heading);
+          await runbook.follow(label);
         }
-        await runbook.follow("Update the load balancer");
+        await runbook.follow("update-load-balancer");
       }),
     RUNBOOK_MS_MAX,
   );
@@ -59,13 +59,13 @@ describeOnPostgres("on Postgres", (postgres) => {
         await postgres().halt("SIGINT");
         await node.whenPrinted("the heartbeat failed");
 
-        runbook.expectInLog("Symptom", node.output);
-        await runbook.follow("Find the cause");
+        runbook.expectInLog("symptom", node.output);
+        await runbook.follow("cause");
 
         await postgres().resume();
         await node.whenPrinted("the heartbeat recovered");
-        runbook.expectInLog("Check the result", node.output);
-        await runbook.follow("Check the result");
+        runbook.expectInLog("check", node.output);
+        await runbook.follow("check");
       }),
     RUNBOOK_MS_MAX,
   );
@@ -92,20 +92,20 @@ describeOnPostgres("on Postgres", (postgres) => {
         await server.resume();
 
         expect(await node.exited).toBe(1);
-        runbook.expectInLog("Symptom", node.output);
-        await runbook.follow("Symptom");
+        runbook.expectInLog("symptom", node.output);
+        await runbook.follow("symptom");
         expect(machine.node.exitCode).toBe(1);
 
         // Each remedy starts from the same store.
         await machine.succeed(`cp -a ${DATA_DIRECTORY} /mnt/store`);
         await whileHalted(server, machine, replaceData(server, "/mnt/newest"));
-        await runbook.follow("If the newest state still exists");
+        await runbook.follow("newest-exists");
 
         await machine.node.stop("SIGKILL");
         await machine.succeed(`rm -r ${DATA_DIRECTORY}; mv /mnt/store ${DATA_DIRECTORY}`);
         await whileHalted(server, machine, replaceData(server, "/mnt/older"));
-        await runbook.follow("If a backup is newer than the database", "If the newest state is lost", "Check the result");
-        await runbook.follow("Copy lost streams back", "Back up again");
+        await runbook.follow("newer-backup", "newest-lost", "check");
+        await runbook.follow("copy-lost-streams-back", "back-up-again");
         expect(await machine.succeed("pico read /invoices")).toBe("0\tinvoice 0\n");
         // The nightly backup has no --force.
         await machine.backUp();
@@ -141,7 +141,7 @@ describeOnPostgres("on Postgres", (postgres) => {
   test(
     "the mirror has the stream that a rolled-back database lacks",
     () =>
-      rehearseSections("lost-database.md", ["If Postgres was rolled back"], async (runbook, machine) => {
+      rehearseSections("lost-database.md", ["postgres-rolled-back"], async (runbook, machine) => {
         const server = postgres();
         await machine.usePostgres(server);
         machine.environment.PICO_MIRROR = "on";
@@ -155,7 +155,7 @@ describeOnPostgres("on Postgres", (postgres) => {
         await whileHalted(server, machine, replaceData(server, "/mnt/older"));
         expect(await node.exited).toBe(1);
 
-        await runbook.follow("If Postgres was rolled back");
+        await runbook.follow("postgres-rolled-back");
       }),
     RUNBOOK_MS_MAX,
   );
@@ -164,7 +164,7 @@ describeOnPostgres("on Postgres", (postgres) => {
     test(
       "a node on SQLite serves another node's stream after Postgres is lost, and the cluster returns to Postgres",
       () =>
-        rehearseSections("lost-database.md", ["If Postgres is lost", "Return to Postgres"], async (runbook, machine) => {
+        rehearseSections("lost-database.md", ["postgres-lost", "return-to-postgres"], async (runbook, machine) => {
           const { environment } = machine;
           await machine.usePostgres(postgres());
           await machine.useBucket(minio(), "lost-postgres");
@@ -181,18 +181,18 @@ describeOnPostgres("on Postgres", (postgres) => {
           machine.alias("postgres://pico@db/picomq", `${environment.PICO_META_URL}`);
           machine.alias("PICO_WAL=meta", `PICO_WAL=${environment.PICO_WAL}`);
           expect(await machine.run("pico serve")).toContain("pico restore with --meta-url sqlite:PATH");
-          await runbook.followNext("If Postgres is lost");
+          await runbook.followNext("postgres-lost");
 
           // Each block has a shell of its own.
           delete environment.PICO_WAL;
           environment.PICO_META_URL = `sqlite:${DATA_DIRECTORY}/meta.db`;
           expect(await machine.run("pico doctor --wal s3://picomq/other")).toMatch(/^warn +stored data +the streams of node 2/m);
           expect(await machine.run("pico doctor")).toMatch(/^ok +stored data/m);
-          await runbook.follow("If Postgres is lost");
+          await runbook.follow("postgres-lost");
           await machine.append("/orders", "order 1");
           await machine.node.stop();
 
-          await runbook.follow("Return to Postgres");
+          await runbook.follow("return-to-postgres");
           expect(await machine.succeed("pico read /orders")).toBe("0\torder 0\n1\torder 1\n");
         }),
       RUNBOOK_MS_MAX,

@@ -34,7 +34,7 @@ function listJobs(machine: Machine, queue: string): Promise<string> {
 
 /** Runs the page's `pico open`, and then `inspect` in a shell that has the printed `export` line. */
 async function withOpenedBackup(runbook: Runbook, machine: Machine, inspect: () => Promise<void>): Promise<void> {
-  await runbook.followNext("4. After a delete, create the queue again");
+  await runbook.followNext("old-settings");
   const original = { ...machine.environment };
   for (const [, name = "", value] of machine.node.output.matchAll(/\b(PICO_ENDPOINT|PICO_TOKEN)=(\S+)/g)) {
     Object.assign(machine.environment, { [name]: value });
@@ -50,7 +50,7 @@ test(
   () =>
     rehearseSections(
       "lost-jobs.md",
-      ["2. Find out what happened, and when", "3. Choose a backup", "5. Bring the jobs back", "From the backup", "From the source"],
+      ["audit-log", "choose-backup", "bring-jobs-back", "from-backup", "from-source"],
       async (runbook, machine) => {
         await machine.startNode();
         await machine.succeed(`pico queue create emails --deduplication ${WINDOW_MS}ms`);
@@ -62,8 +62,8 @@ test(
         await whenTrimmed(machine, "/emails", 3);
         await machine.backUp();
 
-        runbook.expectInLog("2. Find out what happened, and when", machine.node.output);
-        await runbook.follow("3. Choose a backup", "5. Bring the jobs back", "From the backup");
+        runbook.expectInLog("audit-log", machine.node.output);
+        await runbook.follow("choose-backup", "bring-jobs-back", "from-backup");
         expect(await listJobs(machine, "emails")).toBe("ready\tsent since the purge\nready\temail 0\nready\temail 1\n");
 
         await machine.append("/invoices", "finished long ago");
@@ -71,7 +71,7 @@ test(
         await sendWithReusedId(machine, "/invoices", "invoice 1", "invoice 2");
         await machine.request("POST", "/_sys/queues/invoices/purge");
         await machine.append("/invoices", "sent since the purge");
-        await runbook.follow("From the source");
+        await runbook.follow("from-source");
         expect(await listJobs(machine, "invoices-again")).toBe("ready\tinvoice 1\nready\tinvoice 2\n");
         expect(await machine.succeed("pico queue delete invoices-again")).toBe("deleted=true\n");
         // The source's other readers get no record twice.
@@ -84,14 +84,14 @@ test(
 test(
   "a purged workflow goes on in a restored copy, with its reference and without a second charge",
   () =>
-    rehearseSections("lost-jobs.md", ["On a restored copy"], async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["on-restored-copy"], async (runbook, machine) => {
       const copyUrl = "http://127.0.0.1:4447";
       await machine.startNode();
       const firstRef = await startWorkflow(machine);
       await backUpBeforeAccident(machine);
       await machine.request("POST", "/_sys/queues/trials/purge");
 
-      await runbook.follow("On a restored copy");
+      await runbook.follow("on-restored-copy");
       expect(await workUntilAsleep(machine, copyUrl)).toEqual([]);
       const jobs = await machine.succeed(`pico queue jobs trials --endpoint ${copyUrl} | cut -f 2,6,10,11`);
       expect(jobs).toBe("delayed\tcustomer 7\tsleep\ttrial\n");
@@ -105,7 +105,7 @@ test(
 test(
   "a purged dead letter runs again",
   () =>
-    rehearseSections("lost-jobs.md", ["From the backup's dead letters"], async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["from-dead-letters"], async (runbook, machine) => {
       await machine.startNode();
       await machine.succeed("pico queue create emails --attempts-max 1");
       await machine.request("POST", "/emails", "bounce", REUSED_ID);
@@ -113,7 +113,7 @@ test(
       await backUpBeforeAccident(machine);
       await machine.succeed("pico queue purge emails --dead");
 
-      await runbook.follow("5. Bring the jobs back", "From the backup's dead letters");
+      await runbook.follow("bring-jobs-back", "from-dead-letters");
       runbook.expectQuoted("act=purge_dead_letters", machine.node.output);
       expect(await listJobs(machine, "emails")).toBe("ready\tbounce\n");
     }),
@@ -123,7 +123,7 @@ test(
 test(
   "a deleted queue comes back with its settings and its jobs, and trims its source",
   () =>
-    rehearseSections("lost-jobs.md", ["4. After a delete, create the queue again", "Create the queue"], async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["old-settings", "create-queue"], async (runbook, machine) => {
       const node = await machine.startNode();
       await machine.succeed("pico queue create emails --ordered --attempts-max 9");
       await machine.request("POST", "/emails", "email 0");
@@ -133,8 +133,8 @@ test(
 
       expect(await machine.run("pico queue describe emails")).toContain("there is no queue");
       runbook.expectQuoted("act=delete_queue", node.output);
-      await withOpenedBackup(runbook, machine, () => runbook.follow("4. After a delete, create the queue again"));
-      await runbook.follow("Create the queue", "5. Bring the jobs back", "From the backup");
+      await withOpenedBackup(runbook, machine, () => runbook.follow("old-settings"));
+      await runbook.follow("create-queue", "bring-jobs-back", "from-backup");
       expect(await listJobs(machine, "emails")).toBe("ready\temail 0\nready\temail 1\n");
     }),
   RUNBOOK_MS_MAX,
@@ -143,7 +143,7 @@ test(
 test(
   "a deleted source comes back with its group's position, and no finished job runs again",
   () =>
-    rehearseSections("lost-jobs.md", ["Copy the source back"], async (runbook, machine) => {
+    rehearseSections("lost-jobs.md", ["copy-source-back"], async (runbook, machine) => {
       await machine.startNode();
       await machine.succeed("pico create /payments --partitions 2 --content-type text/plain; pico queue create billing --source /payments");
       await machine.request("POST", "/payments?partition=0", "payment 0");
@@ -160,7 +160,7 @@ test(
       await withOpenedBackup(runbook, machine, async () => {
         expect(await listJobs(machine, "billing")).toBe("ready\tpayment 2\n");
       });
-      await runbook.follow("Copy the source back");
+      await runbook.follow("copy-source-back");
       expect(await machine.succeed("pico group describe audit")).toContain("name=audit state=Empty members=0 lag=1\n");
       expect(await listJobs(machine, "billing")).toBe("");
     }),

@@ -16,8 +16,8 @@ test(
       await machine.succeed(`mv ${DATA_DIRECTORY} /var/lib/picomq`);
 
       expect(await machine.node.exited).toBe(2);
-      runbook.expectInLog("Symptom", machine.node.output);
-      await runbook.follow("Start the node on the new location", "Check the result");
+      runbook.expectInLog("symptom", machine.node.output);
+      await runbook.follow("start", "check");
     }),
   RUNBOOK_MS_MAX,
 );
@@ -25,22 +25,22 @@ test(
 test(
   "a hole in the WAL costs only its own record, and a torn tail needs no flag",
   () =>
-    rehearseSections("lost-wal.md", ["The WAL has a hole", "Start without the segment", "A torn WAL tail"], async (runbook, machine) => {
+    rehearseSections("lost-wal.md", ["wal-hole", "start-without-segment", "torn-wal-tail"], async (runbook, machine) => {
       const wal = `${DATA_DIRECTORY}/wal`;
       await machine.startNode();
       await machine.append("/orders", "order 0", "order 1", "order 2", "order 3", "order 4");
       await machine.node.stop("SIGKILL");
       machine.corrupt(wal, "order 2");
 
-      await runbook.follow("The WAL has a hole");
+      await runbook.follow("wal-hole");
       expect(machine.node.exitCode).toBe(1);
-      await runbook.follow("Start without the segment");
+      await runbook.follow("start-without-segment");
 
       await machine.append("/orders", "order 5");
       await machine.node.stop("SIGKILL");
       machine.corrupt(wal, "order 5");
       await machine.startNode();
-      runbook.expectInLog("A torn WAL tail", machine.node.output);
+      runbook.expectInLog("torn-wal-tail", machine.node.output);
     }),
   RUNBOOK_MS_MAX,
 );
@@ -48,7 +48,7 @@ test(
 test(
   "a node starts without the disk of its WAL, and has the records that it had uploaded",
   () =>
-    rehearseSections("lost-wal.md", ["The whole WAL is missing", "Start without the WAL"], async (runbook, machine) => {
+    rehearseSections("lost-wal.md", ["whole-wal-missing", "start-without-wal"], async (runbook, machine) => {
       machine.environment.PICO_WAL = "-3@file:///mnt/fast/wal";
       await machine.startNode(`--wal-upload-threshold ${UPLOAD_THRESHOLD_BYTES}`);
       await machine.append("/orders", "order 0", "a large order".repeat(UPLOAD_THRESHOLD_BYTES));
@@ -58,9 +58,9 @@ test(
       await machine.node.stop("SIGKILL");
       await machine.succeed("rm -r /mnt/fast");
 
-      await runbook.follow("The whole WAL is missing");
+      await runbook.follow("whole-wal-missing");
       expect(machine.node.exitCode).toBe(1);
-      await runbook.follow("Start without the WAL");
+      await runbook.follow("start-without-wal");
     }),
   RUNBOOK_MS_MAX,
 );
@@ -81,10 +81,10 @@ test(
 
       const empty = await machine.startNode("--data-dir /mnt/empty --auth required");
       machine.environment.PICO_TOKEN = (await machine.succeed("pico auth generate 2>/dev/null")).trim();
-      await runbook.follow("Symptom");
+      await runbook.follow("symptom");
       await empty.stop("SIGKILL");
 
-      await runbook.follow("Choose a generation", "Restore", "Start the nodes", "Check the result", "Let clients in, and back up again");
+      await runbook.follow("choose-generation", "restore", "start-nodes", "check", "reopen");
       expect(await workUntilAsleep(machine)).toEqual([]);
       // The archive no longer keeps a generation for the original.
       expect(await machine.succeed("pico backup --to /mnt/backup/pico")).not.toContain("another copy of this cluster");
@@ -101,7 +101,7 @@ test(
       await machine.node.stop();
       await machine.succeed("mkdir /mnt/objects");
 
-      await runbook.follow("Read the message", "Check the result");
+      await runbook.follow("read-message", "check");
     }),
   RUNBOOK_MS_MAX,
 );

@@ -3,16 +3,13 @@ import { expect } from "bun:test";
 import { readShipped } from "../../deploy/deploy-files.ts";
 import type { Shell } from "./shell.ts";
 
-/** Returns a code block between a heading and the next one. `position` counts the section's blocks from 0. */
-export function documentedBlock(page: string, heading: string, position = 0): string {
-  let currentHeading = "";
-  const blocks: string[] = [];
-  for (const [, title, body] of readShipped(page).matchAll(/^#+ ([^\n]+)$|^```\w*\n(.*?)^```$/gms)) {
-    if (title !== undefined) currentHeading = title;
-    else if (body !== undefined && currentHeading === heading) blocks.push(body.trimEnd());
-  }
+/** Returns a code block by the label after its language. `position` counts the blocks with that label from 0. */
+export function documentedBlock(page: string, label: string, position = 0): string {
+  const blocks = [...readShipped(page).matchAll(/^```\w+ (\S+)\n(.*?)^```$/gms)]
+    .filter(([, found]) => found === label)
+    .map(([, , body = ""]) => body.trimEnd());
   const block = blocks[position];
-  if (block === undefined) throw new Error(`${page} has ${blocks.length} code blocks under "${heading}"; expected ${position + 1}`);
+  if (block === undefined) throw new Error(`${page} has ${blocks.length} code blocks labelled "${label}"; expected ${position + 1}`);
   return block;
 }
 

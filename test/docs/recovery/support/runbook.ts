@@ -18,17 +18,17 @@ export class Runbook {
     this.#unchecked = new Set(readBlocks(page).filter(needsTest));
   }
 
-  /** Runs all remaining blocks of commands under each of the headings. */
-  async follow(...headings: readonly string[]): Promise<void> {
-    for (const heading of headings) {
-      do await this.followNext(heading);
-      while (this.#find(heading, "sh") !== undefined);
+  /** Runs all remaining blocks of commands with each of the labels. */
+  async follow(...labels: readonly string[]): Promise<void> {
+    for (const label of labels) {
+      do await this.followNext(label);
+      while (this.#find(label, "sh") !== undefined);
     }
   }
 
-  /** Runs the next block of commands under the heading. If it starts a node, that node keeps running as `machine.node`. */
-  async followNext(heading: string): Promise<void> {
-    const block = this.#take(heading, "sh");
+  /** Runs the next block of commands with the label. If it starts a node, that node keeps running as `machine.node`. */
+  async followNext(label: string): Promise<void> {
+    const block = this.#take(label, "sh");
     if (/^pico (serve|open)/m.test(block.text)) {
       const node = await this.machine.launch(block.text);
       this.#compareWithLog(block, block.output, node.output);
@@ -38,9 +38,9 @@ export class Runbook {
     if (!isWholeOutput(block.output, output)) this.#report(block, "printed something else", output);
   }
 
-  /** Checks the next excerpt of a log under the heading. */
-  expectInLog(heading: string, log: string): void {
-    const block = this.#take(heading, "text");
+  /** Checks the next excerpt of a log with the label. */
+  expectInLog(label: string, log: string): void {
+    const block = this.#take(label, "text");
     this.#compareWithLog(block, block.text.split("\n"), log);
   }
 
@@ -58,13 +58,13 @@ export class Runbook {
     return [...this.#unchecked];
   }
 
-  #find(heading: string, language: string): Block | undefined {
-    return [...this.#unchecked].find((block) => block.heading === heading && block.language === language);
+  #find(label: string, language: string): Block | undefined {
+    return [...this.#unchecked].find((block) => block.label === label && block.language === language);
   }
 
-  #take(heading: string, language: string): Block {
-    const block = this.#find(heading, language);
-    if (block === undefined) throw new Error(`${this.page} has no further ${language} block under "${heading}"`);
+  #take(label: string, language: string): Block {
+    const block = this.#find(label, language);
+    if (block === undefined) throw new Error(`${this.page} has no further ${language} block labelled "${label}"`);
     this.#unchecked.delete(block);
     return block;
   }
@@ -75,8 +75,8 @@ export class Runbook {
     if (missing.length > 0) this.#report(block, `shows ${JSON.stringify(missing)}, which the log lacks`, log);
   }
 
-  #report({ heading, text }: Block, problem: string, output: string): void {
-    this.#differences.push(`${this.page}, "${heading}":\n${text}\n--- ${problem}:\n${output}`);
+  #report({ label, text }: Block, problem: string, output: string): void {
+    this.#differences.push(`${this.page}, "${label}":\n${text}\n--- ${problem}:\n${output}`);
   }
 }
 
@@ -84,12 +84,12 @@ type Scenario = (runbook: Runbook, machine: Machine) => Promise<void>;
 
 /** Runs a scenario on a new machine. Fails if the page shows other output, or has a block that the scenario did not check. */
 export function rehearse(page: string, scenario: Scenario): Promise<void> {
-  const headings = readBlocks(page).map(({ heading }) => heading);
-  return rehearseSections(page, headings, scenario);
+  const labels = readBlocks(page).map(({ label }) => label);
+  return rehearseSections(page, labels, scenario);
 }
 
-/** For a page with several scenarios. This one must check every block under the headings, and may also follow other sections. */
-export async function rehearseSections(page: string, headings: readonly string[], scenario: Scenario): Promise<void> {
+/** For a page with several scenarios. This one must check every block with the labels, and may also follow other sections. */
+export async function rehearseSections(page: string, labels: readonly string[], scenario: Scenario): Promise<void> {
   await using machine = await Machine.create();
   const runbook = new Runbook(page, machine);
   try {
@@ -99,5 +99,5 @@ export async function rehearseSections(page: string, headings: readonly string[]
     throw runbook.differences.length === 0 ? cause : new Error(runbook.differences.join("\n"), { cause });
   }
   if (runbook.differences.length > 0) throw new Error(runbook.differences.join("\n"));
-  expect(runbook.uncheckedBlocks.filter(({ heading }) => headings.includes(heading))).toEqual([]);
+  expect(runbook.uncheckedBlocks.filter(({ label }) => labels.includes(label))).toEqual([]);
 }

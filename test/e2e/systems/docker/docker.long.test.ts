@@ -12,7 +12,7 @@ import { DockerEngine } from "./engine.ts";
 setDefaultTimeout(SET_UP_MS_MAX);
 
 const PAGE = "docs/operate/docker.md";
-const [COMPOSE_UP = "", COMPOSE_UP_WITH_POSTGRES = ""] = commandsOf(documentedBlock(PAGE, "Compose"));
+const [COMPOSE_UP = "", COMPOSE_UP_WITH_POSTGRES = ""] = commandsOf(documentedBlock(PAGE, "compose"));
 
 describeAsRoot("Docker", ["ip", "curl", "apt-get", "micromamba", "go"], () => {
   const opened = new AsyncDisposableStack();
@@ -36,7 +36,7 @@ describeAsRoot("Docker", ["ip", "curl", "apt-get", "micromamba", "go"], () => {
   }
 
   test("the image requires a token, reports its health, and keeps its records through a crash, a reboot and a stop", async () => {
-    const token = await followBlock(shell, documentedBlock(PAGE, "Build and run the image"));
+    const token = await followBlock(shell, documentedBlock(PAGE, "image"));
     const client = shell.with({ variables: { PICO_TOKEN: token } });
     const stream = await CheckedStream.create(client, "/orders");
     expect(await shell.run("curl --silent --output /dev/null --write-out '%{http_code}' http://127.0.0.1:4437/orders")).toBe("401");

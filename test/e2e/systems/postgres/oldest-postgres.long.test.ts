@@ -54,7 +54,7 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
     using authority = new TestAuthority();
     await turnOnTls(authority);
     const trusting = shell.with({ variables: { PGSSLROOTCERT: authority.rootPath } });
-    const serve = fillIn(documentedBlock(PAGE, "Postgres"), { BUCKET: "picomq" });
+    const serve = fillIn(documentedBlock(PAGE, "serve"), { BUCKET: "picomq" });
     const locations = serve.replace("pico serve ", "");
     await trusting.run(`pico doctor ${locations}`);
 
@@ -64,11 +64,11 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
     await killed.stop("KILL");
     const restarted = await sandbox.start("pico", serve, trusting);
     await shell.waitUntilNodeIsReady();
-    await postgres.shell.waitUntil(`psql --set ON_ERROR_STOP=1 picomq <<'SQL'\n${documentedBlock(PAGE, "Long transactions")}\nSQL`);
+    await postgres.shell.waitUntil(`psql --set ON_ERROR_STOP=1 picomq <<'SQL'\n${documentedBlock(PAGE, "long-transactions")}\nSQL`);
     await stream.append(shell);
     await stream.expectComplete(shell);
 
-    const [backUp = "", restore = ""] = commandsOf(documentedBlock("docs/operate/backup.md", "Backup and restore"));
+    const [backUp = "", restore = ""] = commandsOf(documentedBlock("docs/operate/backup.md", "backup-restore"));
     await trusting.run(fillIn(backUp, { "pico backup": `pico backup ${locations}` }));
     expect(await restarted.stop("TERM")).toBe(0);
     await postgres.shell.run("psql -c 'CREATE DATABASE restored OWNER pico'");
@@ -80,7 +80,7 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
   });
 
   test("a node loses nothing in a failover to a synchronous standby, and needs no restart", async () => {
-    const [copy = "", start = "", list = ""] = commandsOf(documentedBlock(STANDBY_PAGE, "Set up a synchronous standby"));
+    const [copy = "", start = "", list = ""] = commandsOf(documentedBlock(STANDBY_PAGE, "standby"));
     await postgres.shell.run(`
       psql -c 'CREATE USER replicator REPLICATION'
       ${fillIn(copy, { DIRECTORY: "standby" })} --checkpoint fast
@@ -88,7 +88,7 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
       ${fillIn(start, { DIRECTORY: "standby" })} --log standby.log --timeout 600
       ${list}`);
     await postgres.shell.waitUntil("psql --no-align --tuples-only -c 'SELECT sync_state FROM pg_stat_replication' | grep -x sync");
-    const serve = fillIn(documentedBlock(STANDBY_PAGE, "Set up a synchronous standby", 1), { "…": "--wal meta --storage s3://picomq" });
+    const serve = fillIn(documentedBlock(STANDBY_PAGE, "standby", 1), { "…": "--wal meta --storage s3://picomq" });
     const node = await sandbox.start("pico", serve, shell);
     await shell.waitUntilNodeIsReady();
     expect(node.readLog()).not.toContain("do not wait for a standby");
@@ -102,7 +102,7 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
   });
 
   test("the three-node walkthrough prints what the page shows", async () => {
-    const blocks = [0, 1].map((position) => documentedBlock("docs/operate/cluster.md", "Three nodes on one machine", position));
+    const blocks = [0, 1].map((position) => documentedBlock("docs/operate/cluster.md", "three-nodes", position));
     await followWalkthrough(sandbox.shell, blocks.join("\n"));
   });
 });

@@ -49,7 +49,7 @@ describeAsRoot(`SeaweedFS ${VERSION}`, ["ip", "curl", "micromamba"], () => {
   }
 
   function commandsFor(bucket: string): { readonly doctor: string; readonly serve: string } {
-    const [doctor = "", serve = ""] = commandsOf(fillIn(documentedBlock(PAGE, "SeaweedFS"), { BUCKET: bucket, HOST: "127.0.0.1" }));
+    const [doctor = "", serve = ""] = commandsOf(fillIn(documentedBlock(PAGE, "seaweedfs"), { BUCKET: bucket, HOST: "127.0.0.1" }));
     return { doctor, serve };
   }
 
@@ -72,7 +72,7 @@ describeAsRoot(`SeaweedFS ${VERSION}`, ["ip", "curl", "micromamba"], () => {
     expect(await restarted.stop("TERM")).toBe(0);
 
     await shell.run("rm --recursive data");
-    const blocks = [0, 1].map((position) => documentedBlock(MIRROR_PAGE, "Rebuild the database", position));
+    const blocks = [0, 1].map((position) => documentedBlock(MIRROR_PAGE, "rebuild-database", position));
     const fromMirror = fillIn(blocks.join("\n"), { "s3://picomq": `'s3://records?endpoint=${ENDPOINT}'` });
     const [restore = "", serveRestored = ""] = commandsOf(fromMirror);
     await shell.run(restore);
@@ -85,7 +85,7 @@ describeAsRoot(`SeaweedFS ${VERSION}`, ["ip", "curl", "micromamba"], () => {
   test("a payload is uploaded and downloaded through the node", async () => {
     const shell = await prepare("payloads");
     const node = await startNode(shell, commandsFor("payloads").serve);
-    await followWalkthrough(shell, documentedBlock("docs/guides/payloads.md", "The protocol"));
+    await followWalkthrough(shell, documentedBlock("docs/guides/payloads.md", "protocol"));
     expect(await node.stop("TERM")).toBe(0);
   });
 
@@ -95,7 +95,7 @@ describeAsRoot(`SeaweedFS ${VERSION}`, ["ip", "curl", "micromamba"], () => {
       shell.with({ variables: { AWS_ENDPOINT_URL: ENDPOINT, PICO_STORAGE: `s3://${bucket}` } });
     const original = withStorage(await prepare("original"), "original");
     const copy = withStorage(await prepare("copy"), "copy");
-    const [backUp = "", restore = ""] = commandsOf(documentedBlock("docs/operate/backup.md", "Backup and restore"));
+    const [backUp = "", restore = ""] = commandsOf(documentedBlock("docs/operate/backup.md", "backup-restore"));
     const node = await startNode(original, commandsFor("original").serve);
     const stream = await CheckedStream.create(original, "/orders");
     await original.run(backUp);

@@ -41,7 +41,7 @@ describeAsRoot("systemd", ["ip", "curl", "pgrep", "apt-get", "micromamba"], () =
   }
 
   test("the unit starts a node that requires the first token", async () => {
-    token = await followBlock(guest.shell, documentedBlock(PAGE, "Install the service"));
+    token = await followBlock(guest.shell, documentedBlock(PAGE, "install-service"));
     stream = await CheckedStream.create(client(), "/orders");
     await stream.expectComplete(client());
     expect(await guest.shell.run("curl --silent --output /dev/null --write-out '%{http_code}' http://127.0.0.1:4437/orders")).toBe("401");
@@ -67,7 +67,7 @@ describeAsRoot("systemd", ["ip", "curl", "pgrep", "apt-get", "micromamba"], () =
   });
 
   test("the backup service makes the first backup of the running node", async () => {
-    await followBlock(guest.shell, documentedBlock("docs/operate/backup.md", "With systemd"));
+    await followBlock(guest.shell, documentedBlock("docs/operate/backup.md", "with-systemd"));
     expect(await countBackups()).toBeGreaterThanOrEqual(1);
   });
 
@@ -105,7 +105,7 @@ describeAsRoot("systemd", ["ip", "curl", "pgrep", "apt-get", "micromamba"], () =
       PICO_STORAGE: "s3://picomq",
       PICO_AUTH_BOOTSTRAP_TOKEN: token,
     });
-    await followBlock(guest.shell, documentedBlock(PAGE, "Start the nodes"));
+    await followBlock(guest.shell, documentedBlock(PAGE, "start-nodes"));
     for (const adminPort of [19011, 19012, 19013]) await guest.shell.waitUntilNodeIsReady(adminPort);
     const shared = await CheckedStream.create(client({ PICO_ENDPOINT: "http://127.0.0.1:14411" }), "/shared");
     await guest.shell.run("systemctl stop pico@11");
