@@ -1,7 +1,7 @@
 /**
  * The batch benchmark: records per second, CPU time per record and peak memory under sustained batches of 100 B records.
  *
- *   bun run bench:batches [--rounds 3] [--seconds 5] [--records 150] [--connections 16] [--only pico-binary,pico-json,ds-json]
+ *   npm run bench -- batches [--rounds 3] [--seconds 5] [--records 150] [--connections 16] [--only pico-binary,pico-json,ds-json]
  *                         [--baseline CHECKOUT] [--minimal] [--source] [--flags "..."] [--json FILE]
  *
  * Each connection appends to a stream of its own. Every round starts a new server, so that one server's uploads and merges

@@ -1,7 +1,7 @@
 /**
  * The HTTP benchmark: PicoMQ and other Durable Streams servers on the same machine under the same load.
  *
- *   bun run bench [--rounds 5] [--seconds 3] [--only append-64,sse-500] [--without node] [--minimal]
+ *   npm run bench -- [--rounds 5] [--seconds 3] [--only append-64,sse-500] [--without node] [--minimal]
  *                 [--source] [--baseline CHECKOUT] [--flags "--wal-cache-size 1000"] [--json FILE]
  *
  * For each workload, all servers run on fresh directories and take turns: a round measures each server once. A reported ratio

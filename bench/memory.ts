@@ -1,7 +1,7 @@
 /**
  * The memory benchmark: how much memory one node needs for many small streams, and how long it takes to restart.
  *
- *   bun run bench:memory [--streams 100000] [--batch] [--source] [--flags "..."] [--json FILE]
+ *   npm run bench -- memory [--streams 100000] [--batch] [--source] [--flags "..."] [--json FILE]
  *
  * Each stream gets 10 records of 100 B, one per append (with `--batch`, all in one). The benchmark waits until the node has
  * uploaded everything, and then for 65 s more, until it has settled. It then restarts the node twice: after a graceful stop, and after a

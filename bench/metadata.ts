@@ -2,7 +2,7 @@
  * The metadata benchmark: with very many streams, the cost of a snapshot after a few commands, and the time that a node
  * takes to join.
  *
- *   npm run bench:metadata [-- --streams 1000000] [--rounds 5] [--on sqlite,postgres]
+ *   npm run bench -- metadata [--streams 1000000] [--rounds 5] [--on sqlite,postgres]
  *
  * One node's metadata log creates the streams, 256 commands per log row, and its background loops write the snapshots. Each
  * round then proposes 1,024 trims, creates and deletes, and waits for the snapshot. Finally, a separate process loads the whole

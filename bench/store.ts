@@ -2,7 +2,7 @@
  * The benchmark on an object store: a node with its storage and WAL in a local MinIO, compared with bare requests
  * to that MinIO in the same run.
  *
- *   npm run bench:store -- [--rounds 5] [--seconds 5] [--mib 1024] [--streams 10000] [--only lone,load,steady,cost,catch-up,spread]
+ *   npm run bench -- store [--rounds 5] [--seconds 5] [--mib 1024] [--streams 10000] [--only lone,load,steady,cost,catch-up,spread]
  *     [--put-ms 2.5] [--batch-bytes N] [--source]
  *
  *   lone      sequential appends of 100 B, alternating with sequential conditional PUTs of the same size as their WAL segments

@@ -4,7 +4,7 @@
  *
  *   bun bench/chats/answers.ts [--answers 200,500] [--reader sse|long-poll|kafka] [--rounds 5] [--seconds 4] [--without-peer] EXECUTABLE...
  *
- * The Rust server takes part if `npm run bench:peers` has installed it, except with Kafka's readers. Ratios are to the first row.
+ * The Rust server takes part if `npm run bench -- peers` has installed it, except with Kafka's readers. Ratios are to the first row.
  */
 import { parseArgs } from "node:util";
 import { describeMachine } from "../lib/machine.ts";

@@ -3,7 +3,7 @@
  *
  *   bun bench/chats/appends.ts [--systems rust,pico,unshared] [--callers 64,1] [--rounds 3] [--warm-ups 1] [--seconds 2] EXECUTABLE
  *
- * - `rust`: the Rust server that `npm run bench:peers` installs, with `@durable-streams/client`.
+ * - `rust`: the Rust server that `npm run bench -- peers` installs, with `@durable-streams/client`.
  * - `pico`: PicoMQ with one `PicoClient`.
  * - `unshared`: the same with `shareAppends: false`.
  *
@@ -45,7 +45,7 @@ let streamCount = 0;
 
 async function startRust(): Promise<System> {
   const peer = rustPeer();
-  if (peer === null) throw new Error("the Rust server is missing; run npm run bench:peers, or leave it out of --systems");
+  if (peer === null) throw new Error("the Rust server is missing; run npm run bench -- peers, or leave it out of --systems");
   const { durableStreams, pid } = await servers.start(peer, "rust");
   return { pid, create: (name) => DurableStream.create({ url: durableStreams + name, contentType: CONTENT_TYPE }) };
 }

@@ -6,7 +6,7 @@ import type { MinimalStage } from "./minimal-server.ts";
 import type { ServerCommand } from "./server-process.ts";
 
 const ROOT = join(import.meta.dir, "../..");
-/** Where `bench/peers/fetch.ts` puts the peers. */
+/** Where `bench/peers/run.ts` puts the peers. */
 export const PEERS_DIRECTORY = join(ROOT, ".cache/peers");
 export const RUST_VERSION = "0.1.5";
 export const NODE_VERSION = "0.3.7";
@@ -69,7 +69,7 @@ export function ourServer({ id, checkout, fromSource, executable, flags }: OurSe
   };
 }
 
-/** Like `nodePeer`, returns null if `bench/peers/fetch.ts` has not installed the server. */
+/** Like `nodePeer`, returns null if `bench/peers/run.ts` has not installed the server. */
 export function rustPeer(): Subject | null {
   if (!existsSync(RUST_BINARY)) return null;
   return {

@@ -1,7 +1,7 @@
 /**
  * Installs the servers that the benchmark compares with into `.cache/peers`:
  *
- *   bun bench/peers/fetch.ts [--install]
+ *   bun bench/peers/run.ts [--install]
  *
  * - the Rust server, crate `durable-streams`, built by cargo from crates.io
  * - the Node server, npm `@durable-streams/server`
