@@ -27,6 +27,7 @@ import { JobError, trackFinality } from "../core/job-error.ts";
 import { SnoozeError } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { CallMethod } from "../core/step-methods.ts";
+import type { RecordBudget } from "./record-budget.ts";
 import type { StepCall } from "./step-call.ts";
 import { noRoomFor, permanentIfRefused } from "./step-checks.ts";
 import type { NewStep, StepLog, StepLogDeps } from "./step-log.ts";
@@ -58,11 +59,10 @@ export interface CallHost {
   readonly delivery: Delivery;
   readonly log: StepLog;
   readonly records: StepRecords;
+  readonly budget: RecordBudget;
   requireRunning(): void;
   isLeaseConfirmed(): boolean;
   isSucceeding(): boolean;
-  reserveRoom(call: StepCall): boolean;
-  freeRoom(call: StepCall): void;
   store(call: StepCall, step: NewStep): Promise<KnownStep>;
   park(call: StepCall): Promise<void>;
 }
@@ -108,7 +108,7 @@ export class ChildCalls {
     const { host } = this;
     const { name } = call;
     this.#requireSameCount(name, 0);
-    if (host.records.find("value", name) === undefined && !host.reserveRoom(call)) throw noRoomFor(name);
+    if (host.records.find("value", name) === undefined && !host.budget.reserve(call)) throw noRoomFor(name);
     return { ...resultOf(await host.store(call, { type: "step", name, value: "[]" })), value: [] };
   }
 
@@ -129,7 +129,7 @@ export class ChildCalls {
         const ends = records.children.endsOf(name).map(({ ref, end }) => toSettled(end, { queue: link.routes.queue, ref }, isFinal));
         return { start, place, value: this.#storedIndexesOf(name, children).map((index) => ends[index]) };
       }
-      this.host.freeRoom(call);
+      this.host.budget.release(call);
       try {
         // If the sends were cut short, the call is not stored, and this throws the reason.
         await this.host.park(call);
@@ -172,7 +172,7 @@ export class ChildCalls {
     else if (!host.isLeaseConfirmed()) await permanentIfRefused(name, host.log.read());
     if (host.records.find("call", name) !== undefined) return;
     if (!this.#mustCompleteSends) host.requireRunning();
-    if (!host.reserveRoom(call)) throw noRoomFor(name);
+    if (!host.budget.reserve(call)) throw noRoomFor(name);
     const sending = this.#sendAndStore(call, link, children);
     this.#sendings.add(sending);
     call.isSending = true;
@@ -254,8 +254,8 @@ export class ChildCalls {
     const { host } = this;
     await host.store(call, this.#recordOf(withSuffix(call.name, "partial", 0), link, [], digests));
     // That record has used the room which was reserved.
-    host.freeRoom(call);
-    if (!host.reserveRoom(call)) throw noRoomFor(call.name);
+    host.budget.release(call);
+    if (!host.budget.reserve(call)) throw noRoomFor(call.name);
   }
 
   /** If no record lists any child, the delivery that stored their digests may have crashed after its sends. */
@@ -289,7 +289,7 @@ export class ChildCalls {
     const refs = await findRedriven(link, deadRefs, () => host.requireRunning());
     if (refs.length === 0 || host.records.mayDependOn(call)) return;
     host.requireRunning();
-    if (host.reserveRoom(call)) await host.store(call, this.#recordOf(roundName, link, refs));
+    if (host.budget.reserve(call)) await host.store(call, this.#recordOf(roundName, link, refs));
   }
 
   /** If the job has ended, the server needs `parent` to cancel the children, because it no longer knows a moved job's first reference. */

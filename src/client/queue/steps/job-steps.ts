@@ -3,7 +3,7 @@
  *
  * A wait that is not over is *parked*: its promise stays pending while the handler's other branches go on. The job goes to *sleep*, which
  * gives it back to the queue, once only parked waits are left and the handler has been *quiet*, making no call, for `sleepAfterMs`.
- * `#decide` has these rules.
+ * `next-action.ts` has these rules.
  *
  * Going to sleep *halts* the delivery: open waits and new calls throw, so that the handler ends. The delivery also halts if its lease is
  * lost, if a step cannot be stored, or if the handler goes on after a step has failed.
@@ -16,7 +16,7 @@
  * - No step starts after another has failed, until the failed one is tried again. Failures are not stored. So if a handler could catch the
  *   failure of "ship" and run "refund", a replay in which "ship" succeeds would have done both.
  */
-import { STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
+import { STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
 import { endsWithin } from "../../core/async/ends-within.ts";
 import type { ChildJob, ChildQueue } from "../core/child-jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
@@ -26,23 +26,18 @@ import { QueueMessage, SnoozeError } from "../core/message.ts";
 import type { CallMethod, StepMethods } from "../core/step-methods.ts";
 import { ChildCalls, type ChildCallsDeps } from "./child-calls.ts";
 import { FailedSteps } from "./failed-step.ts";
+import { nextAction } from "./next-action.ts";
 import { ParkedWaits } from "./parked-waits.ts";
 import { QuietTimer } from "./quiet-timer.ts";
+import { RecordBudget } from "./record-budget.ts";
 import { isWithinStepOf, StepCall } from "./step-call.ts";
 import { checkFunction, checkName, isAbortError, isTimeoutError, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
+import { StepDiagnostics } from "./step-diagnostics.ts";
 import { type NewStep, StepLog } from "./step-log.ts";
 import { letPromisesSettle, StepOrder } from "./step-order.ts";
 import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
 import type { StepValues } from "./step-values.ts";
-import {
-  failedStepWarning,
-  fallbackWarning,
-  interruptedWorkWarning,
-  lateCallWarning,
-  skippedCallsWarning,
-  unawaitedCallWarning,
-  unawaitedFailureWarning,
-} from "./step-warnings.ts";
+import { failedStepWarning, lateCallWarning, unawaitedFailureWarning } from "./step-warnings.ts";
 
 /**
  * Before a step runs, the worker asks the server whether it still has the lease. It saves that request if the last response is this recent,
@@ -77,18 +72,14 @@ export class JobSteps implements StepMethods {
   readonly #log: StepLog;
   readonly #parked: ParkedWaits;
   readonly #quiet: QuietTimer;
+  readonly #diagnostics: StepDiagnostics;
+  readonly #budget = new RecordBudget(this.#records);
   readonly #failedSteps = new FailedSteps();
   readonly #usedNames = new Set<string>();
   /** The calls that have not ended, including the parked ones. The promises never reject. */
   readonly #calls = new Map<StepCall, Promise<unknown>>();
-  /** The calls that are about to add a record. Each already counts against `STEP_RECORDS_MAX`. */
-  readonly #reservations = new Set<StepCall>();
   /** What the functions of steps have thrown, by their names. */
   readonly #failures = new Map<string, unknown>();
-  /** The steps whose functions have returned in this delivery. */
-  readonly #finishedNames = new Set<string>();
-  /** For each skipped call that may have been a fallback, its step. If the call comes after all, that step was only added above it. */
-  readonly #stepsBySkippedFallback = new Map<string, string>();
   /** The calls of children that have no result. One that a halt has ended stays here, so that no later result overtakes it. */
   readonly #undecidedCalls = new Set<StepCall>();
   /** Created on first use. */
@@ -97,19 +88,13 @@ export class JobSteps implements StepMethods {
   #hasHandlerReturned = false;
   /** Whether the handler has returned before any halt. */
   #isSucceeding = false;
-  /** Whether two calls were ever open side by side. If not, there is no race that a skip could change, so it needs no warning. */
-  #hadConcurrentCalls = false;
   /** Whether the handler has reached a skipped call after work of its own. */
   #hadLateCall = false;
-  #hasWarnedOfSkip = false;
-  #hasWarnedOfFallback = false;
   #shortWaitCount = 0;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
   /** The monotonic time at which `#isWaiting` last ended through a timer, a deadline or a signal. The timeout restarts from it. */
   #waitedUntilMs = Number.NEGATIVE_INFINITY;
-  /** Set when the job goes to sleep. It is reported once, at the first sign that the handler was still working. */
-  #warningIfStillWorking: string | null = null;
 
   constructor(
     private readonly deps: JobStepsDeps,
@@ -118,6 +103,7 @@ export class JobSteps implements StepMethods {
     this.#log = new StepLog(deps, delivery, this.#records, () => this.#noteResponse());
     this.#parked = new ParkedWaits(deps.clock, this.#log, this.#records);
     this.#quiet = new QuietTimer(deps.clock);
+    this.#diagnostics = new StepDiagnostics(delivery, this.#order);
   }
 
   /** The time since the handler was last blocked by a wait or a held result. Infinite if it never was. */
@@ -158,11 +144,10 @@ export class JobSteps implements StepMethods {
       delivery: this.delivery,
       log: this.#log,
       records: this.#records,
+      budget: this.#budget,
       requireRunning: () => this.#requireRunning(),
       isLeaseConfirmed: () => this.#isLeaseConfirmed,
       isSucceeding: () => this.#isSucceeding,
-      reserveRoom: (call) => this.#reserveRoom(call),
-      freeRoom: (call) => this.#reservations.delete(call),
       store: (call, step) => this.#store(call, step),
       park: (call) => this.#park(call, this.#log.serverNowMs + STEP_WAIT_MS_MAX),
     });
@@ -183,7 +168,7 @@ export class JobSteps implements StepMethods {
   }
 
   trackReport(report: Promise<void>): Promise<void> {
-    if (this.delivery.hasReached("draining")) this.#warnIfAsleep();
+    if (this.delivery.hasReached("draining")) this.#diagnostics.noteHandlerWorking();
     // A step keeps its job awake anyway, and its reports must not delay the other branches' results.
     return isWithinStepOf(this.delivery) ? report : this.#quiet.trackReport(report);
   }
@@ -202,14 +187,14 @@ export class JobSteps implements StepMethods {
   async drain(handlerEnd: "returned" | "threw"): Promise<void> {
     this.#hasHandlerReturned = handlerEnd === "returned";
     this.#isSucceeding = this.#hasHandlerReturned && this.delivery.halt === null;
-    if (this.#hasHandlerReturned) this.#warnIfAsleep();
-    if (this.#isSucceeding) this.#warnOfUnawaitedCall();
-    for (const [fallbackName, name] of this.#stepsBySkippedFallback) this.#warnOfFallback(name, fallbackName);
+    if (this.#hasHandlerReturned) this.#diagnostics.noteHandlerWorking();
+    if (this.#isSucceeding) this.#diagnostics.noteSuccess(this.#undecidedCalls);
+    this.#diagnostics.noteHandlerEnd();
     this.#quiet.cancel();
     if (this.#calls.size === 0) return;
     this.#noteActivity();
     // The next delivery needs the values of the steps that are running, unless they have lost a race.
-    const needsValue = (call: StepCall): boolean => this.#reservations.has(call) && !(call.isRunning && call.isOvertaken);
+    const needsValue = (call: StepCall): boolean => this.#budget.reservations.has(call) && !(call.isRunning && call.isOvertaken);
     if (this.delivery.halt !== null || this.#failures.size > 0) await this.#callsEnded(needsValue);
     // A handler that has given up on a step, for example after a timeout of its own, must not keep its job for as long as that hangs.
     const isDrained = await endsWithin(this.deps.clock, this.delivery.message.leaseMs, () => this.#callsEnded(() => true));
@@ -230,8 +215,7 @@ export class JobSteps implements StepMethods {
   }
 
   #start(call: StepCall, findOrStore: () => Promise<StepResult>): Promise<unknown> {
-    this.#warnIfAsleep();
-    this.#hadConcurrentCalls ||= this.#calls.size > call.ancestors.length;
+    this.#diagnostics.noteCall(call, this.#calls.size);
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
       // Prevent an unhandled rejection. If the handler starts two waits and awaits them in turn, a halt makes the first throw, and the
@@ -256,7 +240,7 @@ export class JobSteps implements StepMethods {
       }
       if (!this.#hadLateCall) call.precedingPlace = call.seen - 1;
       this.#order.noteCall(call.name);
-      this.#stepsBySkippedFallback.delete(call.name);
+      this.#diagnostics.noteAdmitted(call);
       this.#loading ??= permanentIfRefused(call.name, this.#log.read());
       await this.#loading;
       const result = await findOrStore();
@@ -298,7 +282,7 @@ export class JobSteps implements StepMethods {
     const { name } = call;
     this.#requireRunning();
     checkFunction(name, run);
-    if (!this.#reserveRoom(call)) throw noRoomFor(name);
+    if (!this.#budget.reserve(call)) throw noRoomFor(name);
     const seenAtStart = this.#order.seen;
     const outcome = await call.runFunction(run);
     for (const innerName of call.innerNames) this.#failures.delete(innerName);
@@ -308,9 +292,7 @@ export class JobSteps implements StepMethods {
     if (outcome.status === "rejected") throw this.#noteFailure(call, outcome.reason, seenAtStart);
     // A function that has obeyed its signal may have returned early, and half a value would be replayed in every later delivery.
     if (QueueMessage.isInterrupted(this.delivery.message)) throw this.#reasonToStop;
-    this.#finishedNames.add(name);
-    // Until the handler returns without a step's value, a timeout looks like two concurrent steps that are both wanted.
-    if (this.#hasHandlerReturned && call.fallbackName !== null) this.#warnOfFallback(name, call.fallbackName);
+    this.#diagnostics.noteValue(call, this.#hasHandlerReturned);
     return this.#store(call, { type: "step", name, value: this.deps.stepValues.encode(name, outcome.value, this.delivery) });
   }
 
@@ -347,15 +329,9 @@ export class JobSteps implements StepMethods {
     const signal = this.#records.find("end", call.name);
     if (signal !== undefined && this.#records.hasUnmarkedAfter(signal.index) && this.#order.isReplaying) return signal;
     if (signal !== undefined && this.#records.earlySignalCount > EARLY_SIGNALS_WITH_STARTS_MAX) return signal;
-    if (this.#reserveRoom(call)) return this.#store(call, start);
+    if (this.#budget.reserve(call)) return this.#store(call, start);
     if (signal === undefined) throw noRoomFor(call.name);
     return signal;
-  }
-
-  #reserveRoom(call: StepCall): boolean {
-    if (this.#records.limitedCount + this.#reservations.size >= STEP_RECORDS_MAX) return false;
-    this.#reservations.add(call);
-    return true;
   }
 
   /**
@@ -387,7 +363,7 @@ export class JobSteps implements StepMethods {
   #leave(call: StepCall): void {
     const { delivery } = this;
     this.#calls.delete(call);
-    this.#reservations.delete(call);
+    this.#budget.release(call);
     this.#noteActivity();
     if (delivery.state !== "halted") return;
     const mayStoreMore = [...this.#calls.keys()].some(({ isCutShort }) => !isCutShort);
@@ -403,10 +379,10 @@ export class JobSteps implements StepMethods {
   }
 
   #noteResponse(): void {
-    for (const call of this.#reservations) {
+    for (const call of this.#budget.reservations) {
       if (call.hasChildren) continue;
       const value = this.#records.find("value", call.name);
-      if (value !== undefined || this.#records.find("start", call.name) !== undefined) this.#reservations.delete(call);
+      if (value !== undefined || this.#records.find("start", call.name) !== undefined) this.#budget.release(call);
       // A delivery that had lost its lease may store a step that this one is still running. Its value counts, before any later result.
       if (value !== undefined) call.abandon();
     }
@@ -426,17 +402,17 @@ export class JobSteps implements StepMethods {
     }
     this.#parked.watchDeadlines();
     if (this.#parked.resumeEnded()) return;
-    const parked = this.#parked.calls;
-    if (parked.length === 0 && !this.#order.isHolding) return;
-
-    // Unless results are held for missing calls, those that are left wait for redriven children.
-    const behindRedrive = this.#order.isHolding ? [] : [...this.#calls.keys()].filter((call) => call.hasResult);
-    const blocked = new Set([...parked, ...behindRedrive].flatMap((call) => [call, ...call.dependents]));
-    const isBlocked = [...this.#calls.keys()].every((call) => blocked.has(call) || call.hasResult);
-    if (delivery.abortReason !== null) this.#halt(delivery.abortReason);
-    else if (isBlocked && delivery.hasReached("draining")) this.#halt(handlerEndedBefore("wait"));
-    else if (this.#order.isHolding) this.#awaitMissingCalls();
-    else if (isBlocked) this.#sleepAfterQuiet();
+    const action = nextAction({
+      openCalls: this.#calls.keys(),
+      parkedCalls: this.#parked.calls,
+      hasMissingCalls: this.#order.isHolding,
+      isAborted: delivery.abortReason !== null,
+      hasHandlerEnded: delivery.hasReached("draining"),
+    });
+    if (action === "haltForAbort") this.#halt(delivery.abortReason);
+    else if (action === "haltForHandlerEnd") this.#halt(handlerEndedBefore("wait"));
+    else if (action === "awaitMissingCalls") this.#awaitMissingCalls();
+    else if (action === "sleep") this.#sleepAfterQuiet();
   }
 
   #isUndecidedBefore(place: number): boolean {
@@ -452,14 +428,9 @@ export class JobSteps implements StepMethods {
 
   #awaitMissingCalls(): void {
     this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => {
-      // A step that has only just run may have been renamed. After concurrent calls, the skip has its own warning.
-      const missing = this.#hadConcurrentCalls ? null : this.#order.missingFallback;
-      if (missing !== null && !this.#finishedNames.has(missing.name)) this.#stepsBySkippedFallback.set(missing.fallbackName, missing.name);
-      this.#order.skip({ isStepRunning: this.#reservations.size > 0 });
-      const { skippedNames } = this.#order;
-      if (skippedNames.length === 0 || !this.#hadConcurrentCalls || this.#hasWarnedOfSkip) return;
-      this.#hasWarnedOfSkip = true;
-      this.delivery.warn(skippedCallsWarning(skippedNames));
+      this.#diagnostics.beforeSkip();
+      this.#order.skip({ isStepRunning: this.#budget.reservations.size > 0 });
+      this.#diagnostics.afterSkip();
     });
   }
 
@@ -495,25 +466,9 @@ export class JobSteps implements StepMethods {
     this.#parked.resumeAll();
     await letPromisesSettle();
 
-    this.#warningIfStillWorking = interruptedWorkWarning(parked, this.deps.sleepAfterMs);
-    if (isReporting || wasInterrupted) this.#warnIfAsleep();
-    else if (delivery.state === "halted") this.#quiet.start(CLEANUP_MS, () => this.#warnIfAsleep());
-  }
-
-  #warnOfFallback(name: string, fallbackName: string): void {
-    if (!this.#hasWarnedOfFallback) this.delivery.warn(fallbackWarning(name, fallbackName));
-    this.#hasWarnedOfFallback = true;
-  }
-
-  /** If the handler has got any result since a call, that call may have lost a race. */
-  #warnOfUnawaitedCall(): void {
-    const unawaited = [...this.#undecidedCalls].find(({ seen, ancestors }) => seen === this.#order.seen && ancestors.length === 0);
-    if (unawaited !== undefined) this.delivery.warn(unawaitedCallWarning(unawaited.name));
-  }
-
-  #warnIfAsleep(): void {
-    if (this.#warningIfStillWorking !== null) this.delivery.warn(this.#warningIfStillWorking);
-    this.#warningIfStillWorking = null;
+    this.#diagnostics.noteSleep(parked, this.deps.sleepAfterMs);
+    if (isReporting || wasInterrupted) this.#diagnostics.noteHandlerWorking();
+    else if (delivery.state === "halted") this.#quiet.start(CLEANUP_MS, () => this.#diagnostics.noteHandlerWorking());
   }
 
   #halt(reason: unknown): void {
