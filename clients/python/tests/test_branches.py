@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from picomq_client import Client, Snooze
-from picomq_client._worker.steps import calls, delivery, order, quiet
+from picomq_client._worker.steps import calls, order, quiet, scheduler
 from support.proxy import PASS, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -192,7 +192,7 @@ def test_a_job_stays_awake_for_its_handlers_own_work(queue, job):
 
 
 def test_a_handler_whose_only_thread_waits_needs_no_pause(queue, job, start_worker, monkeypatch):
-    monkeypatch.setattr(delivery, "SLEEP_AFTER_SECONDS_DEFAULT", HOUR)
+    monkeypatch.setattr(scheduler, "SLEEP_AFTER_SECONDS_DEFAULT", HOUR)
     start_worker(queue, lambda job: [job.report("asking"), job.step("ask", int), job.wait_for("approval")])
     wait_until(lambda: job.describe().state == "delayed")
 

@@ -32,7 +32,8 @@ from .output import Output
 from .reporter import Reporter
 from .routes import Routes
 from .signals import is_request_to_exit
-from .steps.delivery import Delivery, DeliveryDeps
+from .steps.delivery import Delivery
+from .steps.state import DeliveryDeps
 
 
 @dataclass(frozen=True)
