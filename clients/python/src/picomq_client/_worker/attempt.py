@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 from .._concurrency.background_loop import LoopUnavailable
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
@@ -46,6 +47,7 @@ class Attempt:
         self.handling = Handling(deps, lease, self.output)
         self._deps = deps
         self._message = message
+        self._job: Job | None = None
         self._created_at = time.monotonic()
 
     def report_start_if_due(self) -> None:
@@ -59,7 +61,8 @@ class Attempt:
 
     def run(self) -> Outcome | None:
         """Returns None if the handler was abandoned meanwhile. `take_over` then has the outcome."""
-        self.lease.job = self.handling.create_job(self._message)
+        self._job = self.handling.create_job(self._message)
+        self.lease.on_problem = partial(self._deps.reporter.report_soon, job=self._job)
         try:
             return self._conclude(self._run_unless_finished)
         except Abandoned:
@@ -98,7 +101,7 @@ class Attempt:
         return self.handling.has_ended
 
     def _conclude(self, succeed: Callable[[Job], Outcome]) -> Outcome:
-        job = self.lease.job
+        job = self._job
         assert job is not None
         try:
             outcome = succeed(job)

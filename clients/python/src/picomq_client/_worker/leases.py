@@ -10,15 +10,12 @@ import logging
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Callable, Collection, Iterable
+from typing import Literal
 
 from .._errors import JobWarning, LeaseLost
 from .._json import Document
-from .reporter import Reporter
-
-if TYPE_CHECKING:
-    from .job import Job
+from .._log import log
 
 #: A lease is extended once this share of it has passed, which leaves the rest to outlast a failover.
 EXTEND_SHARE = 1 / 4
@@ -28,11 +25,11 @@ SUCCESSES_MAX = 20_000
 class Lease:
     """One delivery of a job. Only `Leases` changes its state."""
 
-    def __init__(self, queue: str, message: Document, reporter: Reporter) -> None:
-        self._reporter = reporter
+    def __init__(self, queue: str, message: Document) -> None:
         self.queue = queue
-        #: What `on_error` gets, from the start of the attempt until the queue has its outcome.
-        self.job: Job | None = None
+        #: Passes a problem and the job to `on_error`, and returns whether it will get them. It is set from the start of the attempt until
+        #: the queue has its outcome.
+        self.on_problem: Callable[[BaseException], bool] | None = None
         self.ref: str = message["ref"]
         self.receipt: str = message["receipt"]
         self.milliseconds: int = message["leaseMs"]
@@ -56,12 +53,17 @@ class Lease:
         """Reports a `JobWarning`, whose text should name the job. The caller may hold any lock."""
         warning = JobWarning(text)
         warning.__cause__ = cause
-        self._reporter.report_problem(warning, self.queue, self.job, level)
+        self.report_problem(warning, level)
+
+    def report_problem(self, problem: BaseException, level: int = logging.WARNING) -> None:
+        """Without a job, the problem is only logged, because `on_error` would take it for an outage."""
+        on_problem = self.on_problem
+        if on_problem is None or not on_problem(problem):
+            log.log(level, "queue %s: %s", self.queue, str(problem), exc_info=problem.__cause__)
 
 
 class Leases:
-    def __init__(self, reporter: Reporter) -> None:
-        self._reporter = reporter
+    def __init__(self) -> None:
         self._lock = threading.Lock()
         self._held: set[Lease] = set()
         #: The attempt in which each job has succeeded, by its reference.
@@ -71,7 +73,7 @@ class Leases:
         return len(self._held)
 
     def add(self, queue: str, message: Document) -> Lease:
-        lease = Lease(queue, message, self._reporter)
+        lease = Lease(queue, message)
         with self._lock:
             self._held.add(lease)
         return lease
@@ -81,8 +83,8 @@ class Leases:
         with self._lock:
             for lease in leases:
                 self._held.discard(lease)
-                # The job refers to its lease. Without that cycle, its body is freed immediately.
-                lease.job = None
+                # This refers to the job, and the job to its lease. Without that cycle, the body is freed immediately.
+                lease.on_problem = None
 
     def has_succeeded(self, lease: Lease) -> bool:
         """Whether an earlier attempt has succeeded in this worker. A redrive starts again at attempt 1, and so runs the job again."""
@@ -163,4 +165,4 @@ class Leases:
             return
         remedy = "if the server was up, a call may have held the GIL that long; raise the lease"
         text = f"the lease of job {lease.ref} has run out after {lease.milliseconds / 1000:g} s, so the job may run again; {remedy}"
-        self._reporter.report_problem(LeaseLost(text), lease.queue, lease.job)
+        lease.report_problem(LeaseLost(text))

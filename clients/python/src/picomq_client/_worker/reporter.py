@@ -5,20 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
-import logging
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from .._concurrency.loops import call_on_loop
 from .._concurrency.threads import start_in_thread
 from .._errors import PicoError, RetryLater
 from .._log import log
-
-if TYPE_CHECKING:
-    from .job import Job
-    from .options import ErrorListener
+from .job import Job
+from .options import ErrorListener
 
 #: If `on_error` is this many reports behind, the others are logged.
 WAITING_MAX = 20_000
@@ -58,16 +54,11 @@ class Reporter:
         else:
             log.error("queue %s: attempt %d of job %s failed", *subject, exc_info=error)
 
-    def report_problem(self, problem: BaseException, queue: str, job: Job | None, level: int = logging.WARNING) -> None:
-        """Reports a warning or a lost lease. The caller may hold any lock. `on_error` gets no None here, because that means an outage."""
-        if job is None or not self._call_soon(problem, job):
-            log.log(level, "queue %s: %s", queue, str(problem), exc_info=problem.__cause__)
-
     def report_outage(self, error: PicoError) -> None:
         """This logs nothing, because the client logs an outage once for all its calls."""
-        self._call_soon(error, None)
+        self.report_soon(error, None)
 
-    def _call_soon(self, error: BaseException, job: Job | None) -> bool:
+    def report_soon(self, error: BaseException, job: Job | None) -> bool:
         """Returns whether `on_error` will get it. That happens on another thread, since it may be slow, or use the job."""
         with self._lock:
             if self._on_error is None or len(self._waiting) >= WAITING_MAX:

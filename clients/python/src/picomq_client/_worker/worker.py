@@ -75,7 +75,7 @@ class Worker:
         self._loop = HandlerLoop(loop)
         self._reporter = Reporter(settings.on_error, self._loop.get, self._fail)
         self._retries = RetryRules(transport, self._reporter.report_outage)
-        self._leases = Leases(self._reporter)
+        self._leases = Leases()
         self._slots = Slots(uses_calling_thread=loop is None and settings.concurrency == 1 and settings.timeout is None)
         queues = [Routes(transport, name, self._retries) for name in settings.handlers]
         self._queues = Priorities(queues)
