@@ -48,9 +48,15 @@ export class ReverseProxy {
   }
 
   static async start(kind: ProxyKind, options: ProxyOptions): Promise<ReverseProxy> {
-    const directory = mkdtempSync(join(tmpdir(), `pico-${kind}-`));
     const port = await freePort();
-    const args = prepare(kind, { ...options, port, directory });
+    const texts = { nginx: nginxText, haproxy: haproxyText, caddy: caddyText };
+    return ReverseProxy.startWith(kind, port, (directory) => texts[kind]({ ...options, port, directory }));
+  }
+
+  /** Runs the proxy with the caller's configuration, which must listen on `port` and keep its files in `directory`. */
+  static async startWith(kind: ProxyKind, port: number, configure: (directory: string) => string): Promise<ReverseProxy> {
+    const directory = mkdtempSync(join(tmpdir(), `pico-${kind}-`));
+    const args = prepare(kind, directory, configure(directory));
     // Caddy stores its state under the home directory.
     const env = { ...process.env, HOME: directory, XDG_DATA_HOME: directory, XDG_CONFIG_HOME: directory };
     const child = Bun.spawn([PROGRAMS[kind], ...args], { env, cwd: directory, stdio: ["ignore", "ignore", "pipe"] });
@@ -89,13 +95,12 @@ function accepts(port: number): Promise<boolean> {
 }
 
 /** Writes the configuration, and returns the arguments that run the proxy with it in the foreground. */
-function prepare(kind: ProxyKind, setup: ProxySetup): string[] {
-  const path = join(setup.directory, kind === "caddy" ? "Caddyfile" : `${kind}.conf`);
-  const texts = { nginx: nginxText, haproxy: haproxyText, caddy: caddyText };
-  writeFileSync(path, texts[kind](setup));
-  if (kind === "nginx") mkdirSync(join(setup.directory, "temp"));
+function prepare(kind: ProxyKind, directory: string, configuration: string): string[] {
+  const path = join(directory, kind === "caddy" ? "Caddyfile" : `${kind}.conf`);
+  writeFileSync(path, configuration);
+  if (kind === "nginx") mkdirSync(join(directory, "temp"));
   const args = {
-    nginx: ["-e", "stderr", "-p", setup.directory, "-c", path],
+    nginx: ["-e", "stderr", "-p", directory, "-c", path],
     haproxy: ["-db", "-f", path],
     caddy: ["run", "--config", path, "--adapter", "caddyfile"],
   };
@@ -104,17 +109,9 @@ function prepare(kind: ProxyKind, setup: ProxySetup): string[] {
 
 /** Compression is on, as in Debian's `nginx.conf`, and for all types, to check that it does not buffer event streams. */
 function nginxText({ port, targetPort, silenceSecondsMax, directory, hasCache, keepsHead }: ProxySetup): string {
-  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${directory}/temp/${name};`);
   const head = keepsHead ? "proxy_cache_convert_head off; proxy_cache_key $scheme$proxy_host$request_uri$request_method;" : "";
   const cache = hasCache ? `proxy_cache streams; proxy_cache_revalidate on; ${head}` : "";
-  return `
-    daemon off;
-    ${process.getuid?.() === 0 ? "user root;" : ""}
-    pid ${directory}/nginx.pid;
-    events {}
-    http {
-      access_log off;
-      ${temporary.join("\n")}
+  const http = `
       ${hasCache ? `proxy_cache_path ${directory}/cache keys_zone=streams:1m;` : ""}
       gzip on;
       gzip_types *;
@@ -127,7 +124,22 @@ function nginxText({ port, targetPort, silenceSecondsMax, directory, hasCache, k
           proxy_read_timeout ${silenceSecondsMax}s;
           ${cache}
         }
-      }
+      }`;
+  return wholeNginxText(directory, http);
+}
+
+/** Returns a configuration with these directives in its `http` block. */
+export function wholeNginxText(directory: string, http: string): string {
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${directory}/temp/${name};`);
+  return `
+    daemon off;
+    ${process.getuid?.() === 0 ? "user root;" : ""}
+    pid ${directory}/nginx.pid;
+    events {}
+    http {
+      access_log off;
+      ${temporary.join("\n")}
+      ${http}
     }`;
 }
 

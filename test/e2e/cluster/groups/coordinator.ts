@@ -26,7 +26,7 @@ export async function moveCoordinator(cluster: PostgresCluster, group: string): 
   await setSlots(cluster, nodeId, 1);
 }
 
-async function setSlots(cluster: PostgresCluster, nodeId: number, slots: number): Promise<void> {
+export async function setSlots(cluster: PostgresCluster, nodeId: number, slots: number): Promise<void> {
   const request = {
     method: "POST",
     path: `/admin/nodes/${nodeId}`,

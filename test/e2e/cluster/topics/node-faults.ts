@@ -20,7 +20,8 @@ export class NodeFaults {
     private readonly random: SeededRandom,
   ) {}
 
-  async inject(fault: Fault, nodeId: number): Promise<void> {
+  /** In a fault that lasts until the node is fenced, the node then stays frozen or dead until `afterFailover` resolves. */
+  async inject(fault: Fault, nodeId: number, afterFailover?: () => Promise<void>): Promise<void> {
     const { process } = this.cluster.node(nodeId);
     this.#count(fault);
     if (fault === "brief pause") {
@@ -33,12 +34,16 @@ export class NodeFaults {
     } else if (fault === "pause until fenced") {
       process.signal("SIGSTOP");
       await this.#untilRecovered(nodeId);
+      await afterFailover?.();
       process.signal("SIGCONT");
       await eventually(`node ${nodeId} exits after it was fenced`, async () => process.hasExited, WAIT_MS_MAX);
       await this.#requireFenced(nodeId);
     } else {
       await process.kill();
-      if (fault === "kill -9 until fenced") await this.#untilRecovered(nodeId);
+      if (fault === "kill -9 until fenced") {
+        await this.#untilRecovered(nodeId);
+        await afterFailover?.();
+      }
     }
     await this.cluster.spawn(nodeId).ready(WAIT_MS_MAX);
   }
