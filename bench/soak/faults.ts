@@ -10,7 +10,9 @@ const FAULTS = [
   { name: "kill with an immediate restart", signal: "SIGKILL", downMs: 0 },
 ] as const;
 
-export async function injectFaults({ site: { cluster }, ending, reportProblem }: LoadContext, intervalMs: number): Promise<string> {
+export async function injectFaults({ site, ending, fault, reportProblem }: LoadContext, intervalMs: number): Promise<string> {
+  const { cluster, balancer } = site;
+  let stopCount = 0;
   let faultCount = 0;
   while (await pause(intervalMs, ending)) {
     const nodeId = NODE_IDS[faultCount % NODE_IDS.length] ?? NODE_IDS[0];
@@ -18,12 +20,16 @@ export async function injectFaults({ site: { cluster }, ending, reportProblem }:
     const { process: server } = cluster.node(nodeId);
     if (server.hasExited) reportProblem(`node ${nodeId} has exited by itself: ${JSON.stringify(await server.exited)}`);
     console.log(`node ${nodeId}: ${name}`);
+    fault.signal = signal;
     const status = await server.stop(signal);
     if (signal === "SIGTERM" && status !== 0) reportProblem(`node ${nodeId} exited with ${status} from a graceful stop`);
     await Bun.sleep(downMs);
     await cluster.spawn(nodeId).ready(START_MS_MAX);
+    await balancer.untilNodeIs(nodeId, "UP");
+    fault.signal = null;
     faultCount += 1;
+    if (signal === "SIGTERM") stopCount += 1;
   }
   if (cluster.nodes.some((node) => node.process.hasExited)) reportProblem("a node has exited by itself");
-  return `${faultCount} stops and kills`;
+  return `${stopCount} graceful stops and ${faultCount - stopCount} kills`;
 }

@@ -11,6 +11,8 @@ export interface LoadContext {
   readonly site: Site;
   /** Aborts when the loads should send nothing more. */
   readonly ending: AbortSignal;
+  /** The signal of the stop or kill in progress, until its node is back in the load balancer. Only `injectFaults` changes it. */
+  readonly fault: { signal: "SIGTERM" | "SIGKILL" | null };
   /** For logs. */
   readonly directory: string;
   /** Makes the run fail, but lets it go on. */

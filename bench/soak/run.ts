@@ -1,6 +1,7 @@
 /**
  * Whether a cluster that does everything at once stays correct, and stops growing. Three nodes with 512 MiB each run on Postgres and
- * MinIO, under the loads in `loads/`. Every few minutes one of them is stopped or killed. It needs Linux and root, for the memory limit.
+ * MinIO, behind HAProxy and under the loads in `loads/`. Every few minutes one of them is stopped or killed.
+ * It needs Linux and root, for the memory limit.
  *
  *   bun bench/soak/run.ts [--minutes 120] [--fault-seconds 180] [--only LOAD]...
  *
@@ -13,6 +14,7 @@ import { parseArgs } from "node:util";
 import { unexpectedErrors } from "../../test/e2e/cluster/chaos-run.ts";
 import { injectFaults } from "./faults.ts";
 import { type Load, type LoadContext, MINUTE_MS, pause } from "./load.ts";
+import { officialProducer, plainAppends } from "./loads/appends.ts";
 import { backups } from "./loads/backups.ts";
 import { chats } from "./loads/chats.ts";
 import { jobs } from "./loads/jobs.ts";
@@ -24,7 +26,18 @@ import { MEASURES, type Measure, RUN_DIRECTORY, SAMPLES_FILE, type Sample, trend
 import { takeSample } from "./sampler.ts";
 import { startSite } from "./site.ts";
 
-const LOADS: Readonly<Record<string, Load>> = { chats, elasticTopic, compactedStream, kafka, jobs, workflows, outbox, backups };
+const LOADS: Readonly<Record<string, Load>> = {
+  chats,
+  plainAppends,
+  officialProducer,
+  elasticTopic,
+  compactedStream,
+  kafka,
+  jobs,
+  workflows,
+  outbox,
+  backups,
+};
 const SAMPLE_INTERVAL_MS = 30_000;
 const JUDGED_MINUTES_MIN = 60;
 const PRINTED_PROBLEMS_MAX = 50;
@@ -58,10 +71,15 @@ async function soak(): Promise<void> {
   const ending = new AbortController();
   setTimeout(() => ending.abort(), minutes * MINUTE_MS);
   process.once("SIGTERM", () => ending.abort());
+  const fault: LoadContext["fault"] = { signal: null };
+  let failedDuringStopsCount = 0;
 
   async function runPart(part: string, load: Load): Promise<void> {
-    const reportProblem = (problem: unknown): void => countProblem(part, problem);
-    const context = { site, ending: ending.signal, directory: RUN_DIRECTORY, reportProblem };
+    const reportProblem = (problem: unknown): void => {
+      if (part in LOADS && fault.signal === "SIGTERM") failedDuringStopsCount += 1;
+      countProblem(part, problem);
+    };
+    const context = { site, ending: ending.signal, fault, directory: RUN_DIRECTORY, reportProblem };
     await load(context).then((summary) => console.log(`${part}: ${summary}`), reportProblem);
   }
 
@@ -71,6 +89,7 @@ async function soak(): Promise<void> {
     runPart("faults", (context) => injectFaults(context, faultIntervalMs)),
     runPart("growth", watchGrowth),
   ]);
+  console.log(`${failedDuringStopsCount} calls or checks failed during graceful stops`);
   for (const line of unexpectedErrors(site.cluster)) countProblem("logs", line);
   for (const [at, { logPath }] of site.cluster.nodes.entries()) copyFileSync(logPath, join(RUN_DIRECTORY, `node-${at + 1}.log`));
 }

@@ -1,4 +1,4 @@
-/** What the soak runs on: three nodes with a memory limit that the kernel enforces, Postgres and MinIO. */
+/** What the soak runs on: three nodes with a memory limit that the kernel enforces, HAProxy, Postgres and MinIO. */
 import type { Sql } from "postgres";
 import { freePort } from "../../scripts/free-port.ts";
 import { type MinioServer, startMinio } from "../../scripts/minio.ts";
@@ -6,6 +6,7 @@ import { startPostgres } from "../../scripts/postgres.ts";
 import { PicoClient } from "../../src/client/index.ts";
 import { OUTBOX_TABLES_SQL } from "../../src/io/sql/outbox/tables.ts";
 import { MIB } from "../../src/lib/units.ts";
+import { BALANCED_NODE_FLAGS, type LoadBalancer, startHaproxy } from "../../test/e2e/cluster/load-balancer/load-balancer.ts";
 import { PostgresCluster } from "../../test/e2e/cluster/postgres-cluster.ts";
 import { program } from "../../test/e2e/cluster/test-node.ts";
 import { makeControlGroup } from "../../test/support/control-group.ts";
@@ -19,13 +20,16 @@ export const ARCHIVE_PREFIX = "archive";
 
 export interface Site {
   readonly cluster: PostgresCluster;
+  readonly balancer: LoadBalancer;
   readonly minio: MinioServer;
   readonly clusterDatabase: Sql;
   readonly applicationDatabase: Sql;
   /** Tell a command where the cluster's data is. */
   readonly locationFlags: readonly string[];
-  /** The listeners of the steady node. Clients are redirected from there to the others. */
+  /** The listeners of the load balancer, which are all that HTTP clients know. */
   readonly url: string;
+  readonly durableStreamsUrl: string;
+  /** The listeners of the steady node. Kafka clients find the other nodes from there. */
   readonly adminUrl: string;
   readonly kafkaAddress: string;
   /** Has the default settings. */
@@ -51,19 +55,22 @@ export async function startSite(cleanup: AsyncDisposableStack): Promise<Site> {
       storage,
       environment: minio.environment,
       program: () => cleanup.use(makeControlGroup(NODE_MEMORY_BYTES)).wrap(program),
-      flagsOf: (nodeId) => ["--wal", "meta", "--kafka-listen", kafkaAddressOf(nodeId), ...outboxFlags],
+      flagsOf: (nodeId) => ["--wal", "meta", "--kafka-listen", kafkaAddressOf(nodeId), ...outboxFlags, ...BALANCED_NODE_FLAGS],
     }),
   );
 
   const { ports } = cluster.node(STEADY_NODE_ID);
-  const url = `http://127.0.0.1:${ports.pico}`;
+  const balancer = cleanup.use(await startHaproxy(cluster.nodes.map((node) => node.ports)));
+  const { url, durableStreamsUrl } = balancer;
   return {
     cluster,
+    balancer,
     minio,
     clusterDatabase,
     applicationDatabase,
     locationFlags: ["--meta-url", postgres.url(), "--storage", storage, "--wal", "meta"],
     url,
+    durableStreamsUrl,
     adminUrl: `http://127.0.0.1:${ports.admin}`,
     kafkaAddress: kafkaAddressOf(STEADY_NODE_ID),
     client: new PicoClient({ url }),
