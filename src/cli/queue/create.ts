@@ -25,7 +25,7 @@ export const QUEUE_CREATE_COMMAND: CommandDefinition = {
     { line: "pico queue create emails", description: "create a queue with its own stream, /emails" },
     {
       line: "pico queue create invoices --source /orders --ordered",
-      description: "work off an existing topic, one message per key at a time",
+      description: "take jobs from an existing topic, one message per key at a time",
     },
   ],
   run(call) {

@@ -48,7 +48,7 @@ export const QUEUE_SCHEDULES_COMMAND: CommandDefinition = {
   name: "schedules",
   summary: "list a queue's schedules",
   description: [
-    "Prints one line for each schedule, in four columns that tabs separate: its name, timing, next time and body. Once one of its jobs " +
+    "Prints one line for each schedule, in four tab-separated columns: its name, timing, next time and body. Once one of its jobs " +
       "has succeeded or become a dead letter, three more show the last run: its outcome, the time of its end, and its reference.",
   ],
   operands: [QUEUE_OPERAND],

@@ -22,7 +22,7 @@ export const QUEUE_STEPS_COMMAND: CommandDefinition = {
   name: "steps",
   summary: "list a job's steps, waits and signals",
   description: [
-    "Prints them oldest first, in five columns that tabs separate: when it was stored, its type, its name, when a wait or a sleep " +
+    "Prints them oldest first, in five tab-separated columns: when it was stored, its type, its name, when a wait or a sleep " +
       "ends at the latest, and its value as JSON. The types are step, sleep, wait, signal, elapsed and call.",
     "The value of a call has the queue of its children, and how many have succeeded, are dead, were removed and are still open.",
     "A job that has ended has none, but a dead letter keeps them.",
@@ -48,7 +48,8 @@ export const QUEUE_SIGNAL_COMMAND: CommandDefinition = {
   name: "signal",
   summary: "send a signal to a job",
   description: [
-    "Ends the job's wait of this name, now or when the job gets there. The first signal of a name counts, and it is safe to repeat.",
+    "Ends the job's wait of this name, now or when the job reaches it. Only the first signal with a given name counts, so the command " +
+      "is safe to repeat.",
     "The exit code is 1 if it is too late: the job has ended, or that wait has timed out or got another value.",
   ],
   operands: [

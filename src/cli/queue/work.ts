@@ -30,7 +30,10 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
   operands: [QUEUE_OPERAND, { name: "COMMAND", help: "the program and its arguments, after --", isVariadic: true }],
   flags: [
     { ...defineCallFlag("--concurrency", "NUMBER", "commands that run at a time", 1), short: "-c" },
-    { ...defineCallFlag("--then", "QUEUE", "a queue of lower priority to work off too; may be repeated", null), isRepeatable: true },
+    {
+      ...defineCallFlag("--then", "QUEUE", "also take jobs from this queue, at a lower priority; may be repeated", null),
+      isRepeatable: true,
+    },
     defineCallFlag("--timeout", "DURATION", "end a command after this long, and retry its message", "no limit"),
     defineCallFlag("--snooze", "DURATION", `deliver a message again this long after exit code ${EXIT_CODE_SNOOZE}, up to 30d`, null),
     defineCallFlag("--lease", "DURATION", "how long messages wait if this worker dies", "the queue's lease"),

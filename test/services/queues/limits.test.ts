@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
-import { NO_LIMITS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
+import { ADDED_DEFAULTS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, NodeGroup } from "../ownership/node-group.ts";
 
@@ -95,7 +95,7 @@ test("a queue whose stored settings lack the limits has none, and can be given o
   await append(
     node,
     "queue jobs",
-    JSON.stringify({ version: 1, config }, (name, value) => (name in NO_LIMITS ? undefined : value)),
+    JSON.stringify({ version: 1, config }, (name, value) => (name in ADDED_DEFAULTS ? undefined : value)),
   );
   node.abandon();
   node = await nodes.start(1);
