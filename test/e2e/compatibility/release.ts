@@ -87,9 +87,10 @@ export const RELEASES = [
 const FIRST_RELEASE = RELEASES[0].commit;
 export const SECOND_RELEASE = RELEASES[1].commit;
 export const THIRD_RELEASE = RELEASES[2].commit;
-export const FOURTH_RELEASE = RELEASES[3].commit;
 export const FIFTH_RELEASE = RELEASES[4].commit;
 export const SIXTH_RELEASE = RELEASES[5].commit;
+/** The only release whose nodes must be able to run together with those of this checkout. */
+export const LAST_RELEASE = RELEASES[RELEASES.length - 1].commit;
 
 export const RELEASE_MISSING = `the git history lacks the released commit ${FIRST_RELEASE}; use a full clone`;
 

@@ -1,15 +1,14 @@
-/** Release 0.4.0 knows no early fence. Its nodes and new ones must still take over from each other, with `--wal meta`. */
+/** Nodes of the last release and new ones take over from each other, with `--wal meta`. */
 import { expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
-import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/domain/limits.ts";
-import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
+import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster/cluster-load.ts";
 import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { program } from "../cluster/test-node.ts";
 import { awaitAcquaintance, awaitFences, type LoggedFence } from "../cluster/wal-meta/fence-log.ts";
-import { extractRelease, FOURTH_RELEASE, isReleaseThere } from "./release.ts";
+import { extractRelease, isReleaseThere, LAST_RELEASE } from "./release.ts";
 
 const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 300_000;
@@ -17,7 +16,7 @@ const FLAGS = ["--wal", "meta?allowUnsafe=true", "--long-poll-timeout-sec", "1"]
 
 /** Kills the last node under load, and checks that nothing is lost. The first node is the successor. */
 async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]): Promise<LoggedFence | undefined> {
-  using release = await extractRelease(FOURTH_RELEASE);
+  using release = await extractRelease(LAST_RELEASE);
   await using folder = await makeTemporaryFolder();
   await using cluster = await PostgresCluster.start({
     metadata: server.url(await server.makeDatabase()),
@@ -39,20 +38,14 @@ async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]
   return (await awaitFences(cluster))[0];
 }
 
-describeOnPostgres("a cluster with nodes of 0.4.0 loses nothing under load", (server) => {
-  // In CI, an old node takes over from a new one in the last test.
-  test.skipIf(!isReleaseThere()).concurrent.each([["new", "old"], ...inLongRun(["old", "new"] as const)] as const)(
-    "if the %s node waits for the whole timeout of the killed %s one",
+describeOnPostgres("a cluster with a node of the last release loses nothing under load", (server) => {
+  test.skipIf(!isReleaseThere()).each([
+    ["old", "new"],
+    ["new", "old"],
+  ] as const)(
+    "if the %s node fences the killed %s one early, and takes over",
     async (survivor, victim) => {
-      expect((await killLast(server(), [survivor, victim]))?.stillMs).toBeGreaterThanOrEqual(FAILOVER_TIMEOUT_MS_DEFAULT);
-    },
-    TEST_MS,
-  );
-
-  test.skipIf(!isReleaseThere())(
-    "if a new node fences a killed one early, and an old one takes over",
-    async () => {
-      expect(await killLast(server(), ["old", "new", "new"])).toMatchObject({ hasExited: true });
+      expect(await killLast(server(), [survivor, victim])).toMatchObject({ hasExited: true });
     },
     TEST_MS,
   );

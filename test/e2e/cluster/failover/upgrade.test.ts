@@ -1,28 +1,23 @@
-/** Real nodes of each release are upgraded one at a time, under appends, reads and creates. */
+/** Real nodes of the last release are upgraded one at a time, and taken back, under appends, reads and creates. */
 import { expect, test } from "bun:test";
 import { Kafka, logLevel, type Transaction } from "kafkajs";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
+import { IS_LONG_RUN } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
-import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/release.ts";
+import { extractRelease, isReleaseThere, LAST_RELEASE, RELEASE_MISSING } from "../../compatibility/release.ts";
 import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
-import type { HttpRequest } from "../http-connection.ts";
 import type { Program } from "../node-process.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
 import { program } from "../test-node.ts";
-import { settingsRequest } from "../topics/topic-requests.ts";
 import { WrittenTopic } from "../topics/written-topic.ts";
 
 const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 400_000;
 const START_MS_MAX = 90_000;
-const STREAMS = 6;
-const LAST_NODE = 3;
-const OLDER_VERSION = /cannot be used yet: node \d runs an older version; upgrade it first/;
 
 const isSkipped = !isReleaseThere();
 if (isSkipped) console.log(`skipped: rolling upgrade: ${RELEASE_MISSING}`);
@@ -35,53 +30,6 @@ async function replace(cluster: PostgresCluster, load: ClusterLoad, nodeId: numb
   await cluster.spawn(nodeId).ready(START_MS_MAX);
   const readyMs = performance.now();
   await Promise.all(load.producers.map((producer) => producer.acknowledgedSince(readyMs)));
-}
-
-/** Sends the request to an upgraded node, follows its redirects, and waits out any 503 that has another reason than the version. */
-async function expectRejected(
-  cluster: PostgresCluster,
-  request: HttpRequest,
-  allowedStatus: number | null = null,
-  listener = "pico",
-): Promise<void> {
-  const { method, path, headers = {}, body = null } = request;
-  let [status, text] = [0, ""];
-  await eventually(`${method} ${path} gets a final response`, async () => {
-    const response = await fetch(`http://127.0.0.1:${cluster.node(1).ports[listener]}${path}`, { method, headers, body });
-    [status, text] = [response.status, await response.text()];
-    return status !== 503 || OLDER_VERSION.test(text);
-  });
-  if (status !== allowedStatus) expect([request, status, text]).toEqual([request, 503, expect.stringMatching(OLDER_VERSION)]);
-}
-
-/** `streams` exist, on old and new nodes. */
-async function expectFeaturesRejected(cluster: PostgresCluster, streams: readonly string[]): Promise<void> {
-  for (const header of [{ "pico-partitions": "4" }, { "pico-segments": "1..4" }, { "pico-retention-ms": "60000" }]) {
-    const headers = { "content-type": "text/plain", ...header };
-    await expectRejected(cluster, { method: "PUT", path: "/new", headers });
-    // An upgraded owner reports the different settings. The release would ignore the header and respond with 200.
-    for (const path of streams) await expectRejected(cluster, { method: "PUT", path, headers }, 409);
-  }
-  for (const name of streams) {
-    for (const change of [{ partitions: 4 }, { retentionMs: 60_000 }]) await expectRejected(cluster, settingsRequest(name, change));
-    // An upgraded owner rejects this value. The release would ignore it and read from the start.
-    for (const query of ["since=x", "last=x"]) await expectRejected(cluster, { method: "GET", path: `${name}?${query}` }, 400);
-  }
-  const subscription = {
-    method: "PUT",
-    path: "/__ds/subscriptions/s",
-    body: '{"type": "pull-wake", "pattern": "*", "wake_stream": "w"}',
-  } as const;
-  await expectRejected(cluster, subscription, null, "durableStreams");
-  expect((await cluster.node(1).send({ method: "HEAD", path: "/new" })).status).toBe(404);
-}
-
-async function expectFourthFeaturesRejected(cluster: PostgresCluster): Promise<void> {
-  await clientOf(cluster, 2).queue("old").create();
-  await expectRejected(cluster, { method: "GET", path: "/_sys/search/old?text=a" });
-  await expectRejected(cluster, { method: "GET", path: "/_sys/queues/old/messages" });
-  await expectRejected(cluster, { method: "PUT", path: "/_sys/queues/old/schedules/s", body: '{"everyMs":1000,"body":"a"}' });
-  await expectRejected(cluster, { method: "PATCH", path: "/_sys/queues/old", body: '{"paused":true}' });
 }
 
 /** Each node writes and reads a partition on the other, and runs a subscription whose streams are on the other. */
@@ -119,13 +67,13 @@ async function moveTo(cluster: PostgresCluster, toNode: number, stream: string, 
   });
 }
 
-/** For two nodes. The second step is a rollback, which must be possible while a node of the release is live. */
-function stepsWithRollback(released: Program): (readonly [nodeId: number, next: Program])[] {
+/** For two nodes. The way back stays open even after the last old node has stopped, as long as no new format is stored. */
+function stepsThereAndBack(released: Program): (readonly [nodeId: number, next: Program])[] {
   return [
     [1, program],
-    [1, released],
     [2, program],
-    [1, program],
+    [1, released],
+    [2, released],
   ];
 }
 
@@ -202,88 +150,23 @@ async function beginTransaction(cluster: PostgresCluster, nodeId: number, topic:
   };
 }
 
-describeOnPostgres("a cluster of a release", (server) => {
+describeOnPostgres("a cluster of the last release", (server) => {
   describeOnMinio("on a bucket", (minio) => {
-    (isSkipped ? test.skip : longTest)(
-      "loses nothing in a rolling upgrade, rejects new features until its end, and then refuses the release",
-      async () => {
-        using release = await extractRelease();
-        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/upgrade") };
-        await using cluster = await PostgresCluster.start({ ...locations, program: release.program });
-        using orders = new WrittenTopic(cluster.portsFrom(LAST_NODE), "/orders");
-        await orders.create({});
-        await orders.write();
-        const load = await ClusterLoad.start(cluster, STREAMS, PAUSE_MS);
-        const streams = [orders.name, ...load.producers.map(({ stream }) => stream)];
-        try {
-          await replace(cluster, load, 1, program);
-          await expectFeaturesRejected(cluster, streams);
-          // Nothing that the release cannot read has been written, so the way back is still open.
-          await replace(cluster, load, 1, release.program);
-          for (const nodeId of [1, 2]) await replace(cluster, load, nodeId, program);
-          await expectFeaturesRejected(cluster, streams);
-          await replace(cluster, load, LAST_NODE, program);
-
-          await orders.send(settingsRequest(orders.name, { partitions: 4, retentionMs: 86_400_000 }), 200);
-          await orders.retryLastWrite({ "pico-partitions": "1" });
-          await orders.write();
-          expect(await orders.activeIds()).toEqual([0, 1, 2, 3]);
-        } finally {
-          await load.stop();
-        }
-        expect(load.problems).toEqual([]);
-
-        const last = cluster.node(LAST_NODE);
-        expect(await last.process.stop()).toBe(0);
-        last.program = release.program;
-        const flags = ["--node-id", String(LAST_NODE), "--meta-url", locations.metadata, "--storage", locations.storage];
-        const { exitCode, errors } = await last.failToStart({ flags });
-        expect([exitCode, errors]).toEqual([1, expect.stringMatching(/^pico: .+; run a newer one/)]);
-
-        expect(await load.verify(1)).toEqual([]);
-        expect(await orders.verify(orders.ledger, false)).toBe(orders.ledger.acknowledgedCount);
-      },
-      TEST_MS,
-    );
-
-    (isSkipped ? test.skip : longTest)(
-      "serves topics and subscriptions across nodes throughout a rolling upgrade from the second release",
-      async () => {
-        using release = await extractRelease(SECOND_RELEASE);
-        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/second-upgrade") };
-        await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2 });
-        using orders = new WrittenTopic(cluster.portsFrom(1), "/orders");
-        await orders.create({ "pico-partitions": "4" });
-        await orders.write();
-        const load = await ClusterLoad.start(cluster, STREAMS, PAUSE_MS);
-        try {
-          for (const [round, [nodeId, next]] of stepsWithRollback(release.program).entries()) {
-            await replace(cluster, load, nodeId, next);
-            await orders.write();
-            if (next === program) await expectMessagesUnderstood(cluster, round);
-          }
-        } finally {
-          await load.stop();
-        }
-        expect(load.problems).toEqual([]);
-        expect(await load.verify(1)).toEqual([]);
-        expect(await orders.verify(orders.ledger)).toBe(orders.ledger.acknowledgedCount);
-      },
-      TEST_MS,
-    );
-
     test.skipIf(isSkipped)(
-      "keeps leases, wakes, offsets and open transactions throughout a rolling upgrade from the third release",
+      "keeps leases, wakes, offsets and open transactions throughout a rolling upgrade and back",
       async () => {
-        using release = await extractRelease(THIRD_RELEASE);
-        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/third-upgrade") };
+        using release = await extractRelease(LAST_RELEASE);
+        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/upgrade") };
         const brokers = [await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
         const flagsOf = (nodeId: number) => ["--kafka-listen", brokers[nodeId - 1]];
         await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2, flagsOf });
         const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, retry: { retries: 20, maxRetryTime: 1000 } });
+        using orders = new WrittenTopic(cluster.portsFrom(1), "/orders");
+        await orders.create({ "pico-partitions": "4" });
+        await orders.write();
         const load = await ClusterLoad.start(cluster, 2, PAUSE_MS);
         try {
-          for (const [round, [nodeId, next]] of stepsWithRollback(release.program).entries()) {
+          for (const [round, [nodeId, next]] of stepsThereAndBack(release.program).entries()) {
             const begun = [1, 2].flatMap((home) => [
               beginJobs(cluster, home, `jobs-${round}-${home}`),
               beginWake(cluster, home),
@@ -292,15 +175,15 @@ describeOnPostgres("a cluster of a release", (server) => {
             const unfinished = await Promise.all(begun);
             await replace(cluster, load, nodeId, next);
             await Promise.all(unfinished.map((finish) => finish()));
-            if (round > 0) continue;
-            await expectMessagesUnderstood(cluster, round);
-            await expectFourthFeaturesRejected(cluster);
+            await orders.write();
+            if (round === 0 || IS_LONG_RUN) await expectMessagesUnderstood(cluster, round);
           }
         } finally {
           await load.stop();
         }
         expect(load.problems).toEqual([]);
         expect(await load.verify(1)).toEqual([]);
+        expect(await orders.verify(orders.ledger)).toBe(orders.ledger.acknowledgedCount);
       },
       TEST_MS,
     );

@@ -8,8 +8,8 @@ const FENCE_MS_MAX = 90_000;
 export interface LoggedFence {
   /** How long the victim had sent no heartbeat. */
   readonly stillMs: number;
-  /** Whether the victim seemed to have exited. Release 0.4.0 does not log it. */
-  readonly hasExited?: boolean;
+  /** Whether the victim seemed to have exited. */
+  readonly hasExited: boolean;
 }
 
 /** Resolves with the logged fences, once there is one. */
