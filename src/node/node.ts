@@ -7,7 +7,8 @@
  *
  * Shutdown: report not ready, drain, end live reads and stop accepting connections, upload everything and end the registration,
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
- * until its peers know that it has ended, and only then stops accepting connections.
+ * until its peers know that it has ended, and only then stops accepting connections. With `--routing proxy`, it relays its
+ * clients' requests to a peer meanwhile.
  */
 
 import { RequestAuthenticator } from "../api/http/access/request-authenticator.ts";
@@ -41,6 +42,7 @@ import type { Addresses } from "../metadata/commands/command.ts";
 import type { TokenEntry } from "../metadata/state/entries.ts";
 import { Authenticator } from "../services/auth/authenticator.ts";
 import { BuilderThread } from "../services/export/formats/builder-thread.ts";
+import { Handovers } from "../services/ownership/handovers.ts";
 import { Search } from "../services/search/search.ts";
 import { PicoMount } from "./admin/http/pico-mount.ts";
 import { createAdminListener } from "./admin/listener.ts";
@@ -142,6 +144,8 @@ class Node implements RunningNode {
   #tls: TlsSources | null = null;
   #backends: OpenedBackends | null = null;
   #core: NodeCore | null = null;
+  #handovers: Handovers | null = null;
+  readonly #onHandover = (): void => this.#handovers?.noteReport();
   /** Null if auth is off, and until the metadata is loaded. */
   #access: RequestAuthenticator | null = null;
   #waitingFor = "the TLS files";
@@ -253,7 +257,7 @@ class Node implements RunningNode {
   async #startCore(deps: NodeDeps): Promise<NodeCore> {
     const startupDeps = { clock: deps.clock, random: deps.random, log: deps.log, stopping: this.#stopping.signal };
     const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
-    const peers = new PeerClient(deps.clock, () => secret.value, { trust: this.#tls?.trust ?? null, log: deps.log });
+    const peers = new PeerClient(deps.clock, () => secret.value, { trust: this.#tls?.trust ?? null, log: deps.log }, this.#onHandover);
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
     const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
     const onTickStored = (token: TokenEntry, bytes: number) => this.#access?.authenticator.accounts.ofStored(token).countTick(bytes);
@@ -358,6 +362,12 @@ class Node implements RunningNode {
     const bodies = new RequestBodies(requestBytesMax, { bytesInFlightMax, memory });
     const forwardHeaders = new ForwardHeaders(() => secret.value);
     const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
+    this.#handovers = new Handovers({
+      clock: systemClock,
+      metadata: core.metadata,
+      liveness: core.liveness,
+      stopping: this.#stopping.signal,
+    });
     const context: ProtocolContext = {
       service: core.streams,
       topics: core.topics,
@@ -372,6 +382,7 @@ class Node implements RunningNode {
       committed: core.committed,
       router: core.router,
       holds: core.holds,
+      handovers: this.#handovers,
       access: this.#access ?? "auth_off",
       auditor: this.#audit.log,
       redirectSigner:
@@ -447,7 +458,17 @@ class Node implements RunningNode {
     const { longPollSeconds } = this.#settings;
     const stopping = this.#stopping.signal;
     const trust = this.#tls?.trust ?? null;
-    return new RequestForwarder({ marks, router, bodies, clock: systemClock, log: this.#log, longPollSeconds, stopping, trust });
+    return new RequestForwarder({
+      marks,
+      router,
+      bodies,
+      clock: systemClock,
+      log: this.#log,
+      longPollSeconds,
+      stopping,
+      trust,
+      onHandover: this.#onHandover,
+    });
   }
 
   #advertised(kind: "pico" | "durableStreams"): string | null {

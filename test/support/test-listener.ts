@@ -63,6 +63,7 @@ export function testContext(
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
     access: "auth_off",
+    isReady: () => true,
     clock,
     random: systemRandom,
     log: collectedLog,

@@ -105,6 +105,13 @@ export class RequestHolds {
     return { untilServed: (error) => wait(error, false), briefly: (error) => wait(error, true) };
   }
 
+  /** Waits at most `HOLD_CHECK_MS`, also after `stop`. Resolves with false if too many requests are held, or if `signal` aborts. */
+  async pause(signal: AbortSignal): Promise<boolean> {
+    if (this.#waiters.size >= HELD_REQUESTS_MAX) return false;
+    if (!signal.aborted) await this.#nextCheck(signal);
+    return !signal.aborted;
+  }
+
   /** Ends all holds, and begins no more. */
   stop(): void {
     this.#isStopped = true;

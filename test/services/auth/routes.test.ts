@@ -72,10 +72,13 @@ test("without a token, only the probes, the documents and the dashboard's files 
   expect(admitted.sort()).toEqual([
     "GET / 200",
     "GET /__ds/jwks.json 200",
+    "GET /_sys/ready 200",
+    "GET /_sys/ready 200",
     "GET /docs 200",
     "GET /health 200",
     "GET /openapi.json 200",
     "GET /openapi/pico.json 200",
+    "GET /pico/_sys/ready 200",
     "GET /ready 200",
     // The ticket is missing.
     "PUT /_sys/payloads/1/1/1 403",

@@ -13,6 +13,7 @@ import { auditRequest } from "../access/audit.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
+import { withHandovers } from "../pipeline/handover-protocol.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
@@ -67,7 +68,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     forwardHeaders: () => base.forwardHeaders,
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
-  const pipeline = new Pipeline(protocol, {
+  const pipeline = new Pipeline(withHandovers(base, "durableStreams", protocol), {
     policy: originPolicyOf(base),
     clock,
     observer: observers?.durableStreams,

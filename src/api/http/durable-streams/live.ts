@@ -6,6 +6,7 @@ import { cursorFor, DURABLE_STREAMS_CURSOR } from "../../../wire/cursor.ts";
 import { STREAM_TAG_HEADER } from "../../../wire/header-names.ts";
 import { isOversized } from "../codec/page-encoding.ts";
 import { hasUnsentBytes } from "../codec/text-carry.ts";
+import { allowedWaitMs } from "../live/brief-wait.ts";
 import { makePageSource } from "../live/live-pages.ts";
 import { durableStreamsEtag } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
@@ -44,7 +45,7 @@ async function waitForPage(context: DurableStreamsContext, exchange: Exchange, r
   try {
     const outcome = await liveReads.wait(
       exchange.request.signal,
-      (signal) => service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+      (signal) => service.wait(streamId, empty.next, allowedWaitMs(exchange, settings.longPollSeconds * 1000), signal),
       exchange.grant,
       streamId,
     );

@@ -1,6 +1,7 @@
 /** The listener for the Pico protocol. */
 
 import type { ProtocolContext } from "../pipeline/context.ts";
+import { withHandovers } from "../pipeline/handover-protocol.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { Pipeline } from "../pipeline/pipeline.ts";
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
@@ -11,7 +12,7 @@ export function createPicoListener(base: ProtocolContext): HttpListener {
   const context = openPicoContext(base);
   const { log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
-  const pipeline = new Pipeline(protocol, {
+  const pipeline = new Pipeline(withHandovers(base, "pico", protocol), {
     policy: originPolicyOf(base),
     clock,
     observer: base.observers?.pico,

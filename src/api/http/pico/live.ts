@@ -11,6 +11,7 @@ import { STREAM_TAG_HEADER } from "../../../wire/header-names.ts";
 import type { Chunks } from "../codec/chunks.ts";
 import { encodePicoJsonPage, PageCache, picoJsonChunks } from "../codec/page-encoding.ts";
 import { encodeSseEvent, SSE_COMMENT, sseEventChunks, sseEventText, sseFrame } from "../codec/sse-encoder.ts";
+import { allowedWaitMs } from "../live/brief-wait.ts";
 import { makePageSource, type PageEvents } from "../live/live-pages.ts";
 import type { EventSource } from "../live/live-reads.ts";
 import { picoPageEtag, picoStreamTag } from "../server/etag.ts";
@@ -39,7 +40,7 @@ async function waitForPage(context: PicoContext, exchange: Exchange, empty: Read
   try {
     const outcome = await liveReads.wait(
       exchange.request.signal,
-      (signal) => service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+      (signal) => service.wait(streamId, empty.next, allowedWaitMs(exchange, settings.longPollSeconds * 1000), signal),
       exchange.grant,
       streamId,
     );

@@ -12,6 +12,7 @@ import type { QueryParameters } from "../../../wire/query.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { isOversized } from "../codec/page-encoding.ts";
 import { encodeTopicBinary, encodeTopicJson, encodeTopicRaw, topicJsonChunks } from "../codec/topic-page.ts";
+import { allowedWaitMs } from "../live/brief-wait.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { parseRelativePosition } from "../pipeline/relative-position.ts";
 import { type Exchange, queryOf, type ResponseHeaders } from "../server/exchange.ts";
@@ -93,7 +94,7 @@ function parseStart(query: QueryParameters, topic: TopicEntry): TopicStart | nul
 async function longPoll(context: PicoContext, exchange: Exchange, request: TopicReadRequest): Promise<TopicPage> {
   const { topics, liveReads, clock, settings } = context;
   exchange.operation = "long_poll";
-  const endMs = clock.monotonicMs() + settings.longPollSeconds * 1000;
+  const endMs = clock.monotonicMs() + allowedWaitMs(exchange, settings.longPollSeconds * 1000);
   let page = await topics.read(request);
   if (page.records.length > 0 || page.isEnd) return page;
   const resume = suspendIdleTimer(context, exchange);

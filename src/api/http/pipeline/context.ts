@@ -8,6 +8,7 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Auditor } from "../../../services/audit/acts.ts";
 import type { FileService } from "../../../services/export/file-service.ts";
 import type { GroupService } from "../../../services/groups/core/group-service.ts";
+import type { Handovers } from "../../../services/ownership/handovers.ts";
 import type { PeerChannel } from "../../../services/ownership/peer-channel.ts";
 import type { RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { Router } from "../../../services/ownership/router.ts";
@@ -62,7 +63,9 @@ export interface ProtocolContext {
   readonly committed: CommittedService;
   readonly router: Router;
   /** @default no request waits for a failover */
-  readonly holds?: Pick<RequestHolds, "begin"> | undefined;
+  readonly holds?: Pick<RequestHolds, "begin" | "pause"> | undefined;
+  /** @default no request is repeated or relayed */
+  readonly handovers?: Handovers;
   /** Checks the tokens of requests. It has no default, so that a listener cannot be left open by mistake. */
   readonly access: RequestAuthenticator | "auth_off";
   /** @default no act is logged */

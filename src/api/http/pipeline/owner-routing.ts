@@ -119,7 +119,9 @@ export class OwnerRouting {
       case "elsewhere":
         // Forward only once: two nodes that each consider the other the owner would loop.
         if (exchange.forwarded !== null) {
-          throw unavailable("the stream has moved, and this request was already forwarded once");
+          throw unavailable("the stream has moved, and this request was already forwarded once", {
+            details: { ownedElsewhere: request.name },
+          });
         }
         this.#rejectNewerSettings(exchange, route);
         return this.#sendTo(route, request);

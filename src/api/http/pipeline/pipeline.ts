@@ -16,8 +16,8 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { toRejection } from "../../../wire/error-table.ts";
-import { isReadinessProbe } from "../routes/ready.ts";
-import { dropBody, type Exchange, type ExchangeHandler } from "../server/exchange.ts";
+import { PeerRejection } from "../proxy/peer-rejection.ts";
+import { dropBody, type Exchange, type ExchangeHandler, isReadinessProbe } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
 import { admitRequest, endRequest } from "../server/metering.ts";
 import type { OriginPolicy } from "../server/origin-policy.ts";
@@ -39,6 +39,8 @@ export interface PipelineProtocol {
   reroute?(exchange: Exchange, error: unknown): Promise<Response> | null;
   /** Whether the request should wait while the node is starting. @default true */
   waitsForStart?(exchange: Exchange): boolean;
+  /** May add headers to the final response. Must not throw. */
+  beforeSend?(exchange: Exchange, response: Response): void;
   /** Recognizes requests that another node forwarded. */
   forwardHeaders?(): ForwardHeaders | undefined;
 }
@@ -123,6 +125,7 @@ export class Pipeline {
   }
 
   #errorResponse(exchange: Exchange, error: unknown): Response {
+    if (error instanceof PeerRejection) return error.response;
     exchange.error = error;
     exchange.isStreamMetered = false;
     if (error instanceof InvariantError) this.deps.onInvariantBroken?.(error);
@@ -149,6 +152,7 @@ export class Pipeline {
   }
 
   #count(exchange: Exchange, response: Response, startedMs: number): Response {
+    this.protocol.beforeSend?.(exchange, response);
     if (!exchange.isStreamMetered) endRequest(exchange);
     const { observer, clock } = this.deps;
     if (observer === undefined || isReadinessProbe(exchange)) return response;

@@ -6,6 +6,7 @@
  */
 import http from "node:http";
 import https from "node:https";
+import { isIP } from "node:net";
 import type { Trust, TrustSource } from "../../../io/tls/sources.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { describeHandshakeError } from "./handshake-errors.ts";
@@ -33,7 +34,9 @@ export class ConnectionPool {
   request(address: URL, options: Pick<http.RequestOptions, "method" | "path" | "headers">): http.ClientRequest {
     if (address.protocol !== "https:") return http.request(address, { ...options, agent: this.#http });
     this.#followTrust();
-    const request = https.request(address, { ...options, agent: this.#https });
+    // By default the certificate is checked against the `Host` header, which in a relayed request is the client's.
+    const servername = isIP(address.hostname.replace(/^\[|\]$/g, "")) === 0 ? address.hostname : "";
+    const request = https.request(address, { ...options, servername, agent: this.#https });
     request.once("error", (error) => this.#logHandshakeError(address.origin, error));
     if (this.#loggedProblems.size > 0) request.once("response", () => this.#loggedProblems.delete(address.origin));
     return request;

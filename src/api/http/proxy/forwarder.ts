@@ -2,14 +2,16 @@
  * Forwards requests to the nodes that own their streams: with `--routing proxy`, and always for the admin listener's pages.
  * This node checks the origin and host. The owner trusts that check because of the headers in `api/http/server/forward-headers.ts`,
  * and builds its response for the address at which the client reached this node.
+ * A stopping node also *relays* requests, to any peer, which treats them as a client's.
  *
- * - A request is sent once. Only a GET or HEAD is sent again, and only if a kept connection turned out to be closed.
+ * - A call sends its request once. Only a GET or HEAD is sent again, and only if a kept connection turned out to be closed.
  * - If the owner did not receive the whole request, nothing was done: `unavailable`. If its response is lost, a read is
  *   `unavailable` too, and any other request has an unknown outcome.
  * - A request to an owner that is fenced or silent is aborted, because that owner may never respond or close the connection.
  */
 
 import type { IncomingMessage } from "node:http";
+import { PAYLOADS_PATH } from "../../../domain/claim-check.ts";
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { PAGE_BYTES_DEFAULT } from "../../../domain/limits.ts";
 import type { TrustSource } from "../../../io/tls/sources.ts";
@@ -17,8 +19,10 @@ import { type Clock, sleep, type Timer } from "../../../lib/clock.ts";
 import { messageOf, PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
+import { HOLD_MS_MAX } from "../../../services/ownership/request-holds.ts";
 import type { RouteElsewhere, Router } from "../../../services/ownership/router.ts";
 import { PICO_BINARY_BATCH_TYPE, PROXIED_HEADER } from "../../../wire/header-names.ts";
+import { BRIEF_WAIT_MS } from "../live/brief-wait.ts";
 import { type Exchange, needsContentLength, targetOf } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
@@ -27,8 +31,9 @@ import type { BodyChunks, RequestBodies } from "../server/request-body.ts";
 import { bodyOf } from "../server/response.ts";
 import { budgetOf, reserveUntilSent } from "../server/response-budget.ts";
 import { ConnectionPool } from "./connection-pool.ts";
-import { requestHeaders, responseHeaders } from "./headers.ts";
+import { HANDOVER_HEADER, relayMarks, requestHeaders, responseHeaders } from "./headers.ts";
 import { ConnectionLost, OwnerRequest } from "./owner-request.ts";
+import { isPeerRejection, PeerRejection } from "./peer-rejection.ts";
 import { RelayedBody } from "./relayed-body.ts";
 
 /** An owner that sends nothing for this long, in addition to a long poll's duration, is taken for dead. Event streams send comments meanwhile. */
@@ -42,6 +47,9 @@ export const FORWARD_CHECK_MS = 500;
 /** An owner that renews its certificate closes its port for an instant, so a TLS connection is tried again after this pause. */
 const RECONNECT_MS = 100;
 
+/** A peer that does not shorten a relayed poll delays the stop for this long. Any other request is held for less. */
+const RELAY_SILENCE_MS = HOLD_MS_MAX + 2 * BRIEF_WAIT_MS;
+
 export interface RequestForwarderDeps {
   readonly marks: ForwardHeaders;
   readonly router: Pick<Router, "isLost">;
@@ -52,6 +60,8 @@ export interface RequestForwarderDeps {
   readonly longPollSeconds: number;
   /** Aborts when the node begins to stop, which ends live reads. */
   readonly stopping: AbortSignal;
+  /** Called when a response reports a handover. */
+  readonly onHandover?: () => void;
   /** Verifies the certificates of other nodes. @default the default roots */
   readonly trust?: TrustSource | null;
   /** @default FORWARDED_REQUESTS_MAX */
@@ -64,6 +74,7 @@ export interface RequestForwarderDeps {
 interface Forward {
   readonly exchange: Exchange;
   readonly node: RegistrationName;
+  readonly isRelayed: boolean;
   request: OwnerRequest | null;
   /** Null until the response streams, and for one that is sent whole. */
   body: RelayedBody | null;
@@ -89,12 +100,40 @@ export class RequestForwarder {
     return this.#forwards.size;
   }
 
-  /** Rejects with `unavailable`, `unknown_outcome`, or the error of reading the client's body. After `OwnerDownError`, that is unread. */
-  async forward(exchange: Exchange, { address, node }: RouteElsewhere): Promise<Response> {
-    const { bodies, countMax = FORWARDED_REQUESTS_MAX } = this.#deps;
+  /**
+   * Rejects with `unavailable`, which is a `PeerRejection` if the owner has responded so, with `unknown_outcome`, or with the error of reading
+   * the client's body. After `OwnerDownError`, that body can be sent again.
+   */
+  async forward(exchange: Exchange, owner: RouteElsewhere): Promise<Response> {
+    const { bodies } = this.#deps;
+    // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
+    const hasBody = !isRead(exchange) && exchange.method !== "DELETE";
+    if (hasBody) await bodies.keepIfRoom(exchange);
+    return this.#pass(exchange, owner, hasBody ? bodies.chunks(exchange) : null, { isRelayed: false });
+  }
+
+  /** Rejects as `forward` does. */
+  async relay(exchange: Exchange, peer: RouteElsewhere): Promise<Response> {
+    return this.#pass(exchange, peer, isRead(exchange) ? null : await this.#bodyToRelay(exchange), { isRelayed: true });
+  }
+
+  /** The size limit depends on the route, so it is left to the peer. */
+  async #bodyToRelay(exchange: Exchange): Promise<BodyChunks | null> {
+    const { bodies } = this.#deps;
+    if (!exchange.rawPath.startsWith(`${PAYLOADS_PATH}/`)) await bodies.keepIfRoom(exchange);
+    const isEmpty = exchange.headers["content-length"] === "0" || exchange.request.body === null;
+    return exchange.body !== null || isEmpty ? bodies.chunks(exchange) : bodies.stream(exchange);
+  }
+
+  async #pass(
+    exchange: Exchange,
+    { address, node }: RouteElsewhere,
+    body: BodyChunks | null,
+    { isRelayed }: Pick<Forward, "isRelayed">,
+  ): Promise<Response> {
+    const { countMax = FORWARDED_REQUESTS_MAX } = this.#deps;
     if (this.#forwards.size >= countMax) throw unavailable(`this node is already forwarding ${countMax} requests, which is its limit`);
-    const body = bodies.chunks(exchange);
-    const forward = this.#begin(exchange, node);
+    const forward = this.#begin(exchange, node, isRelayed);
     try {
       return await this.#toResponse(forward, await this.#send(forward, new URL(address), body));
     } catch (error) {
@@ -106,14 +145,14 @@ export class RequestForwarder {
     }
   }
 
-  #begin(exchange: Exchange, node: RegistrationName): Forward {
+  #begin(exchange: Exchange, node: RegistrationName, isRelayed: boolean): Forward {
     const { signal } = exchange.request;
     const onClientGone = () => abort(forward, "the client disconnected");
     const end = () => {
       signal.removeEventListener("abort", onClientGone);
       this.#forwards.delete(forward);
     };
-    const forward: Forward = { exchange, node, request: null, body: null, resumeIdleTimer: null, end };
+    const forward: Forward = { exchange, node, isRelayed, request: null, body: null, resumeIdleTimer: null, end };
     signal.addEventListener("abort", onClientGone, { once: true });
     this.#forwards.add(forward);
     this.#scheduleCheck();
@@ -140,8 +179,8 @@ export class RequestForwarder {
     // The client may have left while the owner was being looked up.
     if (exchange.request.signal.aborted) throw unavailable("the client disconnected");
     // A new live read would outlast the stop.
-    if (this.#deps.stopping.aborted && isLive(exchange)) throw unavailable("this node is stopping");
-    const marks = this.#deps.marks.write(exchange);
+    if (this.#deps.stopping.aborted && isLive(exchange) && !forward.isRelayed) throw unavailable("this node is stopping");
+    const marks = forward.isRelayed ? relayMarks(exchange) : this.#deps.marks.write(exchange);
     if (marks === null) throw unavailable("this node cannot forward requests yet");
     const path = (address.pathname === "/" ? "" : address.pathname) + targetOf(exchange);
     const request = this.#pool.request(address, { method: exchange.method, path, headers: requestHeaders(exchange, marks, body) });
@@ -154,6 +193,7 @@ export class RequestForwarder {
 
   async #toResponse(forward: Forward, response: IncomingMessage): Promise<Response> {
     const { exchange } = forward;
+    if (HANDOVER_HEADER in response.headers) this.#deps.onHandover?.();
     const isHead = exchange.method === "HEAD";
     const init = { status: response.statusCode ?? 502, headers: responseHeaders(response, isHead) };
     if (exchange.headers["content-type"] === PICO_BINARY_BATCH_TYPE && init.status === 200) init.headers.set(PROXIED_HEADER, "true");
@@ -163,9 +203,13 @@ export class RequestForwarder {
       const bytes = await this.#readWhole(forward, response, length);
       forward.end();
       const body = bytes.length === 0 ? null : bodyOf(bytes);
-      return new Response(init.status < 300 ? meterBody(exchange, body, bytes.length) : body, init);
+      const whole = new Response(init.status < 300 ? meterBody(exchange, body, bytes.length) : body, init);
+      if (isPeerRejection(exchange.method, whole, bytes)) throw new PeerRejection(whole);
+      return whole;
     }
     forward.body = new RelayedBody(response, budgetOf(exchange), { onProgress: () => this.#noteProgress(forward), onEnd: forward.end });
+    // The stop waits for the stream, but clients may take one that ends at once for the end of the data.
+    if (forward.isRelayed && forward.body.isEventStream) this.#deps.clock.schedule(BRIEF_WAIT_MS, () => forward.body?.endAtEventBoundary());
     return new Response(meterBody(exchange, forward.body.stream, 0), init);
   }
 
@@ -174,7 +218,8 @@ export class RequestForwarder {
       reserveUntilSent(forward.exchange, length);
     } catch (error) {
       response.destroy();
-      throw error;
+      // `unavailable` would claim that a write has had no effect.
+      throw isRead(forward.exchange) ? error : new ConnectionLost("sent", error);
     }
     return new Promise((resolve, reject) => {
       const chunks: Buffer[] = [];
@@ -202,9 +247,10 @@ export class RequestForwarder {
 
   #abortRequestsToDeadOwners(): void {
     const { clock, router, longPollSeconds } = this.#deps;
-    const silentSinceMs = clock.monotonicMs() - FORWARD_SILENCE_MS - longPollSeconds * 1000;
+    const nowMs = clock.monotonicMs();
     for (const forward of [...this.#forwards]) {
-      const { request, body, node } = forward;
+      const { request, body, node, isRelayed } = forward;
+      const silentSinceMs = nowMs - (isRelayed ? RELAY_SILENCE_MS : FORWARD_SILENCE_MS + longPollSeconds * 1000);
       // The idle timeout deals with a slow client, which may still read what arrived before its owner was lost.
       if (request === null || body?.isBlockedByClient) continue;
       if (router.isLost(node)) abort(forward, "the node has stopped sending heartbeats");
@@ -221,10 +267,10 @@ export class RequestForwarder {
     }
   }
 
-  #toClientError(error: ConnectionLost, { exchange, node }: Forward): PicoError {
+  #toClientError(error: ConnectionLost, { exchange, node, isRelayed }: Forward): PicoError {
     const { nodeId } = node;
     if (isParseError(error.cause)) this.#deps.log.warn("malformed response from peer", { nodeId, reason: messageOf(error) });
-    const owner = `node ${nodeId}, which owns the stream`;
+    const owner = `node ${nodeId}, which ${isRelayed ? "stands in for this stopping node" : "owns the stream"}`;
     if (error.stage === "connecting")
       return new OwnerDownError(`the stream is owned by node ${nodeId}, which cannot be reached (${error.message})`, node, "unreachable");
     if (error.stage === "sending") return unavailable(`the connection to ${owner}, was lost before the request was sent`);

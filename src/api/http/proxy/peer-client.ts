@@ -10,6 +10,7 @@ import type { PeerTransport } from "../../../services/ownership/peer-channel.ts"
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
 import { FORWARD_HEADERS } from "../server/forward-headers.ts";
 import { ConnectionPool, type PeerTls } from "./connection-pool.ts";
+import { HANDOVER_HEADER } from "./headers.ts";
 import { ConnectionLost, OwnerRequest } from "./owner-request.ts";
 
 export const PEER_PATH = "/_sys/peer";
@@ -22,6 +23,7 @@ export class PeerClient implements PeerTransport {
     /** Returns null until the cluster secret is loaded. */
     private readonly secret: () => string | null,
     tls: PeerTls | null = null,
+    private readonly onHandover: () => void = () => {},
   ) {
     this.#pool = new ConnectionPool(tls);
   }
@@ -48,6 +50,7 @@ export class PeerClient implements PeerTransport {
     signal.addEventListener("abort", abort, { once: true });
     try {
       const response = await request.response;
+      if (HANDOVER_HEADER in response.headers) this.onHandover();
       const reply = await readWhole(response);
       if (response.statusCode === 200) return reply;
       throw toError(nodeId, response.statusCode ?? 0, reply);

@@ -11,6 +11,7 @@ import { invalidField } from "../../../wire/schema-check.ts";
 import { Assignment, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
 import { Expecting } from "../../../wire/schemas/read-value.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { allowedWaitMs } from "../live/brief-wait.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
@@ -276,7 +277,7 @@ const heartbeat = route({
     if (holding === null) return groups.heartbeat(group, claim);
     const revision = field("revision") ?? null;
     if (revision === null) throw invalidMember("revision", "that of the last assignment, if holding is given", undefined);
-    const held = { revision, holding, waitMs: field("waitMs") ?? 0 };
+    const held = { revision, holding, waitMs: allowedWaitMs(call.exchange, field("waitMs") ?? 0) };
     return assignmentDocument(await call.holdOpen((signal) => groups.awaitAssignment(group, claim, held, signal)), access.shown);
   },
 });

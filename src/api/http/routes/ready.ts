@@ -1,9 +1,7 @@
 /** `GET /_sys/ready`, in both protocols: the readiness probe for a load balancer that cannot reach the admin listener. */
 import { Type as t } from "@sinclair/typebox";
-import type { Exchange } from "../server/exchange.ts";
+import { READY_PATH } from "../server/exchange.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
-
-const READY_PATH = "/_sys/ready";
 
 const Readiness = t.Object({ ready: t.Boolean({ description: "Whether the node should be sent requests" }) });
 
@@ -26,8 +24,3 @@ const ready = routeOf(FAMILY)({
 });
 
 export const READY_ROUTES: RouteFamily = { ...FAMILY, routes: [ready] };
-
-/** A probe does not wait for the start, and is not counted, because its 503 is no failed request. */
-export function isReadinessProbe({ rawPath }: Exchange): boolean {
-  return rawPath === READY_PATH;
-}

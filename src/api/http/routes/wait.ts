@@ -8,6 +8,7 @@ import type { SegmentPosition } from "../../../services/topics/topic-service.ts"
 import { Expecting } from "../../../wire/schemas/read-value.ts";
 import { checkStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { onNamedStreams } from "../access/permissions.ts";
+import { allowedWaitMs } from "../live/brief-wait.ts";
 import { invalid, JSON_TOO_LARGE } from "./framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 
@@ -56,7 +57,7 @@ const wait = routeOf(FAMILY)({
     413: { ...JSON_TOO_LARGE, description: "The body is larger than 1 MiB" },
   },
   async handle({ context, exchange, body, holdOpen }) {
-    const waitMsMax = context.settings.longPollSeconds * 1000;
+    const waitMsMax = allowedWaitMs(exchange, context.settings.longPollSeconds * 1000);
     const { streams, waitMs = waitMsMax } = await body();
     const resolved = streams.map((stream) => ({ name: stream.name, positions: resolvePositions(stream, exchange.grant) }));
     const positions = resolved.flatMap((stream) => stream.positions);

@@ -55,6 +55,10 @@ export interface Exchange {
   isStreamMetered: boolean;
   /** The body, once fully read. Retained because the request may have to be routed again. */
   body: Uint8Array | null;
+  /** True once reading the body has begun. Unless `body` has all of it, the request can then not be repeated. */
+  isBodyUsed: boolean;
+  /** True if a poll should end early (`live/brief-wait.ts`). */
+  isWaitBrief: boolean;
   /** Returns the body's memory to the budget for request bodies. Null if nothing is reserved. */
   releaseBody: (() => void) | null;
   /** The `Access-Control-Allow-Origin` of the response, or null to send no CORS headers. */
@@ -99,6 +103,8 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
     openAccount: null,
     isStreamMetered: false,
     body: null,
+    isBodyUsed: false,
+    isWaitBrief: false,
     releaseBody: null,
     allowOrigin: null,
     isEmbeddable: false,
@@ -165,6 +171,13 @@ export function absoluteName({ grant }: Pick<Exchange, "grant">, name: string): 
 /** Returns the name of the stream in the path as the client wrote it. `name` is its absolute form. */
 export function requestedName({ grant, rawPath }: Exchange, name: string): string {
   return grant === null || grant.namePrefix === null ? name : parseStreamName(rawPath);
+}
+
+export const READY_PATH = "/_sys/ready";
+
+/** A probe does not wait for the start, and is not counted, because its 503 is no failed request. */
+export function isReadinessProbe({ rawPath }: Exchange): boolean {
+  return rawPath === READY_PATH;
 }
 
 export function queryOf(exchange: Exchange): QueryParameters {

@@ -17,11 +17,21 @@ export function streamTrafficOf({ method }: Exchange): Traffic {
 
 /** Call after authorization, before the body is read. Throws `rate_limited`. */
 export function admitRequest(exchange: Exchange): void {
-  const { grant, traffic, headers } = exchange;
+  const { grant } = exchange;
   if (grant === null) return;
-  // A create, a trim or a close appends nothing.
-  grant.account.admit(traffic === "append" && headers["content-length"] === "0" ? "other" : traffic);
+  grant.account.admit(countedTraffic(exchange));
   exchange.openAccount = grant.account;
+}
+
+/** A create, a trim or a close appends nothing. */
+function countedTraffic({ traffic, headers }: Exchange): Traffic {
+  return traffic === "append" && headers["content-length"] === "0" ? "other" : traffic;
+}
+
+/** Takes back the count of an admitted request, and the declared length of its body if that was charged. */
+export function refundRequest(exchange: Exchange): void {
+  const { openAccount, traffic, isBodyUsed, headers } = exchange;
+  openAccount?.withdraw(countedTraffic(exchange), traffic === "append" && isBodyUsed ? Number(headers["content-length"] ?? 0) : 0);
 }
 
 /** Counts an admitted request as other traffic instead. Throws `rate_limited`, and then changes nothing. */

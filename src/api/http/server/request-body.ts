@@ -35,6 +35,9 @@ const UPLOAD_BYTES_PER_SECOND_MIN = KIB;
 /** The share of the budget that may be reserved for declared bodies that have not arrived yet. */
 const DECLARED_SHARE = 1 / 4;
 
+/** Bodies that are only forwarded are kept in memory while no more than this share of the budget is in use. */
+const KEPT_SHARE = 1 / 2;
+
 /** A request body to forward. */
 export interface BodyChunks {
   /** Null if the length is not known in advance. */
@@ -62,6 +65,8 @@ export class RequestBodies {
   #bytesInFlight = 0;
   /** The part of `#bytesInFlight` that is reserved for small bodies that have not arrived yet. */
   #bytesDeclared = 0;
+  /** The declared lengths of the bodies that `keepIfRoom` is reading. */
+  #bytesBeingKept = 0;
 
   constructor(
     bytesMax: number,
@@ -103,7 +108,8 @@ export class RequestBodies {
     if (exchange.body !== null) return use(exchange.body);
     const bytesMax = this.bytesMax + extraBytes;
     const length = this.#checkedLength(exchange, bytesMax);
-    if (length === 0) return use(EMPTY_BYTES);
+    if (length === 0 || (length === null && exchange.request.body === null)) return use(EMPTY_BYTES);
+    exchange.isBodyUsed = true;
     chargeAppend(exchange, length ?? 0);
     if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length, use);
     // Reading a body that cannot fit would only make garbage, and take the budget from those that can.
@@ -127,15 +133,31 @@ export class RequestBodies {
     };
   }
 
+  /** Reads a body that is about to be forwarded, so that it can be sent again. Leaves it unread if memory is short. Throws as `read` does. */
+  async keepIfRoom(exchange: Exchange): Promise<void> {
+    if (exchange.isBodyUsed) return;
+    const sizeBytes = this.#checkedLength(exchange, Number.MAX_SAFE_INTEGER) ?? SMALL_BYTES_MAX;
+    const neededBytes = this.#bytesBeingKept + sizeBytes;
+    if (sizeBytes > this.bytesMax || this.#bytesInFlight + neededBytes > this.#bytesInFlightMax * KEPT_SHARE) return;
+    if (!this.#shares.allows(holderOf(exchange), neededBytes, this.#bytesInFlightMax - this.#bytesInFlight)) return;
+    this.#bytesBeingKept += sizeBytes;
+    try {
+      const { length } = await this.read(exchange);
+      // It cannot be freed like a stored body, because a socket may still refer to it.
+      if (length > SMALL_BYTES_MAX) this.#memory?.noteGarbage(length);
+    } finally {
+      this.#bytesBeingKept -= sizeBytes;
+    }
+  }
+
   /**
-   * Returns the body for forwarding: a small one whole, a large one chunk by chunk. Each chunk counts against the budget until
+   * Returns the body for forwarding. If it is unread, a small one comes whole, and a large one chunk by chunk.
+   * Each chunk counts against the budget until
    * the next is requested. Throws the same errors as `read`, either immediately or during iteration.
    */
   chunks(exchange: Exchange): BodyChunks | null {
-    const { body, request, method } = exchange;
-    // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
-    if (method === "GET" || method === "HEAD" || method === "DELETE") return null;
-    if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
+    const { body, request } = exchange;
+    if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: slicesOf(body) };
     const length = this.#checkedLength(exchange, this.bytesMax);
     if (length === 0) return null;
     // The token is charged once the chunks are read, because a request that could not be forwarded may be routed again.
@@ -195,6 +217,7 @@ export class RequestBodies {
   }
 
   async *#singleChunk(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
+    exchange.isBodyUsed = true;
     chargeAppend(exchange, length);
     yield await this.#readWhole(exchange, length, (body) => body);
   }
@@ -216,7 +239,9 @@ export class RequestBodies {
   }
 
   /** Yields chunks as they arrive, and restarts the idle timeout while the upload makes progress. */
-  async *#receive({ request, server }: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *#receive(exchange: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const { request, server } = exchange;
+    exchange.isBodyUsed = true;
     let size = 0;
     for await (const chunk of body) {
       size += chunk.length;
@@ -282,6 +307,11 @@ function chargeAppend({ traffic, grant }: Exchange, bytes: number): void {
 
 async function* once(body: Uint8Array): AsyncGenerator<Uint8Array> {
   yield body;
+}
+
+/** If a connection fails before the last slice, the request is known to have had no effect. */
+async function* slicesOf(body: Uint8Array): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < body.length; at += SMALL_BYTES_MAX) yield body.subarray(at, at + SMALL_BYTES_MAX);
 }
 
 function shareUsedUp(): PicoError {

@@ -41,6 +41,7 @@ export function routeAgain(
   const { name, topicId } = exchange;
   const toOwner = (failure: unknown) => routing.reroute(exchange, failure);
   if (ownedElsewhere(error) !== null) return toOwner(error);
+  if (exchange.isBodyUsed && exchange.body === null) return null;
   if (name === null || !isPicoError(error) || error.details.isPartial === true) return null;
   if (error.code !== "not_found" && error.code !== "bad_request" && error.code !== "unavailable") return null;
   const hasChanged = (topic: TopicEntry | null) => (topic?.topicId ?? null) !== topicId;

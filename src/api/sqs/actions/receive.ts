@@ -35,6 +35,8 @@ export const receiveMessage: Action = async (call) => {
     leaseMs: visibilitySeconds === null ? null : visibilitySeconds * 1000,
     keyRuns: queue.isFifo,
   };
+  // A stopping node ends its receives without messages, and begins no more.
+  if (call.context.stopping.aborted) return {};
   const { messages } = await whileWanted(call, (signal) => call.queues.receive(queue.storedName, request, signal));
   if (messages.length === 0) return {};
   call.grant?.account.charge(

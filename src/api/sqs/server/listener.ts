@@ -1,6 +1,6 @@
 /** The SQS listener: reads a request in either protocol, checks its signature, runs its action and encodes the result. */
 import { InvariantError } from "../../../lib/assert.ts";
-import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import type { Authenticator } from "../../../services/auth/authenticator.ts";
@@ -60,7 +60,7 @@ class SqsProtocol implements PipelineProtocol {
 
   readonly handle = async (exchange: Exchange): Promise<Response> => {
     const { context, stats } = this.deps;
-    const { clock, stopping } = context;
+    const { clock } = context;
     const startedMs = clock.monotonicMs();
     const protocol = protocolOf(exchange);
     const requestId = this.#newRequestId();
@@ -80,7 +80,6 @@ class SqsProtocol implements PipelineProtocol {
       exchange.traffic = trafficOf(name);
       admitRequest(exchange);
       if (exchange.traffic === "append") exchange.grant?.account.charge("append", body.length + exchange.rawQuery.length);
-      if (stopping.aborted) throw unavailable("this node is stopping");
       const call = new Call(context, exchange, request.input, requestId);
       const isWanted = (): boolean => !exchange.request.signal.aborted && exchange.grant?.isValid !== false;
       const output = await rideOutOutage(context, () => action(call), isWanted);

@@ -439,7 +439,8 @@ test("if the owner disconnects during the body, an append is 503, but a delete, 
   const raw = startRaw((socket, received) => {
     if (received.startsWith("DELETE") || received.length > 64 * 1024) socket.end();
   });
-  const edge = startEdge(createPicoListener, raw.address);
+  // Without room to keep the body, the edge passes it on as it arrives.
+  const edge = startEdge(createPicoListener, raw.address, { bodies: new RequestBodies(200_000, { bytesInFlightMax: 300_000 }) });
   const { hostname, port } = new URL(edge.address);
   for (const [method, status] of [
     ["POST", 503],

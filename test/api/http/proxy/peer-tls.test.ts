@@ -94,3 +94,22 @@ test("an append whose connection is reset during the handshake is forwarded on a
     gate.close();
   }
 });
+
+test("the certificate for a relayed request must name the peer, whichever host the client has asked for", async () => {
+  const relayTo = async (certificate: IssuedCertificate): Promise<string> => {
+    await using peer = connectTo(certificate);
+    const forwarder = new RequestForwarder({
+      marks: new ForwardHeaders(() => "secret"),
+      router: { isLost: () => false },
+      bodies: new RequestBodies(1000),
+      clock: systemClock,
+      log: noted().log,
+      longPollSeconds: 25,
+      stopping: new AbortController().signal,
+      trust: peer.trust,
+    });
+    return (await forwarder.relay(openExchange(new Request("https://pico.example/s"), null), peer.route)).text();
+  };
+  expect(await relayTo(authority.issue())).toBe("pong");
+  await expect(relayTo(authority.issue({ names: "DNS:pico.example" }))).rejects.toThrow("does not name its advertised host");
+});

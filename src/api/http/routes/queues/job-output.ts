@@ -10,6 +10,7 @@ import { JOB_OUTCOMES } from "../../../../wire/jobs.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../../wire/queue-settings.ts";
 import { Count, OneOf } from "../../../../wire/schemas/parts.ts";
 import { Ref } from "../../../../wire/schemas/queues.ts";
+import { allowedWaitMs } from "../../live/brief-wait.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { Alone, BatchOf, readBatch } from "./job-batch.ts";
@@ -163,7 +164,7 @@ const readOutput = route({
   async handle(call) {
     const { from = null, waitMs = 0 } = call.query();
     const account = call.exchange.grant?.account;
-    const allowedMs = account?.mayWaitForOutput === false ? 0 : Math.min(waitMs, QUEUE_WAIT_MS_MAX);
+    const allowedMs = account?.mayWaitForOutput === false ? 0 : allowedWaitMs(call.exchange, Math.min(waitMs, QUEUE_WAIT_MS_MAX));
     const page = await call.holdOpen((signal) => jobsOf(call).readOutput(call.params.ref, from, allowedMs, signal));
     // After an empty page, a client would ask again at once.
     if (allowedMs === 0 && waitMs > 0 && !endsWait(page, from)) account?.checkWaitForOutput();

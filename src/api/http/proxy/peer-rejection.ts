@@ -1,0 +1,23 @@
+/** Tells a node's own 503, after which a request has had no effect, from that of a gateway, which may have delivered the request. */
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
+import { PicoError } from "../../../lib/errors.ts";
+
+/** The codes of streams, of groups and of subscriptions. */
+const UNAVAILABLE_CODES: readonly unknown[] = ["unavailable", "coordinator_unavailable", "UNAVAILABLE"];
+
+/** The client gets `response` unless the request is repeated. */
+export class PeerRejection extends PicoError {
+  constructor(readonly response: Response) {
+    super("unavailable", "another node has rejected the request", { retryAfterSeconds: Number(response.headers.get("retry-after")) });
+  }
+}
+
+export function isPeerRejection(method: string, { status, headers }: Response, body: Uint8Array): boolean {
+  if (status !== 503 || !headers.has("retry-after")) return false;
+  // It has no body to check, and no effect in any case.
+  if (method === "HEAD") return true;
+  const document = tryParseJson(decodeUtf8(body) ?? "");
+  const error = isObject(document) ? document.error : null;
+  return UNAVAILABLE_CODES.includes(isObject(error) ? error.code : error);
+}

@@ -1,0 +1,92 @@
+/**
+ * Knows whether streams are changing their owner in a planned way, because a node stops or they are transferred. A request can then be
+ * rejected in many places, and succeeds a moment later. At other times a rejection means overload or an outage, which the client should
+ * hear of at once. A wrong guess only delays or hastens a rejection, so safety does not depend on this file.
+ */
+import { sameRegistration } from "../../domain/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { supports } from "../../metadata/commands/features.ts";
+import { type EventSource, type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import type { RegistrationEntry } from "../../metadata/state/entries.ts";
+import type { OwnerLiveness } from "./owner-liveness.ts";
+import type { ListenerKind, RouteElsewhere } from "./router.ts";
+
+/** The time within which every node learns of a change, from the command log or from heartbeats. */
+export const HANDOVER_NOTICE_MS = 3000;
+
+export interface HandoversDeps {
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly metadata: EventSource;
+  readonly liveness: Pick<OwnerLiveness, "isServing" | "silentForMs">;
+  /** Aborts when the node begins to stop. */
+  readonly stopping: AbortSignal;
+}
+
+export class Handovers {
+  #seenAtMs = Number.NEGATIVE_INFINITY;
+  #reportedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(private readonly deps: HandoversDeps) {
+    onOwnershipEvent(deps.metadata, (event) => {
+      if (isHandover(event)) this.#seenAtMs = deps.clock.monotonicMs();
+    });
+  }
+
+  /** What this node reports to its peers. It leaves out their reports, or two nodes would keep confirming each other. */
+  get isSeenHere(): boolean {
+    const { stopping, metadata } = this.deps;
+    return stopping.aborted || metadata.view.transferringCount > 0 || this.#isRecent(this.#seenAtMs);
+  }
+
+  /** Records that a peer's response has reported a handover. */
+  noteReport(): void {
+    this.#reportedAtMs = this.deps.clock.monotonicMs();
+  }
+
+  /** Whether a handover may be why a request has been rejected ever since `firstRejectedAtMs`. */
+  mayExplain(firstRejectedAtMs: number): boolean {
+    if (this.isSeenHere || this.#isRecent(this.#reportedAtMs)) return true;
+    // An older node reports nothing, and its heartbeats take a moment to show that it is stopping.
+    const olderPeers = this.#responsivePeers().filter((peer) => !supports(peer, "handoverReports"));
+    return olderPeers.some(({ name }) => this.#isRecent(firstRejectedAtMs) || !this.deps.liveness.isServing(name));
+  }
+
+  /** Returns the best nodes to serve the clients of this one while it stops, apart from those at the `excluded` addresses. */
+  substitutes(listener: ListenerKind, excluded: ReadonlySet<string>): RouteElsewhere[] {
+    const { metadata, liveness } = this.deps;
+    const ownAddress = metadata.registration && metadata.view.registration(metadata.registration)?.addresses[listener];
+    const candidates = this.#responsivePeers().flatMap((peer) => {
+      const address = peer.addresses[listener];
+      return address === null || address === ownAddress || excluded.has(address) ? [] : [{ peer, address }];
+    });
+    // A node that has only just started may be serving although its heartbeats do not show it yet.
+    const serving = preferring(candidates, ({ peer }) => liveness.isServing(peer.name));
+    // An older node does not shorten a poll's wait, which then delays the stop.
+    const best = preferring(serving, ({ peer }) => supports(peer, "handoverReports"));
+    return best.map(({ peer, address }) => ({ kind: "elsewhere", address, node: peer.name }));
+  }
+
+  #responsivePeers(): RegistrationEntry[] {
+    const { metadata, liveness } = this.deps;
+    return [...metadata.view.unendedRegistrations()].filter(
+      ({ name, state }) =>
+        state === "live" && !sameRegistration(name, metadata.registration) && liveness.silentForMs(name) < OWNER_SILENCE_MS,
+    );
+  }
+
+  #isRecent(timeMs: number): boolean {
+    return this.deps.clock.monotonicMs() - timeMs < HANDOVER_NOTICE_MS;
+  }
+}
+
+function isHandover(event: OwnershipEvent): boolean {
+  if (event.type === "nodes_changed") return event.hasEnded;
+  if (event.type === "stream_changed") return event.before !== null && event.before.transfer !== null;
+  return event.type === "stream_released";
+}
+
+/** Returns the preferred items, or all if there are none. */
+function preferring<Item>(items: Item[], isPreferred: (item: Item) => boolean): Item[] {
+  return items.some(isPreferred) ? items.filter(isPreferred) : items;
+}
