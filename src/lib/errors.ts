@@ -82,6 +82,11 @@ export function unavailable(reason: string, { details = {}, cause }: Unavailable
   return new PicoError("unavailable", reason.endsWith(remedy) ? reason : reason + remedy, { retryAfterSeconds: 1, ...details }, cause);
 }
 
+/** Builds the error for a request that a stopping node has not begun. Its subcode lets clients retry sooner than `Retry-After`. */
+export function nodeStopping(): PicoError {
+  return unavailable("this node is stopping", { details: { subcode: "node_stopping" } });
+}
+
 /** Builds the error for an append to a stream that was closed at `tail`. */
 export function closedAt(tail: number): PicoError {
   return new PicoError("closed", `the stream is closed at ${tail} and accepts no more records`, { tail });

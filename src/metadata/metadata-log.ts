@@ -18,7 +18,7 @@ import { assert } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ClockReading } from "../lib/clock-reading.ts";
-import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
+import { isPicoError, messageOf, nodeStopping, PicoError } from "../lib/errors.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -402,7 +402,7 @@ export class MetadataLog implements Metadata {
   async stop(): Promise<void> {
     this.#unsubscribe();
     this.#tailer.stop();
-    this.#membership?.proposer.stop(new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 }), false);
+    this.#membership?.proposer.stop(nodeStopping(), false);
     await this.#membership?.stopLoops();
     await this.#tailLoop.stop();
   }

@@ -4,7 +4,7 @@ import { globalSeams } from "../../src/client/core/environment.ts";
 import type { ClientClock, ClientSeams, Fetch } from "../../src/client/index.ts";
 
 /** Longer delays are request timeouts. */
-const PAUSE_MS_MAX = 40_000;
+const PAUSE_MS_MAX = 10_000;
 
 export class InstantClock implements ClientClock {
   /** The requested delays, in milliseconds. */

@@ -67,7 +67,7 @@ export class AdminClient {
 
   constructor(settings: AdminSettings) {
     this.#endpoint = settings.endpoint;
-    this.#transport = new Transport(toClientOptions(settings), toStreamError);
+    this.#transport = new Transport({ ...toClientOptions(settings), retry: { attemptsMax: 1 } }, toStreamError);
   }
 
   /** Returns a client for the node that the flags select. Throws `settings`. */

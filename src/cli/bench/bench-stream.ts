@@ -56,7 +56,10 @@ export class BenchStream implements LoadTarget {
     this.#deps = deps;
     this.#path = pathOf(name);
     const options = toClientOptions({ ...client, network: { ...client.network, fetch: this.#fetch } });
-    this.#transport = new Transport(options, client.protocol === "pico" ? picoError : durableStreamsError);
+    this.#transport = new Transport(
+      { ...options, retry: { attemptsMax: 1 } },
+      client.protocol === "pico" ? picoError : durableStreamsError,
+    );
     this.#address = this.#transport.base;
   }
 

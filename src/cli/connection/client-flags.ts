@@ -1,7 +1,10 @@
 /** The flags shared by the stream commands, and their parsed settings. */
 
+import { TimedOut } from "../../client/core/async/deadline.ts";
 import { CLIENT_RETRY_TOTAL_MS } from "../../client/core/limits.ts";
 import type { ClientOptions } from "../../client/core/options.ts";
+import type { RetryOptions } from "../../client/core/retry.ts";
+import { isBriefRejection } from "../../client/http/error-response.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, parseEndpoint } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -69,13 +72,22 @@ export function readRetryMs(values: FlagValues, defaultMs = RETRY_SECONDS_DEFAUL
   return seconds === null ? defaultMs : seconds * 1000;
 }
 
-/** Without `notice`, requests are not retried. */
+/** Gets a command past a node that is stopping or frozen. It repeats only requests that had no effect, and reports any other failure at once. */
+const BRIEF_RETRY: RetryOptions = {
+  attemptsMax: 5,
+  onPause: ({ error }) => {
+    const isUnansweredRead = error.cause instanceof TimedOut && !error.isOutcomeUnknown;
+    if (!isBriefRejection(error) && !isUnansweredRead) throw error;
+  },
+};
+
+/** Without `notice`, requests do not outlast an outage. */
 export function toClientOptions(settings: Omit<ClientSettings, "protocol">, notice: OutageNotice | null = null): ClientOptions {
   const { endpoint, token, network } = settings;
   return {
     url: endpoint,
     ...(token === null ? {} : { token }),
-    retry: notice?.retry ?? { attemptsMax: 1 },
+    retry: notice?.retry ?? BRIEF_RETRY,
     seams: { ...network, fetch: notice?.watch(network.fetch) ?? network.fetch },
   };
 }

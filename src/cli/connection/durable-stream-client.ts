@@ -24,7 +24,7 @@ export class DurableStreamClient implements StreamClient {
   readonly #name: string;
   readonly #notice: OutageNotice | null;
   readonly #part: PartSelector | null;
-  /** Does not retry. */
+  /** Does not outlast an outage. */
   readonly #stream: DurableStream;
 
   constructor(settings: ClientSettings, name: string, notice: OutageNotice | null, part: PartSelector | null) {

@@ -8,7 +8,7 @@ import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 
-/** Without `notice`, requests are not retried. Throws `unsupported` over Durable Streams. */
+/** Without `notice`, requests do not outlast an outage. Throws `unsupported` over Durable Streams. */
 export function openGroupClient(settings: ClientSettings, notice: OutageNotice | null = null): PicoClient {
   if (settings.protocol === "ds") throw unsupported("Durable Streams has no consumer groups; use --protocol pico");
   return new PicoClient(toClientOptions(settings, notice));

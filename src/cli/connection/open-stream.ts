@@ -29,7 +29,7 @@ export function openStream(
   return new Client(settings, parseStreamOperand(name), notice, part);
 }
 
-/** The handle does not retry. Throws `settings` for an invalid name. */
+/** The handle does not outlast an outage. Throws `settings` for an invalid name. */
 export function openTopic(settings: ClientSettings, name: string): TopicHandle {
   if (settings.protocol === "pico") return openPicoTopic(settings, name, null);
   return new TopicHandle(new Transport(toClientOptions(settings), durableStreamsError), DURABLE_STREAMS_HEADERS, parseStreamOperand(name));

@@ -2,9 +2,11 @@
  * Reports a server outage on stderr, once when the retries begin and once when the server is back.
  *
  * Requests are retried only after the server has responded at least once, even if only to say that it is busy or starting. An
- * address that has never responded is probably wrong, so that fails immediately.
+ * address that has never responded is probably wrong, so that fails immediately. A timeout is the exception, because a load
+ * balancer may have chosen a frozen node.
  */
 
+import { TimedOut } from "../../client/core/async/deadline.ts";
 import type { Fetch } from "../../client/core/environment.ts";
 import type { StreamError } from "../../client/core/errors/stream-error.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
@@ -59,8 +61,8 @@ export class OutageNotice {
     };
   }
 
-  #failed(error: unknown, pauseMs: number): void {
-    if (!this.#hasResponded) throw error;
+  #failed(error: StreamError, pauseMs: number): void {
+    if (!this.#hasResponded && !(error.cause instanceof TimedOut)) throw error;
     const nowMs = this.#self.clock.monotonicMs();
     this.#sinceMs ??= nowMs;
     // A server can ask for a pause of a minute, which must not pass in silence.

@@ -32,7 +32,7 @@ export const CLI_QUEUE_BYTES = 4 * MIB;
 const UNKNOWN_TYPE = Symbol("unknown type");
 
 export class PicoStreamClient implements StreamClient {
-  /** Does not retry. */
+  /** Does not outlast an outage. */
   readonly #stream: PicoStream;
   /** Retries within the limits of the outage notice. Used for reads and appends, and for the first request of a tail. */
   readonly #retrying: PicoStream;

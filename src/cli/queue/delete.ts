@@ -21,9 +21,11 @@ export const QUEUE_PURGE_COMMAND: CommandDefinition = {
   examples: [{ line: "pico queue purge emails --dead", description: "give up on the dead letters" }],
   run: (call) =>
     withQueue(call, async ({ settings, queue }) => {
-      const routes = new QueueRoutes(new Transport(toClientOptions(settings, null), picoError), queue.name);
+      const transport = new Transport(toClientOptions(settings, null), picoError);
+      const routes = new QueueRoutes(transport, queue.name);
       const dead = call.values.isOn("--dead");
-      const { purged, readers } = await routes.purgeAndListReaders(dead).catch(async (error: unknown) => {
+      const purging = transport.repeat(() => routes.purgeAndListReaders(dead), undefined);
+      const { purged, readers } = await purging.catch(async (error: unknown) => {
         // A server of 0.6.0 refuses the unknown parameter before it purges anything.
         if (!isStreamError(error, "bad_request")) throw error;
         return { purged: await queue.purge({ dead }), readers: [] };

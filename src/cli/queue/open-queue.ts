@@ -18,7 +18,7 @@ export interface OpenQueue {
   readonly queue: PicoQueue;
 }
 
-/** Without `notice`, requests are not retried. Throws `unsupported` over Durable Streams. */
+/** Without `notice`, requests do not outlast an outage. Throws `unsupported` over Durable Streams. */
 export function openQueueClient(settings: ClientSettings, notice: OutageNotice | null = null): PicoClient {
   if (settings.protocol === "ds") throw unsupported("Durable Streams has no queues; use --protocol pico");
   return new PicoClient(toClientOptions(settings, notice));

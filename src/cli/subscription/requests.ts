@@ -36,7 +36,7 @@ export function readSubscriptionPath({ operands: [id = ""], values }: CommandCal
   return `${SUBSCRIPTIONS_ROUTE}/${encodeURIComponent(id)}${queryOf({ root: root || undefined, ...page })}`;
 }
 
-/** Returns a function that makes one attempt. Throws `unsupported` over Durable Streams. */
+/** Returns a function that sends a request. Throws `unsupported` over Durable Streams. */
 export async function connect({
   values,
   self,

@@ -1,10 +1,12 @@
 /** Limits and defaults shared by the client's modules. */
 import { KIB, MIB } from "../../lib/units.ts";
 
-/** Timeout for one attempt, including the body (for an event stream, up to the headers). Longer than a long poll waits. */
+/** Full timeout for one attempt, including the body (for an event stream, up to the headers). Longer than a long poll waits. */
 export const CLIENT_TIMEOUT_MS = 65_000;
 /** An event stream that is silent for this long counts as broken. The server sends a comment every `SSE_HEARTBEAT_MS`. */
-export const CLIENT_SILENCE_MS = 45_000;
+export const CLIENT_SILENCE_MS = 18_000;
+/** A client that would not reconnect allows for comments that are late. */
+export const CLIENT_SILENCE_WITHOUT_RETRIES_MS = 45_000;
 /** Attempts per request, or per outage of a live read or producer. Enough to outlast a failover. */
 export const CLIENT_ATTEMPTS_MAX = 16;
 export const CLIENT_RETRY_TOTAL_MS = 60_000;

@@ -20,12 +20,12 @@ export interface ClientOptions {
   /**
    * Timeout for one attempt, in milliseconds. It restarts after each MiB of the response and also applies to long polls, which the
    * server ends after 25 s. A lower value detects a stalled node sooner but leaves less time to upload a batch.
-   * @default 65000
+   * @default 65000, but reads and a producer's requests first get 12 s and then 24 s, plus a poll's wait and time for the body
    */
   readonly timeoutMs?: number;
-  /** An event stream that is silent for this many milliseconds counts as broken. @default 45000 */
+  /** An event stream that is silent for this many milliseconds counts as broken. @default 18000, or 45000 without retries */
   readonly silenceMs?: number;
-  /** Retry limits. Every request is retried except an append without a producer, which is not idempotent. */
+  /** Retry limits. An append without a producer is retried only after a node has rejected it without storing anything. */
   readonly retry?: RetryOptions;
   /** Replacements for `fetch`, the clock or the random source. The defaults are the runtime's globals. */
   readonly seams?: Partial<ClientSeams>;

@@ -1,7 +1,9 @@
-/** Retry policy: limited in attempts and time, with exponential backoff and jitter, and never sooner than `Retry-After`. */
+/** Retry policy: limited in attempts and time, with exponential backoff and jitter, and no sooner than a busy node's `Retry-After`. */
+
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { type ClientClock, type ClientRandom, pause } from "./environment.ts";
 import { StreamError } from "./errors/stream-error.ts";
+import { hasSubcode } from "./errors/subcodes.ts";
 import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "./limits.ts";
 
 /** For this long, the pause after a broken connection stops growing. A dead node's streams are usually served again by then. */
@@ -13,7 +15,7 @@ const FAILOVER_STEP = 3;
 export interface RetryOptions {
   /**
    * Maximum number of attempts, including the first; 1 disables retries.
-   * @default 16, and one more about every 150 ms while connections fail in the first 4 s
+   * @default 16, and one more about every 150 ms while connections fail or a node is stopping in the first 4 s
    */
   readonly attemptsMax?: number;
   /** No attempt starts later than this many milliseconds after the first failure. @default 60000 */
@@ -47,6 +49,10 @@ export interface RetryDeps {
   readonly seams: { readonly clock: ClientClock; readonly random: ClientRandom };
   /** Returns `error`, after explaining it if it is the reason of `signal`. */
   explainAbort(error: unknown, signal: AbortSignal | undefined, isOutcomeUnknown: boolean): unknown;
+}
+
+export function allowsRetries({ attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS }: RetryOptions): boolean {
+  return attemptsMax > 1 && totalMs > 0;
 }
 
 export class RetryBudget {
@@ -99,18 +105,29 @@ export class RetryBudget {
     if (!this.#isRidingOutFailover(error, nowMs)) this.#steps += 1;
     const { attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS } = this.#options;
     const { pauseMsMin = CLIENT_RETRY_MS_MIN, pauseMsMax = CLIENT_RETRY_MS_MAX } = this.#options;
-    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs(random, this.#steps, pauseMsMin, pauseMsMax));
+    const pauseMs = Math.max(this.#requestedPauseMs(error, nowMs), backoffMs(random, this.#steps, pauseMsMin, pauseMsMax));
     const isExhausted = this.#steps >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
     if (!error.isRetryable || isExhausted) throw this.#final(error);
     this.#options.onPause?.({ error, failures: this.#failures, pauseMs });
     await pause(clock, pauseMs, signal);
   }
 
-  /** A caller that has chosen the number of attempts or the first pause gets exactly those. A server that responds sets its own pace. */
+  /**
+   * A stopping node asks for a second, the least that `Retry-After` can say, but another node usually has its streams much sooner. A caller
+   * with few attempts still waits, or it would use them up before then.
+   */
+  #requestedPauseMs(error: StreamError, nowMs: number): number {
+    const { attemptsMax = CLIENT_ATTEMPTS_MAX } = this.#options;
+    const mayHurry = attemptsMax >= CLIENT_ATTEMPTS_MAX && nowMs - this.#firstFailureMs < FAILOVER_MS;
+    return mayHurry && hasSubcode(error, "node_stopping") ? 0 : (error.facts.retryAfterMs ?? 0);
+  }
+
+  /** A caller that has chosen the number of attempts or the first pause gets exactly those. A busy server sets its own pace. */
   #isRidingOutFailover(error: StreamError, nowMs: number): boolean {
     const { attemptsMax = Number.POSITIVE_INFINITY, pauseMsMin } = this.#options;
     if (attemptsMax !== Number.POSITIVE_INFINITY || pauseMsMin !== undefined) return false;
-    return error.code === "transport" && this.#steps >= FAILOVER_STEP && nowMs - this.#firstFailureMs < FAILOVER_MS;
+    const isNodeGone = error.code === "transport" || hasSubcode(error, "node_stopping");
+    return isNodeGone && this.#steps >= FAILOVER_STEP && nowMs - this.#firstFailureMs < FAILOVER_MS;
   }
 
   /** Adds the attempt count. An earlier attempt may have taken effect even if the last one was rejected. */

@@ -34,6 +34,7 @@ import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { ProducerOptions } from "../producer/options.ts";
 import { Producer } from "../producer/producer.ts";
+import { WaitingAppends } from "../producer/waiting-appends.ts";
 import { checkMessage, joinJson } from "./bodies.ts";
 import { DurableLiveSource } from "./live-source.ts";
 import { type DurablePage, isJsonType } from "./page.ts";
@@ -111,6 +112,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 
   readonly #transport: Transport;
+  readonly #appends: WaitingAppends;
   readonly #path: string;
   #contentType: string | null;
 
@@ -123,6 +125,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     part: PartSelector | null = null,
   ) {
     this.#transport = transport;
+    this.#appends = new WaitingAppends(transport);
     this.#path = partPathOf(name, part);
     this.#contentType = options.contentType ?? null;
   }
@@ -227,7 +230,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     const body = toBytes(data);
     const contentType = await this.#typeOf(options.signal);
     const request = { ...this.#appendRequest(body, contentType, options), isRepeatable: options.producer !== undefined };
-    return readAppend(await this.#transport.request(request), body.length, options.producer);
+    return readAppend(await this.#appends.send(request, () => this.#transport.attempt(request)), body.length, options.producer);
   }
 
   /**
@@ -249,7 +252,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    */
   async close(options: CallOptions & { readonly producer?: ProducerStamp } = {}): Promise<AppendResult<string>> {
     const request = { ...this.#appendRequest(undefined, undefined, { ...options, close: true }), isRepeatable: true };
-    return readAppend(await this.#transport.request(request), 0, options.producer);
+    return readAppend(await this.#appends.send(request, () => this.#transport.attempt(request)), 0, options.producer);
   }
 
   /**

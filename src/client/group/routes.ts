@@ -74,7 +74,8 @@ export class GroupRoutes {
   }
 
   async join(request: JoinRequest, signal: Signal): Promise<{ readonly claim: MemberClaim; readonly assignment: Assignment }> {
-    const body = await this.#send("POST", "/members", signal, { ...request, incremental: true });
+    // A late join replaces the member, which then joins again.
+    const body = await this.#send("POST", "/members", signal, { ...request, incremental: true }, { mayArriveLate: true });
     return readOutcome(() => {
       const document = readDocument(body);
       return { claim: readClaim(document), assignment: readAssignment(document) };
@@ -96,7 +97,8 @@ export class GroupRoutes {
     for (const chunk of splitBySize(commits)) {
       const offsets = Object.fromEntries(chunk.map(({ unit, ...offset }) => [unit, offset]));
       try {
-        await this.#send("PUT", "/offsets", signal, { offsets, ...claim });
+        // A member's late commit can at worst repeat records. Any other could move the group past records that it has not read.
+        await this.#send("PUT", "/offsets", signal, { offsets, ...claim }, { mayArriveLate: claim !== null });
       } catch (error) {
         throw hasStored ? this.#transport.afterEffect(error, signal) : error;
       }
@@ -133,7 +135,13 @@ export class GroupRoutes {
     await this.#send("DELETE", "", signal);
   }
 
-  async #send(method: HttpRequest["method"], route: string, signal: Signal, document?: object): Promise<Uint8Array> {
+  async #send(
+    method: HttpRequest["method"],
+    route: string,
+    signal: Signal,
+    document?: object,
+    terms: Pick<HttpRequest, "mayArriveLate"> = {},
+  ): Promise<Uint8Array> {
     const content =
       document === undefined ? {} : { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(JSON.stringify(document)) };
     return (
@@ -141,6 +149,7 @@ export class GroupRoutes {
         method,
         path: this.#path + route,
         ...content,
+        ...terms,
         isRepeatable: true,
         isUrgent: method !== "GET",
         signal,

@@ -30,7 +30,8 @@ export async function findReadyUnits<Unit extends UnitPosition>(
   }
   const body = utf8Encoder.encode(JSON.stringify({ streams: [...streams.values()], waitMs }));
   const headers = { "content-type": "application/json" };
-  const response = await transport.attempt({ method: "POST", path: "/_sys/wait", headers, body, isRepeatable: true, gate, signal });
+  const request = { method: "POST", path: "/_sys/wait", headers, body, waitMs, gate, signal } as const;
+  const response = await transport.attempt({ ...request, isRepeatable: true, mayArriveLate: true });
   const ready = new Map<string, ReadonlySet<unknown>>();
   for (const { name, segments } of readObjects(readDocument(response.body), "ready")) {
     if (typeof name !== "string" || !Array.isArray(segments)) throw malformed("an entry of ready lacks its name or its segments");

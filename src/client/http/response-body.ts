@@ -1,13 +1,12 @@
 /** Reads response bodies up to a size limit, or discards them. */
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { MIB } from "../../lib/units.ts";
 import { malformed } from "../core/errors/stream-error.ts";
 
 /**
- * Reads the whole body, and calls `onMebibyte` after each MiB. Throws `malformed_answer` beyond `bytesMax`, and whatever the
+ * Reads the whole body, and calls `onProgress` after each `progressBytes`. Throws `malformed_answer` beyond `bytesMax`, and whatever the
  * network throws if the body is cut off.
  */
-export async function readBody(response: Response, bytesMax: number, onMebibyte: () => void): Promise<Uint8Array> {
+export async function readBody(response: Response, bytesMax: number, progressBytes: number, onProgress: () => void): Promise<Uint8Array> {
   const reader = response.body?.getReader();
   if (reader === undefined) return EMPTY_BYTES;
   const chunks: Uint8Array[] = [];
@@ -15,7 +14,7 @@ export async function readBody(response: Response, bytesMax: number, onMebibyte:
   for (;;) {
     const { done, value } = await reader.read();
     if (done) return chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : concatBytes(chunks);
-    if ((size % MIB) + value.length >= MIB) onMebibyte();
+    if ((size % progressBytes) + value.length >= progressBytes) onProgress();
     size += value.length;
     if (size > bytesMax) {
       ignoreFailure(reader.cancel());

@@ -73,7 +73,7 @@ export async function sign(transport: Transport, { streams, ops, ttlSeconds, sub
 async function requestToken(transport: Transport, members: object, signal: AbortSignal | undefined): Promise<SignedToken> {
   const body = toBytes(JSON.stringify(members));
   const request = { method: "POST", path: "/_sys/sign", headers: { "content-type": "application/json" }, body, signal } as const;
-  const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
+  const response = await transport.request({ ...request, isRepeatable: true, mayArriveLate: true }).catch((error: unknown) => {
     // A server without the route takes the path for a reserved stream name. A later one knows it, but not every member.
     const isMissing = hasSubcode(error, "reserved_path") || lacksSignOption(error);
     throw isMissing ? new StreamError("unsupported", "the server cannot sign such tokens; upgrade it", { cause: error }) : error;

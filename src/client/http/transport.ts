@@ -5,25 +5,26 @@
  *   `fetch` drops the token on a cross-origin redirect.
  * - After a 401, a request is sent once more if the token function has a new token. The rejected request had no effect.
  * - After a 429 for a limit of the token, any request waits and is sent again. That does not count as another attempt.
- * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
+ * - Only idempotent requests are retried here. For any other request, a lost response is an `unknown_outcome`.
  */
 
 import { parseRetryAfter } from "../../lib/encoding/retry-after.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
-import { KIB } from "../../lib/units.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
 import { describeValue, invalidInput } from "../core/arguments/input.ts";
 import { Deadline, TimedOut } from "../core/async/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
 import { explainReason } from "../core/errors/abort.ts";
 import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
-import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
+import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_SILENCE_WITHOUT_RETRIES_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
-import { RetryBudget, type RetryOptions } from "../core/retry.ts";
+import { allowsRetries, RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { describeFailure, isNeverSent } from "./fetch-failure.ts";
 import { waitingForLimits } from "./limit-wait.ts";
 import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
+import { ShortTimeouts } from "./short-timeouts.ts";
 import { TokenSource } from "./token-source.ts";
 import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secrets.ts";
 
@@ -31,6 +32,8 @@ import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secr
 const CLIENT_HOPS_MAX = 5;
 /** How much of an error response's body is read. */
 const CLIENT_ERROR_BYTES_MAX = 64 * KIB;
+/** A short timeout restarts each time that this much of the response has arrived. */
+const SHORT_TIMEOUT_PROGRESS_BYTES = 16 * KIB;
 
 /** Shared, so that all clients of a process share their connections. */
 const defaultFetch = /* @__PURE__ */ withPriority((url, init) => globalSeams.fetch(url, init));
@@ -53,6 +56,10 @@ export interface HttpRequest {
   readonly mayRenewToken?: boolean;
   /** Replaces the client's timeout in `attempt`. */
   readonly timeoutMs?: number;
+  /** Gives the request a short first timeout, as `GET`, `HEAD` and a producer's requests always have. @default false */
+  readonly mayArriveLate?: boolean;
+  /** How long the request asks the server to wait. A short timeout is that much longer. */
+  readonly waitMs?: number;
   /** The request keeps a lease or a session alive. @default false */
   readonly isUrgent?: boolean;
   /** The pauses at a limit of the token grow, because many such requests may wait there for a long time. @default false */
@@ -124,11 +131,13 @@ export class Transport {
   readonly prefix: string;
   readonly seams: ClientSeams;
   readonly retry: RetryOptions;
-  /** The timeout for one attempt. */
+  /** The full timeout for one attempt. */
   readonly timeoutMs: number;
   readonly #fetch: Fetch;
   readonly #tokens: TokenSource | null;
   readonly #silenceMs: number;
+  /** Null if the caller has chosen a timeout, or if no retry would follow a short one. */
+  readonly #shortTimeouts: ShortTimeouts | null;
   readonly #toError: (response: ErrorResponse) => StreamError;
   /** True if a response has arrived since the last refused connection, so that a connection may have been kept alive. */
   #isConnected = false;
@@ -146,7 +155,9 @@ export class Transport {
     const token = options.token ?? null;
     this.#tokens = token === null ? null : new TokenSource(token);
     this.timeoutMs = options.timeoutMs ?? CLIENT_TIMEOUT_MS;
-    this.#silenceMs = options.silenceMs ?? CLIENT_SILENCE_MS;
+    const mayRetry = allowsRetries(this.retry);
+    this.#silenceMs = options.silenceMs ?? (mayRetry ? CLIENT_SILENCE_MS : CLIENT_SILENCE_WITHOUT_RETRIES_MS);
+    this.#shortTimeouts = mayRetry && options.timeoutMs === undefined ? new ShortTimeouts(this.seams.clock) : null;
     this.#toError = toError;
   }
 
@@ -241,15 +252,20 @@ export class Transport {
   async attemptWithoutWaiting(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
-    const { timeoutMs = this.timeoutMs, responseBytesMax = CLIENT_RESPONSE_BYTES_MAX } = request;
+    const { timeoutMs: fullMs = this.timeoutMs, responseBytesMax = CLIENT_RESPONSE_BYTES_MAX } = request;
+    const short = this.#shortTimeouts?.begin(request, fullMs) ?? null;
+    const timeoutMs = short?.durationMs ?? fullMs;
     deadline.set(timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
-      const body = await readBody(response, responseBytesMax, () => deadline.set(timeoutMs));
+      const progressBytes = short === null ? MIB : SHORT_TIMEOUT_PROGRESS_BYTES;
+      const body = await readBody(response, responseBytesMax, progressBytes, () => deadline.set(timeoutMs));
+      short?.noteSuccess();
       const isRedirected = trail.urls.length > 1 || response.redirected;
       return { status: response.status, headers: response.headers, body, isRedirected, url: trail.urls.at(-1) ?? this.base };
     } catch (error) {
+      if (deadline.isExpired) short?.noteExpired();
       throw this.#failure(error, request, deadline, trail);
     } finally {
       deadline.end();
@@ -259,9 +275,13 @@ export class Transport {
   async #open(request: HttpRequest): Promise<StreamingResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
-    deadline.set(this.timeoutMs);
+    const short = this.#shortTimeouts?.begin(request, this.timeoutMs);
+    deadline.set(short?.durationMs ?? this.timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
+      // The caller may take its time before the first read.
+      deadline.clear();
+      short?.noteSuccess();
       const reader = response.body?.getReader();
       return {
         headers: response.headers,
@@ -280,6 +300,7 @@ export class Transport {
         close: () => deadline.end(true),
       };
     } catch (error) {
+      if (deadline.isExpired) short?.noteExpired();
       deadline.end(true);
       throw this.#failure(error, request, deadline, trail);
     }

@@ -38,7 +38,7 @@ export async function uploadPayload(
   });
   const body = toBytes(JSON.stringify({ stream: name, size: measured.size, sha256: measured.sha256, contentType }));
   const request = { method: "POST", path: PAYLOADS_PATH, headers: { "content-type": "application/json" }, body, signal } as const;
-  const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
+  const response = await transport.request({ ...request, isRepeatable: true, mayArriveLate: true }).catch((error: unknown) => {
     throw explainReservation(error);
   });
   const { ticket, destination } = readReservation(response.body, measured);

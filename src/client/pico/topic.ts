@@ -134,7 +134,8 @@ export class PicoTopic extends TopicHandle {
 
   async #post(records: readonly NewRecord[], options: TopicAppendOptions): Promise<TopicAppendResult> {
     const body = toBytes(encodePicoBinaryAppend(records));
-    const response = await this.#transport.request({ ...(await this.#appendRequest(options)), body });
+    const request = { ...(await this.#appendRequest(options)), body };
+    const response = await this.appends.send(request, () => this.#transport.attempt(request));
     return readOutcome(() => readTopicAppend(response));
   }
 

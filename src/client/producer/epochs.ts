@@ -26,8 +26,7 @@ export function epochAbove(epoch: number, random: ClientRandom, isShared: boolea
 
 /** Returns true if the request that failed with `error` may have used its stamp, so that a retry must be the same. */
 export function mayHaveWritten(error: unknown): boolean {
-  // A node's own 503 has done nothing, but a gateway's may follow a write.
-  return isStreamError(error) && (error.isOutcomeUnknown || (error.status ?? 0) >= 500);
+  return isStreamError(error) && error.isOutcomeUnknown;
 }
 
 export function sequenceReusedError({ id, epoch, seq }: ProducerStamp, isOutcomeUnknown: boolean): StreamError {

@@ -114,7 +114,10 @@ export class NodeAppends {
     this.#timer = null;
     const wanted = this.#waiting.filter(({ append }) => append.signal?.aborted !== true);
     this.#waiting = [];
-    for (const entries of splitIntoRequests(wanted)) {
+    // A producer's request is abandoned early if its node is frozen, which would fail any plain append in it.
+    const plain = wanted.filter(({ append }) => append.producer === undefined);
+    const stamped = wanted.filter(({ append }) => append.producer !== undefined);
+    for (const entries of [...splitIntoRequests(plain), ...splitIntoRequests(stamped)]) {
       const first = (entries[0] as Entry).append;
       this.#latest = first;
       this.#latestSentAtMs = this.#transport.seams.clock.monotonicMs();

@@ -111,6 +111,7 @@ export class SharedRoute {
       headers: { "content-type": MANY_APPENDS_TYPE },
       body: encodeAppends(appends),
       isRepeatable: true,
+      mayArriveLate: appends.length > 0 && appends.every(({ producer }) => producer !== undefined),
       mayRenewToken: appends.length === 0,
       timeoutMs: appends.length === 0 ? Math.min(PROBE_TIMEOUT_MS, timeoutMs) : timeoutMs,
       signal,

@@ -17,6 +17,7 @@ import { readFlag, readNumber, requireText } from "../http/headers.ts";
 import { requestRoute } from "../http/missing-route.ts";
 import { checkSettingsApplied, getSettings, patchSettings, readSettingHeaders, settingHeaders } from "../http/stream-settings.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
+import { WaitingAppends } from "../producer/waiting-appends.ts";
 import { readLayout, type TopicLayout } from "./layout.ts";
 import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape, toTopicSettings } from "./settings.ts";
 
@@ -73,6 +74,8 @@ export class TopicHandle {
     });
   }
 
+  /** @internal */
+  protected readonly appends: WaitingAppends;
   readonly #transport: Transport;
   readonly #names: ProtocolHeaders;
   readonly #path: string;
@@ -84,6 +87,7 @@ export class TopicHandle {
     readonly name: string,
   ) {
     this.#transport = transport;
+    this.appends = new WaitingAppends(transport);
     this.#names = names;
     this.#path = pathOf(name);
   }
@@ -177,7 +181,8 @@ export class TopicHandle {
   /** Closes every segment permanently; the records stay readable. Closing the topic again succeeds. */
   async close({ signal }: CallOptions = {}): Promise<void> {
     const headers = { [this.#names.closed]: "true" };
-    await this.#transport.request({ method: "POST", path: this.#path, headers, isRepeatable: true, signal });
+    const request = { method: "POST", path: this.#path, headers, isRepeatable: true, signal } as const;
+    await this.appends.send(request, () => this.#transport.attempt(request));
   }
 
   /** Deletes the topic. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */

@@ -37,7 +37,7 @@ import { assert } from "../../lib/assert.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { type ClockReading, NEVER_SENT, readClocks } from "../../lib/clock-reading.ts";
-import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
+import { isPicoError, messageOf, nodeStopping, PicoError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import { WAL_STALL_MS } from "./limits.ts";
@@ -272,7 +272,7 @@ export class WalWriter {
 
   #assertAcceptsAppends(): void {
     if (this.#failure !== null) throw this.#failure;
-    if (this.#isStopping) throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
+    if (this.#isStopping) throw nodeStopping();
   }
 
   /** Moves the last entry, which made the open segment too large, into a new segment. */

@@ -7,7 +7,7 @@
  * - It ends when its stream begins to leave, has moved or is deleted, when any node accepts a loss, and when this node stops.
  */
 import { assert } from "../../lib/assert.ts";
-import { isPicoError, unavailable } from "../../lib/errors.ts";
+import { isPicoError, nodeStopping, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { requireClient } from "../ownership/client-gone.ts";
@@ -120,7 +120,7 @@ export class CoordinatorHost<Coordinator extends Hosted> {
     const lossNoticeCount = this.#lossNoticeCount;
     const coordinator = await this.options.load(streamName);
     if (this.#lossNoticeCount !== lossNoticeCount) throw changed(streamName);
-    if (stopping.aborted) throw unavailable("this node is stopping");
+    if (stopping.aborted) throw nodeStopping();
     // An event during the load found no coordinator to end. The stream may even have gone to another node, grown there and come back,
     // which only its epoch shows.
     const entry = liveEntry(metadata.view, streamId);

@@ -2,7 +2,7 @@
 
 import type { ClaimCheck } from "../../domain/claim-check.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { isPicoError, messageOf, unavailable } from "../../lib/errors.ts";
+import { isPicoError, messageOf, nodeStopping, unavailable } from "../../lib/errors.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { ownRetainedRange } from "../streams/service/payload-scan.ts";
@@ -27,7 +27,7 @@ export class References {
     for (const { streamId, name } of streamsOfScope(this.deps.view, scopeId)) {
       let from: number | null = null;
       do {
-        if (stopping.aborted) throw unavailable("this node is stopping");
+        if (stopping.aborted) throw nodeStopping();
         const page: PayloadScanPage = await reading(name, scan({ streamId, period, from }));
         yield* page.claims;
         from = page.next;

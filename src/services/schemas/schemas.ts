@@ -13,7 +13,7 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { PicoError, unavailable } from "../../lib/errors.ts";
+import { nodeStopping, PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/units.ts";
 import { subcode } from "../../wire/error-subcodes.ts";
 import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
@@ -115,7 +115,7 @@ export class Schemas {
   }
 
   async #withPermit<Result>(permits: Semaphore, run: () => Promise<Result>): Promise<Result> {
-    if (!(await permits.acquire(this.deps.stopping))) throw unavailable("the node is stopping");
+    if (!(await permits.acquire(this.deps.stopping))) throw nodeStopping();
     return run().finally(() => permits.release());
   }
 

@@ -36,6 +36,12 @@ test.each(PROTOCOLS)("over %s, a first request that finds the server busy is ret
   expect(append).toMatchObject({ exitCode: 0, errors: expect.stringContaining("next="), records: "ab" });
 });
 
+test.each(PROTOCOLS)("over %s, a command without --retry-sec retries a node's 503, but not a gateway's", async (protocol) => {
+  for (const verb of ["head", "close"]) expect(await run(protocol, [verb, "/s"], busyAtFirst)).toMatchObject({ exitCode: 0 });
+  expect(await run(protocol, ["close", "/s"], () => BUSY)).toMatchObject({ exitCode: 1, requests: 5 });
+  expect(await run(protocol, ["close", "/s"], () => ({ ...BUSY, body: "no server" }))).toMatchObject({ exitCode: 1, requests: 1 });
+});
+
 test.each(PROTOCOLS)("over %s, retries stop after --retry-sec, and 0 disables them", async (protocol) => {
   const everBusy: ProxyRule = () => BUSY;
   for (const verb of ["read", "tail", "append"]) {

@@ -170,7 +170,7 @@ export const faultCases: readonly ClientCase[] = [
     },
   },
   {
-    name: "fault: after a 503 the client honours Retry-After and retries only idempotent requests",
+    name: "fault: after a 503 the client honours Retry-After and does not keep a plain append waiting for a long one",
     async run({ pico, name, proxy }) {
       await pico.stream(name).create();
       const clock = new InstantClock();

@@ -64,13 +64,17 @@ test.each([
   ["failed entries", () => Response.json([NOT_DURABLE, NOT_DURABLE]), { code: "durability", status: 500 }],
 ])("after %s for stored appends, only a producer repeats its own", async (_name, respond, expected) => {
   const sharing = await SharingClient.probed(node.pico);
-  const [plain, produced] = await sharing.newStreams(2);
-  sharing.intercept = (send, { kind }) => (kind === "probe" ? send() : send().then(respond));
-  const [failure, ack] = await Promise.all([failureOf(plain.append("a")), produced.producer({ id: "p" }).append("a")]);
-  expect(sharing.takeKinds()[0]).toBe("shared 2");
-  expect(failure).toMatchObject({ ...expected, isOutcomeUnknown: true, isRetryable: false, address: node.pico });
-  expect(ack).toMatchObject({ seq: null, producerSeq: 0 });
-  for (const stream of [plain, produced]) expect(await textsOf(stream)).toEqual(["first", "a"]);
+  const streams = await sharing.newStreams(4);
+  let faultsLeft = 2;
+  sharing.intercept = (send, { kind }) => (kind === "probe" || faultsLeft-- <= 0 ? send() : send().then(respond));
+  const failures = Promise.all(streams.slice(0, 2).map((stream) => failureOf(stream.append("a"))));
+  const acks = await Promise.all(streams.slice(2).map((stream) => stream.producer({ id: "p" }).append("a")));
+  // Plain appends and those of producers have different timeouts, so they travel apart.
+  expect(sharing.takeKinds().slice(0, 2)).toEqual(["shared 2", "shared 2"]);
+  for (const failure of await failures)
+    expect(failure).toMatchObject({ ...expected, isOutcomeUnknown: true, isRetryable: false, address: node.pico });
+  for (const ack of acks) expect(ack).toMatchObject({ seq: null, producerSeq: 0 });
+  for (const stream of streams) expect(await textsOf(stream)).toEqual(["first", "a"]);
 });
 
 test("a firewall that passes probes and refuses a body ends sharing, with a warning", async () => {

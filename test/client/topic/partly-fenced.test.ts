@@ -118,3 +118,19 @@ test("a stored batch that is resent in transit, and then partly fenced, is not s
   expect((await readRounds(topic)).size).toBe(KEYS.length);
   expect((await expectError(producer.flush(), "fenced")).isOutcomeUnknown).toBe(true);
 });
+
+test.each(["stream", "topic"] as const)("a %s's shared producer goes on if a rival fences it while a node is stopping", async (kind) => {
+  const direct = new PicoClient({ url: node.pico })[kind](`/stopping-${kind}`);
+  await direct.create(kind === "topic" ? { partitions: 2 } : {});
+  let isStopping = true;
+  const fetch: Fetch = async (url, init) => {
+    if (init.method !== "POST" || !isStopping) return globalSeams.fetch(url, init);
+    isStopping = false;
+    await using rival = direct.producer({ id: "p", epoch: HIGHER_EPOCH });
+    await rival.append({ key: "k0", body: "rival" });
+    return Response.json({ error: "unavailable", message: "the node is stopping" }, { status: 503, headers: { "retry-after": "1" } });
+  };
+  await using producer = new PicoClient({ url: node.pico, seams: { fetch } })[kind](direct.name).producer({ id: "p", isShared: true });
+  await producer.append({ key: "k0", body: "own" });
+  expect((await direct.read()).records.map((record) => record.text())).toEqual(["rival", "own"]);
+});

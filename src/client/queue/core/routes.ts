@@ -277,10 +277,16 @@ export class QueueRoutes {
   async waitForOutput(ref: string, from: number | undefined, signal: Signal): Promise<Uint8Array> {
     const route = `/messages/${ref}/output${queryOf({ from, waitMs: OUTPUT_WAIT_MS })}`;
     const timeoutMs = OUTPUT_WAIT_MS + this.#transport.timeoutMs;
-    const request = { ...this.#request("GET", route, signal), timeoutMs, isUrgent: true, backsOffAtLimit: true };
+    const request = { ...this.#request("GET", route, signal), timeoutMs, waitMs: OUTPUT_WAIT_MS, isUrgent: true, backsOffAtLimit: true };
     const retry = { ...FAILOVER_RETRY, totalMs: Number.POSITIVE_INFINITY, ...this.#transport.retry };
     const { body } = await this.#transport.repeat(() => this.#transport.attempt(request), signal, retry);
     return body;
+  }
+
+  /** Finds the jobs of a sender's last append, with retries. It changes nothing. */
+  locate(append: object, signal: Signal): Promise<JsonObject> {
+    const request = { ...this.#request("POST", "/locate", signal, append), mayArriveLate: true };
+    return this.repeatThroughFailover(() => this.#call(request, (document) => document), signal);
   }
 
   /** Retries through a failover. */

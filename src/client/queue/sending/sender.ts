@@ -174,7 +174,7 @@ export class QueueSender implements MessageSender {
       offset === null || timestampMs === null ? [] : formatRef(prefix, { segmentId, offset, timestampMs }),
     );
     if (refs.length === batch.length) return refs;
-    const found = await this.#routes.repeat("POST", "/locate", signal, { ...stamp, digests: batch.map(({ bytes }) => hashKey(bytes)) });
+    const found = await this.#routes.locate({ ...stamp, digests: batch.map(({ bytes }) => hashKey(bytes)) }, signal);
     this.#layout = { version: result.version, partitions: Number(found.partitions) };
     return found.refs as string[];
   }

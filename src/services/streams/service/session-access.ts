@@ -1,7 +1,7 @@
 /** How a request reaches a stream's session, and how its result waits for the ownership check. */
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { isPicoError, nodeStopping } from "../../../lib/errors.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
@@ -16,7 +16,7 @@ export class SessionAccess {
   ) {}
 
   assertServing(): void {
-    if (this.isAbandoned) throw unavailable("this node is stopping");
+    if (this.isAbandoned) throw nodeStopping();
   }
 
   /** Calls `run` with the stream's session once it is not frozen. The call is synchronous if the session is ready. */

@@ -13,7 +13,7 @@ import { type NewRecords, PackedRecords } from "../../../engine/records/packed-r
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
-import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { isPicoError, nodeStopping, PicoError } from "../../../lib/errors.ts";
 import { type Random, randomBelow } from "../../../lib/random.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -72,7 +72,7 @@ export class TopicAppender {
   constructor(private readonly deps: TopicAppenderDeps) {}
 
   async append(request: TopicAppendRequest): Promise<TopicAppendResult> {
-    if (this.#drained !== null) throw unavailable("this node is stopping");
+    if (this.#drained !== null) throw nodeStopping();
     this.#inFlightCount += 1;
     try {
       return await this.#append(request);

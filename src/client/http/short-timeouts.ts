@@ -1,0 +1,82 @@
+/**
+ * Shortens the timeout of a request that is harmless if it arrives late: a read, or a write with a producer's sequence. A frozen node never
+ * responds, and the retry can reach another. A late delete, change of settings or redrive could undo later work, so those wait in full.
+ *
+ * The cause may also be a slow link or a slow store. So the second attempt gets twice the time, and the third the full timeout. A producer
+ * keeps the longer timeout for as long as its batches need it.
+ */
+import { LONG_POLL_SECONDS_DEFAULT } from "../../domain/limits.ts";
+import { MIB } from "../../lib/units.ts";
+import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../wire/header-names.ts";
+import type { ClientClock } from "../core/environment.ts";
+import type { HttpRequest } from "./transport.ts";
+
+/** A node holds a request for up to 10 s while its stream moves or fails over. */
+const RESPONSE_MS = 12_000;
+const UPLOAD_MS_PER_MIB = 4000;
+const SHORT_ATTEMPTS = 2;
+/** A request that comes this long after the last slow one is no retry of it. */
+const REMEMBER_MS = 60_000;
+const REMEMBERED_MAX = 10_000;
+const LONG_POLL_PARAMETER = /[?&]live=long-poll(&|$)/;
+
+/** The timeout of one attempt, which must be told how that attempt ends. */
+export interface ShortTimeout {
+  readonly durationMs: number;
+  noteExpired(): void;
+  noteSuccess(): void;
+}
+
+interface SlowRequest {
+  readonly timeoutCount: number;
+  readonly notedMs: number;
+}
+
+export class ShortTimeouts {
+  readonly #clock: ClientClock;
+  /** The oldest is first. */
+  readonly #slowRequests = new Map<string, SlowRequest>();
+
+  constructor(clock: ClientClock) {
+    this.#clock = clock;
+  }
+
+  /** Returns null for a request that always gets the full timeout. */
+  begin(request: HttpRequest, fullMs: number): ShortTimeout | null {
+    const key = keyOf(request);
+    if (key === null) return null;
+    const startMs = this.#clock.monotonicMs();
+    const known = this.#slowRequests.get(key);
+    const timeoutCount = known !== undefined && startMs - known.notedMs < REMEMBER_MS ? known.timeoutCount : 0;
+    return {
+      durationMs: timeoutCount < SHORT_ATTEMPTS ? Math.min(shortTimeoutMs(request, timeoutCount), fullMs) : fullMs,
+      noteExpired: () => this.#remember(key, timeoutCount + 1),
+      noteSuccess: () => {
+        if (known === undefined) return;
+        if (this.#clock.monotonicMs() - startMs < shortTimeoutMs(request, 0)) this.#slowRequests.delete(key);
+        else this.#remember(key, timeoutCount);
+      },
+    };
+  }
+
+  #remember(key: string, timeoutCount: number): void {
+    this.#slowRequests.delete(key);
+    const [oldest] = this.#slowRequests.keys();
+    if (oldest !== undefined && this.#slowRequests.size >= REMEMBERED_MAX) this.#slowRequests.delete(oldest);
+    this.#slowRequests.set(key, { timeoutCount, notedMs: this.#clock.monotonicMs() });
+  }
+}
+
+function shortTimeoutMs({ path, body, waitMs }: HttpRequest, timeoutCount: number): number {
+  const pollMs = waitMs ?? (LONG_POLL_PARAMETER.test(path) ? LONG_POLL_SECONDS_DEFAULT * 1000 : 0);
+  const uploadMs = Math.floor(((body?.length ?? 0) / MIB) * UPLOAD_MS_PER_MIB);
+  return pollMs + (RESPONSE_MS + uploadMs) * 2 ** timeoutCount;
+}
+
+/** Returns what the attempts of one request have in common, or null if the request must not arrive late. */
+function keyOf({ method, path, headers, mayArriveLate }: HttpRequest): string | null {
+  const producerId = headers?.[PICO_HEADERS.producerId] ?? headers?.[DURABLE_STREAMS_HEADERS.producerId];
+  // The query of a send changes with each retry.
+  if (producerId !== undefined) return `${method} ${path.split("?", 1)[0]} ${producerId}`;
+  return method === "GET" || method === "HEAD" || mayArriveLate === true ? `${method} ${path}` : null;
+}
