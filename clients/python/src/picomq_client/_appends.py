@@ -10,6 +10,7 @@ Invariants:
 
 from __future__ import annotations
 
+import functools
 import itertools
 import threading
 import time
@@ -118,14 +119,17 @@ class Appender:
         headers: Mapping[str, str] | None = None,
         may_duplicate: bool = False,
         partitions: KnownPartitions | None = None,
+        repeat: Callable[[Callable[[], Appended]], Appended] | None = None,
     ) -> T:
         """Returns what `read` makes of the append, once that is durable. Until then, the append stays the last one of its stamp.
 
         If a response is lost, and the stamp is rejected in the retry, it is unknown whether the records are stored. With `may_duplicate`
         they are then sent under a new stamp, and otherwise the call fails.
 
-        With `partitions`, every attempt goes to the same partitions. `path` must then have a query.
+        With `partitions`, every attempt goes to the same partitions. `path` must then have a query. Otherwise, `repeat` can replace
+        the retries of the transport.
         """
+        repeat = repeat or self._transport.repeat
         stamps = self._stamps.get()
         stamp = stamps.take(path)
         body = encode_batch(records)
@@ -134,7 +138,7 @@ class Appender:
         while True:
             try:
                 if partitions is None:
-                    appended = self._append_with(stamp, path, body, headers or {})
+                    appended = repeat(functools.partial(self._attempt, stamp, path, body, headers or {}))
                 else:
                     appended = self._append_over(partitions, stamp, path, body, headers or {})
                 break
@@ -177,9 +181,6 @@ class Appender:
                     partitions.count = count
 
         return self._transport.repeat(attempt)
-
-    def _append_with(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
-        return self._transport.repeat(lambda: self._attempt(stamp, path, body, headers))
 
     def _attempt(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
         stamp_headers = {"pico-producer-id": stamp.id, "pico-producer-epoch": str(stamp.epoch), "pico-producer-seq": str(stamp.seq)}

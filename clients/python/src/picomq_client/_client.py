@@ -35,7 +35,8 @@ class Client:
         url: The Pico listener of a node, or a load balancer in front of several.
         token: A token, or a function that returns the current one. The function is called for every request, from any thread. If it raises,
             the request is retried as in an outage, and finally fails with the code `token_failed`.
-        timeout: How long a request waits for its response.
+        timeout: How long a request waits for its response. The default is 30 s, but reads, sends and appends first get 12 s and then
+            24 s, plus time for a large body, so that they soon get past a frozen node.
         retry_for: How long a call is retried after its first failure, or None for no limit. Workers, results and readers that follow
             a stream outlast any outage.
         ca_file: A file with the certificates to trust, in place of those of the system.
@@ -52,7 +53,7 @@ class Client:
         url: str = "http://127.0.0.1:4437",
         token: str | Callable[[], str] | None = None,
         *,
-        timeout: Seconds = 30,
+        timeout: Seconds | None = None,
         retry_for: Seconds | None = 60,
         ca_file: str | os.PathLike[str] | None = None,
         ssl_context: ssl.SSLContext | None = None,
@@ -64,7 +65,7 @@ class Client:
         self._transport = Transport(
             url,
             token,
-            timeout=checked_seconds("timeout", timeout, 0.001, DAY),
+            timeout=None if timeout is None else checked_seconds("timeout", timeout, 0.001, DAY),
             retry_for=math.inf if retry_for is None else checked_seconds("retry_for", retry_for),
             ssl_context=ssl_context,
             ca_file=None if ca_file is None else os.fspath(ca_file),

@@ -18,8 +18,8 @@ from ._paths import query, stream_path
 from ._records import Record
 
 PAGE_BYTES = 1024 * 1024
-#: Longer than the server holds a long poll by default.
-LONG_POLL_SECONDS = 35
+#: How long the server holds a long poll by default. If it takes longer than the timeout allows, a plain read follows.
+LONG_POLL_SECONDS = 25
 #: Servers up to 0.6.0 show only in a plain read that a stream was replaced, so one follows any gap of this length between requests.
 RECHECK_SECONDS = 1.0
 #: An empty long poll that ends sooner than this was cut short, perhaps by a proxy.

@@ -96,7 +96,7 @@ class Sender:
     def _locate(self, queue: str, source: _Source, appended: Appended, batch: Sequence[bytes]) -> list[str]:
         """Asks a server up to 0.6.0, whose responses may lack the positions. It can find only the last append of a stamp."""
         body = encode_json({**asdict(appended.stamp), "digests": [murmur2(record) for record in batch]})
-        request = Request("POST", f"{queue_path(queue)}/locate", body, JSON_HEADERS)
+        request = Request("POST", f"{queue_path(queue)}/locate", body, JSON_HEADERS, may_arrive_late=True)
         try:
             return list(self._transport.call(request, lambda response: response.document("refs"))["refs"])
         except PicoError as error:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
 from ._appends import Appended, Appender
 from ._concurrency.loops import awaitable
+from ._concurrency.per_process import PerProcess
 from ._durations import Seconds, checked_seconds
 from ._errors import PicoError
 from ._http.messages import Request, Response
@@ -15,6 +17,7 @@ from ._json import encode_json
 from ._new_records import Binary, Headers, checked_items, encode_record, header_list, split_into_batches
 from ._paths import stream_name, stream_path
 from ._reader import Reader
+from ._waiting_appends import WaitingAppends
 
 
 class Stream:
@@ -29,6 +32,7 @@ class Stream:
         self._transport = transport
         self._appender = appender
         self._path = stream_path(self.name)
+        self._waiting = PerProcess(functools.partial(WaitingAppends, transport))
 
     def __repr__(self) -> str:
         return f"<Stream {self.name!r}>"
@@ -61,18 +65,24 @@ class Stream:
             PicoError: With the code `closed` after a close. Its `outcome_unknown` says whether the record may be stored.
         """
         record = encode_record(_encode_body(value), key, header_list(headers))
-        return self._appender.append(self._path, [record], _first_seq, headers=_creating_headers(value) if create else None)
+        return self._append_batch([record], _creating_headers(value) if create else None)
 
     def append_many(self, values: Iterable[object], *, key: str | bytes | None = None, create: bool = False) -> None:
         """Appends a record for each value, in order, with up to 1,000 in a request. If any value is invalid, none is appended."""
         items = list(checked_items("append_many", values))
         records = [encode_record(_encode_body(value), key, []) for value in items]
-        for index, batch in enumerate(split_into_batches(records)):
-            try:
-                self._appender.append(self._path, batch, _first_seq, headers=_creating_headers(items[0]) if create else None)
-            except PicoError as error:
-                error.outcome_unknown = error.outcome_unknown or index > 0
-                raise
+        with self._waiting.get().call():
+            for index, batch in enumerate(split_into_batches(records)):
+                try:
+                    self._append_batch(batch, _creating_headers(items[0]) if create else None)
+                except PicoError as error:
+                    error.outcome_unknown = error.outcome_unknown or index > 0
+                    raise
+
+    def _append_batch(self, records: Sequence[bytes], headers: Mapping[str, str] | None) -> int | None:
+        waiting = self._waiting.get()
+        with waiting.call():
+            return self._appender.append(self._path, records, _first_seq, headers=headers, repeat=waiting.repeat)
 
     def read(self, start: int | str | None = None, *, follow: bool = False, last: int | None = None) -> Reader:
         """Returns an iterator over the records, for `for` or `async for`. It sends no request until it is iterated.
@@ -96,7 +106,10 @@ class Stream:
 
     def close(self) -> None:
         """Closes the stream to appends, permanently. Readers that follow it end after its last record."""
-        self._transport.call(Request("POST", self._path, headers={"pico-closed": "true"}), _require_stream_response)
+        request = Request("POST", self._path, headers={"pico-closed": "true"})
+        waiting = self._waiting.get()
+        with waiting.call():
+            waiting.repeat(lambda: _require_stream_response(self._transport.attempt(request)))
 
     def delete(self) -> bool:
         """Deletes the stream with its records. Returns False if it did not exist."""

@@ -34,7 +34,11 @@ GATEWAY_TIMEOUT_STATUSES = {408, 499}
 #: These turn a request away for its credentials, its size or its rate, which a gateway too does before it forwards the request.
 ADMISSION_STATUSES = {401, 407, 411, 413, 414, 429, 431}
 #: The server itself sends these before a request has any effect.
-REJECTION_STATUSES = {400, 403, 404, 405, 409, 410, 412, 415, 422, 503}
+REJECTION_STATUSES = {400, 403, 404, 405, 409, 410, 412, 415, 422}
+#: The codes in a node's 503, which has no effect either. A gateway's may follow a write, and may be JSON with an `error` too.
+UNAVAILABLE_CODES = ("unavailable", "coordinator_unavailable")
+#: Servers up to 0.7.0 send no subcode for this.
+RELEASED_STOPPING_MESSAGE = re.compile(r": (the|this) node is stopping(; try again)?$")
 ERROR_CODE = re.compile(r"[a-z_]+")
 QUOTED_CHARACTERS_MAX = 200
 
@@ -52,7 +56,10 @@ def error_of(response: Response) -> PicoError:
         # A gateway that has no route to the server, for example during a restart, sends a 404 of its own.
         code = "unavailable"
 
-    had_no_effect = response.status in ADMISSION_STATUSES or (is_from_server and response.status in REJECTION_STATUSES)
+    is_own_unavailable = response.status == 503 and body.get("error") in UNAVAILABLE_CODES
+    had_no_effect = (
+        is_own_unavailable or response.status in ADMISSION_STATUSES or (is_from_server and response.status in REJECTION_STATUSES)
+    )
     is_partial = response.headers.get("pico-partial") == "true"
     return PicoError(
         f"{request.method} {response.url}: {message}",
@@ -63,6 +70,13 @@ def error_of(response: Response) -> PicoError:
         is_temporary=_is_temporary(response, code, is_from_server),
         response_headers=response.headers,
     )
+
+
+def is_node_stopping(error: PicoError) -> bool:
+    subcode = error.response_headers.get("pico-subcode")
+    if subcode is not None:
+        return subcode == "node_stopping"
+    return error.code == "unavailable" and RELEASED_STOPPING_MESSAGE.search(error.args[0]) is not None
 
 
 def _is_temporary(response: Response, code: str, is_from_server: bool) -> bool:

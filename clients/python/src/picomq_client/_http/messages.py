@@ -28,6 +28,8 @@ class Request:
     timeout: float | None = None
     #: A redirect leads to the object store, which must not get the token.
     may_leave_cluster: bool = False
+    #: Gives the request a short first timeout, as reads and a producer's requests always have.
+    may_arrive_late: bool = False
 
     @property
     def is_write(self) -> bool:

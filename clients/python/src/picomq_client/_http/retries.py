@@ -1,4 +1,4 @@
-"""Repeats a request through an outage, with exponential backoff and jitter, and never sooner than `Retry-After`."""
+"""Repeats a request through an outage, with exponential backoff and jitter, and no sooner than a busy node's `Retry-After`."""
 
 from __future__ import annotations
 
@@ -11,12 +11,16 @@ from typing import TypeVar
 from .._concurrency.scope import pause
 from .._errors import PicoError
 from .._log import log
+from .error_responses import is_node_stopping
 
 T = TypeVar("T")
 
 PAUSE_SECONDS_MIN = 0.05
 #: Short, so that requests resume soon after a failover.
 PAUSE_SECONDS_MAX = 1.0
+#: A stopping node asks for a second, the least that `Retry-After` can say, but another node usually has its streams much sooner. So for
+#: this long, only the backoff applies.
+HANDOVER_SECONDS = 4.0
 #: A shorter outage, such as a failover, is not worth a warning.
 QUIET_SECONDS = 2.0
 WARNING_INTERVAL_SECONDS = 60.0
@@ -58,7 +62,8 @@ class Retries:
                     first_failure_at = now
                 failures += 1
                 may_have_taken_effect = may_have_taken_effect or error.outcome_unknown
-                next_pause = _retry_after(error) + backoff(failures)
+                may_hurry = is_node_stopping(error) and now - first_failure_at < HANDOVER_SECONDS
+                next_pause = backoff(failures) + (0 if may_hurry else _retry_after(error))
                 if not rule(error, now - first_failure_at, next_pause):
                     error.outcome_unknown = may_have_taken_effect
                     raise

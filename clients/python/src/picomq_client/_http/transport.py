@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 import re
@@ -16,6 +17,7 @@ from .connections import ConnectionFailure, Connections
 from .error_responses import error_of
 from .messages import Request, Response
 from .retries import Retries, RetryRule, retrying_for
+from .short_timeouts import ShortTimeouts
 from .tls import TlsOptions
 from .tls_remedies import tls_remedy
 
@@ -23,6 +25,7 @@ T = TypeVar("T")
 
 Token = str | Callable[[], str] | None
 
+TIMEOUT_SECONDS_DEFAULT = 30
 REDIRECT_STATUSES = (307, 308)
 REDIRECTS_MAX = 5
 PRINTABLE_ASCII = re.compile(r"[!-~]+")
@@ -34,14 +37,16 @@ class Transport:
         url: str,
         token: Token,
         *,
-        timeout: float,
+        timeout: float | None,
         retry_for: float,
         ssl_context: ssl.SSLContext | None,
         ca_file: str | None,
         proxy: str | None,
     ) -> None:
         self.url = _checked_url(url)
-        self.timeout = timeout
+        self.timeout = TIMEOUT_SECONDS_DEFAULT if timeout is None else timeout
+        #: None if the caller has chosen a timeout, or if no retry would follow a short one.
+        self._short_timeouts = ShortTimeouts() if timeout is None and retry_for > 0 else None
         self.retry_for = retry_for
         self._token = token if token is None or callable(token) else _checked_token(token)
         self._tls = TlsOptions(ssl_context, ca_file)
@@ -98,9 +103,12 @@ class Transport:
 
     def _send(self, request: Request, url: str, token: str | None) -> Response:
         headers = request.headers if token is None else {**request.headers, "authorization": f"Bearer {token}"}
-        timeout = request.wait + min(self.timeout, request.timeout or self.timeout)
+        full_timeout = min(self.timeout, request.timeout or self.timeout)
+        timing = contextlib.nullcontext(full_timeout) if self._short_timeouts is None else self._short_timeouts.attempt(request, url)
         try:
-            response = self._connections.get().send(request.method, url, headers, request.body, timeout)
+            with timing as short_timeout:
+                timeout = request.wait + min(short_timeout, full_timeout)
+                response = self._connections.get().send(request.method, url, headers, request.body, timeout)
         except ConnectionFailure as failure:
             raise _error_of_failure(request, url, failure, self._tls) from None
         response_headers = {name.lower(): value for name, value in response.headers.items()}

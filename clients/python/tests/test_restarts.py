@@ -1,0 +1,126 @@
+"""Requests to a node that is stopping or frozen."""
+
+import asyncio
+import json
+import threading
+
+import pytest
+
+from picomq_client import Client, PicoError
+from picomq_client._http import retries
+from picomq_client._http.connections import ConnectionFailure, Connections
+from support.proxy import PASS, first, respond
+from support.waiting import wait_until
+
+
+def unavailable(message, **headers):
+    return respond(503, json.dumps({"error": "unavailable", "message": message}), retry_after="1", **headers)
+
+
+STOPPING = unavailable("later", pico_subcode="node_stopping")
+
+
+@pytest.fixture
+def pauses(monkeypatch):
+    """Records the pauses between attempts, and skips them."""
+    seen = []
+    monkeypatch.setattr(retries, "pause", seen.append)
+    return seen
+
+
+@pytest.fixture
+def freeze(monkeypatch, pauses):
+    """Makes three requests with this method and this in their URL time out at once, and returns a list for their timeouts."""
+    real_send = Connections.send
+
+    def start(frozen_method, text=""):
+        timeouts = []
+
+        def send(self, method, url, headers, body, timeout):
+            if method != frozen_method or text not in url or len(timeouts) == 3:
+                return real_send(self, method, url, headers, body, timeout)
+            timeouts.append(round(timeout))
+            raise ConnectionFailure(TimeoutError(), was_sent=True)
+
+        monkeypatch.setattr(Connections, "send", send)
+        return timeouts
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("method", "call", "expected"),
+    [
+        ("GET", lambda queue: queue.describe(), [12, 24, 30]),
+        ("POST", lambda queue: queue.send(1), [12, 24, 30]),
+        ("POST", lambda queue: asyncio.run(queue.send_async(1)), [12, 24, 30]),
+        ("POST", lambda queue: queue.send("x" * 512 * 1024), [14, 28, 30]),
+        ("POST", lambda queue: queue.redrive(), [30, 30, 30]),
+        ("PATCH", lambda queue: queue.update_settings(attempts_max=2), [30, 30, 30]),
+        ("DELETE", lambda queue: queue.delete(), [30, 30, 30]),
+    ],
+)
+def test_only_reads_and_sends_leave_a_frozen_node_early(queue, freeze, method, call, expected):
+    timeouts = freeze(method)
+    call(queue)
+    assert timeouts == expected
+
+
+def test_a_poll_gets_its_wait_on_top(queue, freeze):
+    job = queue.job(queue.send(1, output=True))
+    queue.work(lambda _: 2, until_empty=True)
+    timeouts = freeze("GET", "waitMs=20000")
+    assert job.result() == 2
+    assert timeouts == [32, 44, 50]
+
+
+def test_a_chosen_timeout_is_kept(node, queue, freeze):
+    timeouts = freeze("POST")
+    Client(node.url, timeout=30).queue(queue.name).send(1)
+    assert timeouts == [30, 30, 30]
+
+
+def test_a_client_without_retries_waits_in_full(node, queue, freeze):
+    timeouts = freeze("POST")
+    with pytest.raises(PicoError):
+        Client(node.url, retry_for=0).queue(queue.name).send(1)
+    assert timeouts == [30]
+
+
+@pytest.mark.parametrize(
+    ("fault", "seconds"), [(STOPPING, 0), (unavailable("this node is stopping; try again"), 0), (unavailable("the disk is full"), 1)]
+)
+def test_only_a_stopping_node_is_asked_again_before_retry_after(start_proxy, name, pauses, fault, seconds):
+    assert Client(start_proxy(first(1, fault)).url).stream(name).append("a", create=True) == 0
+    assert [round(pause) for pause in pauses] == [seconds]
+
+
+@pytest.mark.parametrize("fault", [respond(503, '{"error": "upstream_reset"}'), respond(503, cache_control="no-store")])
+def test_a_503_from_a_gateway_does_not_prove_that_nothing_happened(start_proxy, queue, fault):
+    with pytest.raises(PicoError) as caught:
+        Client(start_proxy(first(1, fault)).url).queue(queue.name).purge()
+    assert caught.value.outcome_unknown
+
+
+def test_waiting_appends_keep_their_order_and_can_be_cancelled(start_proxy, pico, name):
+    pico.stream(name).create()
+    has_moved = threading.Event()
+    proxy = start_proxy(lambda request: STOPPING if "first" in request.body and not has_moved.is_set() else PASS)
+    stream = Client(proxy.url).stream(name)
+    tasks = []
+
+    async def start(call):
+        tasks.append(asyncio.create_task(call))
+        await asyncio.to_thread(wait_until, lambda: len(proxy.requests) > 1 and len(stream._waiting.get()._calls) == len(tasks))
+
+    async def main():
+        for text in ("first", "cancelled", "second", "third"):
+            await start(stream.append_async(text))
+        await start(stream.close_async())
+        cancelled = tasks.pop(1)
+        cancelled.cancel()
+        await asyncio.wait([cancelled])
+        has_moved.set()
+        return await asyncio.gather(*tasks)
+
+    assert asyncio.run(main()) == [0, 1, 2, None]
