@@ -1,5 +1,7 @@
 /** Opens a stream or a topic with the client of the chosen protocol. */
+
 import { isStreamError } from "../../client/core/errors/stream-error.ts";
+import type { ClientOptions } from "../../client/core/options.ts";
 import { normalizeName, type PartSelector } from "../../client/core/stream/stream-path.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";
@@ -30,9 +32,9 @@ export function openStream(
 }
 
 /** The handle does not outlast an outage. Throws `settings` for an invalid name. */
-export function openTopic(settings: ClientSettings, name: string): TopicHandle {
-  if (settings.protocol === "pico") return openPicoTopic(settings, name, null);
-  return new TopicHandle(new Transport(toClientOptions(settings), durableStreamsError), DURABLE_STREAMS_HEADERS, parseStreamOperand(name));
+export function openTopic(settings: ClientSettings, name: string, options: ClientOptions = toClientOptions(settings)): TopicHandle {
+  if (settings.protocol === "pico") return new PicoClient(options).topic(parseStreamOperand(name));
+  return new TopicHandle(new Transport(options, durableStreamsError), DURABLE_STREAMS_HEADERS, parseStreamOperand(name));
 }
 
 /** Only the Pico protocol reads a topic as a whole. */

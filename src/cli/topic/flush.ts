@@ -2,9 +2,8 @@
 
 import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { FilesStatus } from "../../client/core/stream/files.ts";
-import type { TopicHandle } from "../../client/topic/handle.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { readClientSettings } from "../connection/client-flags.ts";
+import { type ClientSettings, readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -29,17 +28,19 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
     { line: "pico topic flush /orders && pico delete /orders", description: "delete a stream once its records are in files" },
   ],
   async run({ operands: [name = ""], values, self }) {
-    const status = await flush(openTopic(await readClientSettings(values, self), name));
+    const status = await flush(await readClientSettings(values, self), name);
     await printLines(self, [values.isOn("--json") ? JSON.stringify(status) : status.location]);
     return 0;
   },
 };
 
 /** Repeats the request while the export is only behind. */
-async function flush(topic: TopicHandle): Promise<FilesStatus> {
+async function flush(client: ClientSettings, name: string): Promise<FilesStatus> {
+  const topic = openTopic(client, name);
+  const withoutRetries = openTopic(client, name, { ...toClientOptions(client), retry: { attemptsMax: 1 } });
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await topic.flushFiles();
+      return await withoutRetries.flushFiles();
     } catch (error) {
       if (isStreamError(error, "conflict")) {
         const remedy = `turn them on with pico topic set ${shellQuote(topic.name)} --files parquet`;

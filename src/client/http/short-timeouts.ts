@@ -9,7 +9,6 @@ import { LONG_POLL_SECONDS_DEFAULT } from "../../domain/limits.ts";
 import { MIB } from "../../lib/units.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../wire/header-names.ts";
 import type { ClientClock } from "../core/environment.ts";
-import type { HttpRequest } from "./transport.ts";
 
 /** A node holds a request for up to 10 s while its stream moves or fails over. */
 const RESPONSE_MS = 12_000;
@@ -19,6 +18,16 @@ const SHORT_ATTEMPTS = 2;
 const REMEMBER_MS = 60_000;
 const REMEMBERED_MAX = 10_000;
 const LONG_POLL_PARAMETER = /[?&]live=long-poll(&|$)/;
+
+/** The parts of a request that decide its timeout. */
+interface TimedRequest {
+  readonly method: string;
+  readonly path: string;
+  readonly headers?: Readonly<Record<string, string | undefined>>;
+  readonly body?: Uint8Array | undefined;
+  readonly mayArriveLate?: boolean;
+  readonly waitMs?: number;
+}
 
 /** The timeout of one attempt, which must be told how that attempt ends. */
 export interface ShortTimeout {
@@ -42,7 +51,7 @@ export class ShortTimeouts {
   }
 
   /** Returns null for a request that always gets the full timeout. */
-  begin(request: HttpRequest, fullMs: number): ShortTimeout | null {
+  begin(request: TimedRequest, fullMs: number): ShortTimeout | null {
     const key = keyOf(request);
     if (key === null) return null;
     const startMs = this.#clock.monotonicMs();
@@ -67,14 +76,14 @@ export class ShortTimeouts {
   }
 }
 
-function shortTimeoutMs({ path, body, waitMs }: HttpRequest, timeoutCount: number): number {
+function shortTimeoutMs({ path, body, waitMs }: TimedRequest, timeoutCount: number): number {
   const pollMs = waitMs ?? (LONG_POLL_PARAMETER.test(path) ? LONG_POLL_SECONDS_DEFAULT * 1000 : 0);
   const uploadMs = Math.floor(((body?.length ?? 0) / MIB) * UPLOAD_MS_PER_MIB);
   return pollMs + (RESPONSE_MS + uploadMs) * 2 ** timeoutCount;
 }
 
 /** Returns what the attempts of one request have in common, or null if the request must not arrive late. */
-function keyOf({ method, path, headers, mayArriveLate }: HttpRequest): string | null {
+function keyOf({ method, path, headers, mayArriveLate }: TimedRequest): string | null {
   const producerId = headers?.[PICO_HEADERS.producerId] ?? headers?.[DURABLE_STREAMS_HEADERS.producerId];
   // The query of a send changes with each retry.
   if (producerId !== undefined) return `${method} ${path.split("?", 1)[0]} ${producerId}`;
