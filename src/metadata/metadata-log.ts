@@ -24,12 +24,10 @@ import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { CommandRow } from "./apply/apply.ts";
-import { mayStartFinalExport } from "./apply/removal.ts";
 import type { Command, Outcome } from "./commands/command.ts";
 import { featureOf } from "./commands/command-format.ts";
 import { olderNodeError, olderNodeId } from "./commands/features.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
-import { tryEnableFeature } from "./log/enable-feature.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
 import type { FenceMark, Proposer } from "./log/proposer.ts";
 import { loadState } from "./log/snapshot-loader.ts";
@@ -266,13 +264,7 @@ export class MetadataLog implements Metadata {
    */
   propose(given: Command, fences: readonly FenceMark[] = []): Proposal {
     const command = this.#withoutExpiry(given);
-    this.#enableFeaturesFor(command);
     return this.#propose(command, (proposer) => proposer.propose(command, fences));
-  }
-
-  /** Commands are applied in the order of their proposals, so the caller need not wait before it proposes this one. */
-  #enableFeaturesFor(command: Command): void {
-    if (mayStartFinalExport(this.#state, command, this.databaseNowMs())) void tryEnableFeature(this, "finalExport");
   }
 
   proposeUnderLease(command: Command): Proposal {
@@ -422,7 +414,6 @@ export class MetadataLog implements Metadata {
       failoverTimeoutMs,
       hasFastFailover,
       isRetentionPaused: this.isRetentionPaused,
-      enableFeaturesFor: (command) => this.#enableFeaturesFor(command),
       needsConsentToExpire: (entry) => this.needsConsentToExpire(entry),
       store,
       heartbeatReader: this.heartbeatReader,

@@ -1,6 +1,6 @@
 /**
  * The cluster as Kafka clients see it. A broker is a live node with a Kafka listener, and a stream's leader is its owner. Nodes
- * learn each other's Kafka address from heartbeats, which older versions can read too.
+ * learn each other's Kafka address from heartbeats.
  *
  * Leader epochs are always `NO_LEADER_EPOCH`. They let a client detect a truncated log, and ours never loses a visible record.
  */

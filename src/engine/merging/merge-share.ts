@@ -8,7 +8,6 @@
  * Shares overlap only while views differ. That wastes work but is safe, because `apply` accepts only the first merge of an object.
  */
 import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import type { ObjectEntry, RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 
@@ -37,9 +36,9 @@ export class MergeShare {
     }
   }
 
-  /** Whether work that would go to `node` is this node's. An older node merges either everything, under the lease, or nothing. */
+  /** Whether work that would go to `node` is this node's. */
   #isOwn(node: RegistrationEntry | null): boolean {
-    if (node?.state !== "live" || !supports(this.view, "compression")) return this.hasLease;
+    if (node?.state !== "live") return this.hasLease;
     return this.self !== null && sameRegistration(node.name, this.self);
   }
 }

@@ -22,11 +22,9 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { MIB } from "../../lib/units.ts";
 import { type Command, DEDICATED_LEVEL, type ObjectSummary } from "../../metadata/commands/command.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";
-import { compressorFor } from "../objects/compression-policy.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../objects/limits.ts";
 import { ObjectScan } from "../objects/object-scan.ts";
 import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
@@ -175,7 +173,7 @@ export class Merger {
   }
 
   async #merge(plan: MergePlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
-    const { clusterId, clock, metadata, space, codec } = this.#deps;
+    const { clusterId, clock, metadata, space, codec = inlineCodec } = this.#deps;
     const settings = fitToSpace(this.#deps.settings, space);
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
     const pace = new TimeSlicer(clock, { signal });
@@ -184,15 +182,20 @@ export class Merger {
       if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the merge is no longer live");
     };
     const bytesExpected = bytesOf(plan.inputs);
-    const compressor = await pace.idle(compressorFor(metadata, bytesExpected, codec));
-    const options = { clusterId, allocate: this.#storer.spares.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
+    const options = {
+      clusterId,
+      allocate: this.#storer.spares.allocate,
+      compressor: codec,
+      objectBytesTarget,
+      blockBytesTarget,
+      leafBytes,
+    };
     const shared = new DataObjectWriter({ ...options, level: plan.outputLevel, bytesExpected });
     let dedicated: DataObjectWriter | null = null;
     const dedicatedWriterFor = (ownBytes: number, sharedBytes: number): DataObjectWriter | null => {
       // An ordinary merge has about one shared block of a stream in each input. Counting those would make more objects of the minimum size.
       const bytes = ownBytes + Math.max(0, sharedBytes - settings.depthMax * blockBytesTarget);
-      // An older node would reject a command with outputs of two levels.
-      if (!supports(metadata.view, "compression") || bytes < settings.dedicatedBytesMin) return null;
+      if (bytes < settings.dedicatedBytesMin) return null;
       dedicated = new DataObjectWriter({
         ...options,
         level: DEDICATED_LEVEL,

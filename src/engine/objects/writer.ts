@@ -39,7 +39,7 @@ export interface DataObjectWriterOptions {
   readonly bytesExpected: number;
   /** Returns a buffer of at least this size, with any contents. @default a new one */
   readonly allocate?: (bytes: number) => Uint8Array;
-  /** Only if every live node reads compressed blocks. @default none are compressed */
+  /** Compresses the blocks. @default none are compressed */
   readonly compressor?: BlockCompressor | null;
   /** @default OBJECT_BYTES_TARGET */
   readonly objectBytesTarget?: number;

@@ -46,7 +46,7 @@ export interface ProducerStamp {
   readonly seq: bigint;
   /** The number of partitions over which the append's records were routed by key. Absent for any other append. */
   readonly partitionCount?: number;
-  /** The producer is a queue's sender (`displaced-senders.ts`). Needs the feature `senderPositions`. */
+  /** The producer is a queue's sender (`displaced-senders.ts`). */
   readonly isSender?: true;
 }
 

@@ -18,7 +18,6 @@ import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { OffsetRanges } from "../records/offset-ranges.ts";
@@ -102,7 +101,6 @@ export class HoleBridge {
       openTransactions: last.transactions?.open.map(({ transactionalId }) => transactionalId),
     });
     if (last.nextOffset === entry.baseOffset || this.#mayExistElsewhere(stream, entry, number)) return base;
-    await enableFeature(this.#deps.metadata, "gaps");
     this.#addGap(last, entry);
     return withAborted(base, [last.nextOffset, entry.baseOffset]);
   }

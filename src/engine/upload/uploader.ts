@@ -34,8 +34,7 @@ import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
-import type { BlockCodec } from "../objects/block-codec.ts";
-import { compressorFor } from "../objects/compression-policy.ts";
+import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";
 import { DEDICATED_BYTES_MIN, PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { retainedRangeOf } from "../objects/retained-range.ts";
@@ -225,10 +224,12 @@ export class Uploader {
 
   /** Returns the streams that the interval closes. */
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
-    const { metadata, clusterId, clock, codec, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
+    const { metadata, clusterId, clock, codec = inlineCodec, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
     const { streams } = source;
     const sourceBytes = bytesOf(source);
-    const compressor = await compressorFor(metadata, sourceBytes, codec);
+    // `pico backup` uploads the WALs of a log that it does not raise, and the release that wrote them must be able to start on the copy.
+    const hasCurrentFormat = supports(metadata.view, "compression");
+    const compressor = hasCurrentFormat ? codec : null;
     // An upload is due at the size that suits the disk, so one that is a little late should still make a single object.
     const fittingBytes = 2 * (this.#deps.space?.objectBytesMax("objects") ?? OBJECT_BYTES_TARGET);
     const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : this.#storer.budgets.objectBytes);
@@ -237,8 +238,7 @@ export class Uploader {
     // Appends and reads run between slices.
     const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices: new TimeSlicer(clock, null, true), objects };
     const busyBytesMin = dedicatedBytesMin / this.#storedShare;
-    // An older node would merge dedicated objects like any others.
-    const mayDedicate = supports(metadata.view, "compression") && sourceBytes >= busyBytesMin;
+    const mayDedicate = hasCurrentFormat && sourceBytes >= busyBytesMin;
     const closedStreams: number[] = [];
     for (const streamId of Float64Array.from(streams.keys()).sort()) {
       const changes = streams.get(streamId);

@@ -42,11 +42,10 @@ export interface StreamAppend {
   readonly purpose?: WritePurpose;
   readonly kafkaStamp?: KafkaStamp | undefined;
   readonly transaction?: TransactionChange | undefined;
-  /** Moves the tail to this offset and leaves a gap. The append must change nothing else. Needs the feature `walGaps`. */
+  /** Moves the tail to this offset and leaves a gap. The append must change nothing else. */
   readonly gapEnd?: number;
   /**
    * Says at which offsets and times `records` are stored, and may leave gaps. The append must change nothing else but its producer.
-   * Needs the feature `copiedRecords`.
    */
   readonly runs?: readonly AppendRun[] | undefined;
 }

@@ -9,16 +9,12 @@
  * Known limit: removing the last fork in a chain of 100,000 deleted forks removes all of them in one event loop turn of about 2 s.
  */
 import { assert } from "../../lib/assert.ts";
-import type { Command } from "../commands/command.ts";
 import { supports } from "../commands/features.ts";
 import type { StreamEntry } from "../state/entries.ts";
 import { scopeIdOf } from "../state/file-export.ts";
 import { type EndCause, isRetiredName, retiredName } from "../state/final-export.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
-
-/** The time allowed between a command's proposal and its place in the log, during which a deadline may pass. */
-const PROPOSAL_DELAY_MS = 60_000;
 
 /** Ends a stream or a segment for its users. */
 export function dropStream(state: MetadataState, entry: StreamEntry, cause: EndCause): void {
@@ -62,19 +58,6 @@ export function releaseTopic(state: MetadataState, topicId: number): void {
   else if (topic.active.length === 0 && Iterator.from(state.topics.segmentsOf(topicId)).every(({ isDeleted }) => isDeleted)) {
     state.putTopic({ ...topic, name: retiredName("topic", topicId, topic.name) });
   }
-}
-
-/** Whether the command may end a stream that needs a final export. */
-export function mayStartFinalExport(view: View, command: Command, databaseNowMs: number): boolean {
-  const { type } = command;
-  if (type !== "delete_stream" && type !== "expire_stream" && type !== "acquire_stream" && type !== "remove_segment") return false;
-  const entry = view.streamById(command.streamId);
-  if (entry === null || !mayHaveUnexportedRecords(view, entry)) return false;
-  if (type === "remove_segment") return view.topics.byId(scopeIdOf(entry))?.status === "deleting";
-  if (type !== "acquire_stream") return true;
-  // An acquire removes a stream that is past its deadline.
-  const deadlineMs = view.unownedDeadlineMs(entry);
-  return deadlineMs !== null && databaseNowMs + PROPOSAL_DELAY_MS >= deadlineMs;
 }
 
 /** Only the owner knows the tail. A table that was just turned off may still have files that wait for a commit. */

@@ -18,7 +18,7 @@ import { CHECKSUM_BYTES, checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { COMMANDS, type Command } from "./command.ts";
 import type { CommandDefinition } from "./definition.ts";
-import { COMMAND_VERSION, type Feature, versionOf } from "./features.ts";
+import { COMMAND_VERSION, type Feature } from "./features.ts";
 import { type Codec, type Fields, optional, readList, struct } from "./field-format.ts";
 import type { CommandOf } from "./outcome.ts";
 import { Retention, withRetention } from "./retention.ts";
@@ -27,13 +27,13 @@ import { FIRST_TYPE_CODES } from "./table-commands.ts";
 
 interface CommandFormat extends Codec<Command> {
   readonly number: number;
-  readonly feature: Feature | undefined;
+  readonly since: number;
 }
 
-function formatOf(type: string, { number, feature, fields }: CommandDefinition): CommandFormat {
+function formatOf(type: string, { number, since = 1, fields }: CommandDefinition): CommandFormat {
   // The type is stored as its number, so this field takes no bytes.
   const typeField: Codec<string> = { write() {}, read: () => type };
-  return { number, feature, ...struct({ type: typeField, ...fields } as Fields<Command>) };
+  return { number, since, ...struct({ type: typeField, ...fields } as Fields<Command>) };
 }
 
 const FORMATS = Object.fromEntries(Object.entries(COMMANDS).map(([type, definition]) => [type, formatOf(type, definition)])) as Record<
@@ -44,7 +44,7 @@ const FORMATS = Object.fromEntries(Object.entries(COMMANDS).map(([type, definiti
 /** A create with retention is stored as a type of its own, so that every node can still read a create without. */
 const CREATE_WITH_RETENTION: CommandFormat = {
   number: 26,
-  feature: "retention",
+  since: 3,
   write(writer, create: CommandOf<"create_stream"> & { settings: { retention: Retention } }) {
     FORMATS.create_stream.write(writer, create);
     Retention.write(writer, create.settings.retention);
@@ -60,7 +60,7 @@ const optionalRetention = optional(Retention);
 /** Likewise a create with options. */
 const CREATE_WITH_OPTIONS: CommandFormat = {
   number: 121,
-  feature: "streamOptions",
+  since: 9,
   write(writer, create: CommandOf<"create_stream"> & { settings: { options: StreamOptions } }) {
     FORMATS.create_stream.write(writer, create);
     optionalRetention.write(writer, create.settings.retention ?? null);
@@ -74,28 +74,28 @@ const CREATE_WITH_OPTIONS: CommandFormat = {
 };
 
 /** Likewise the change that starts a table. It keeps older nodes out before any other command or row has that format. */
-const SET_FILES_TO_TABLE: CommandFormat = { ...FORMATS.set_files, number: 150, feature: "tables" };
+const SET_FILES_TO_TABLE: CommandFormat = { ...FORMATS.set_files, number: 150, since: 9 };
 
 /** Likewise columns of the later types, and the options for a schema registry, which an older node would ignore and export as nulls. */
-const SET_EXACT_COLUMNS: CommandFormat = { ...FORMATS.set_columns, number: 170, feature: "exactColumns" };
+const SET_EXACT_COLUMNS: CommandFormat = { ...FORMATS.set_columns, number: 170, since: 10 };
 const WITH_REGISTRY: Readonly<Record<"set_options" | "create_topic_with_options" | "create_stream", CommandFormat>> = {
-  set_options: { ...FORMATS.set_options, number: 175, feature: "schemaRegistry" },
-  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 176, feature: "schemaRegistry" },
-  create_stream: { ...CREATE_WITH_OPTIONS, number: 177, feature: "schemaRegistry" },
+  set_options: { ...FORMATS.set_options, number: 175, since: 10 },
+  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 176, since: 10 },
+  create_stream: { ...CREATE_WITH_OPTIONS, number: 177, since: 10 },
 };
 
 /** Likewise the options for decoding, without which an older node would export other values. */
 const WITH_DECODING: typeof WITH_REGISTRY = {
-  set_options: { ...FORMATS.set_options, number: 200, feature: "decodingOptions" },
-  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 201, feature: "decodingOptions" },
-  create_stream: { ...CREATE_WITH_OPTIONS, number: 202, feature: "decodingOptions" },
+  set_options: { ...FORMATS.set_options, number: 200, since: 12 },
+  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 201, since: 12 },
+  create_stream: { ...CREATE_WITH_OPTIONS, number: 202, since: 12 },
 };
 
 /** Likewise the protection, in spite of which an older node would delete. */
 const WITH_PROTECTION: typeof WITH_REGISTRY = {
-  set_options: { ...FORMATS.set_options, number: 210, feature: "protection" },
-  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 211, feature: "protection" },
-  create_stream: { ...CREATE_WITH_OPTIONS, number: 212, feature: "protection" },
+  set_options: { ...FORMATS.set_options, number: 210, since: 12 },
+  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 211, since: 12 },
+  create_stream: { ...CREATE_WITH_OPTIONS, number: 212, since: 12 },
 };
 
 const FORMATS_BY_NUMBER: CommandFormat[] = [];
@@ -110,6 +110,7 @@ for (const format of [
   ...Object.values(WITH_PROTECTION),
 ]) {
   assert(FORMATS_BY_NUMBER[format.number] === undefined, `one command has the number ${format.number}`);
+  assert(format.since <= COMMAND_VERSION, `this build reads the command with the number ${format.number}`);
   FORMATS_BY_NUMBER[format.number] = format;
 }
 
@@ -137,7 +138,8 @@ function storedFormatOf(command: Command): CommandFormat {
 
 /** The feature that every live node must support before the command may be proposed. Undefined if all versions know the command. */
 export function featureOf(command: Command): Feature | undefined {
-  return storedFormatOf(command).feature;
+  const { since } = storedFormatOf(command);
+  return since === 1 ? undefined : { since, label: `the command ${command.type}` };
 }
 
 /** Encodes one command for `encodeBatch`. */
@@ -182,8 +184,7 @@ export function decodeBatch(payload: Uint8Array, what: string): CommandBatch {
 }
 
 function versionOfEncoded(command: Uint8Array): number {
-  const { feature } = formatByNumber(command[0] ?? 0, "a command that was just encoded");
-  return feature === undefined ? 1 : versionOf(feature);
+  return formatByNumber(command[0] ?? 0, "a command that was just encoded").since;
 }
 
 function formatByNumber(number: number, what: string): CommandFormat {

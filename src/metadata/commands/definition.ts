@@ -1,12 +1,11 @@
 /** How a command is declared. Its type, its encoding and its version gate all follow from the definition. */
-import type { Feature } from "./features.ts";
 import type { Codec, ValueOf } from "./field-format.ts";
 
 export interface CommandDefinition {
   /** The first byte of the stored command. It is permanent, and is never reused. */
   readonly number: number;
-  /** The feature that introduced the command. Absent if every version knows it. */
-  readonly feature?: Feature;
+  /** The command version that introduced the command. It is stored with each batch, so it is permanent. @default 1 */
+  readonly since?: number;
   /** In stored order. */
   readonly fields: Readonly<Record<string, Codec<unknown>>>;
 }

@@ -26,19 +26,19 @@ export const FilePlan = struct({
 export type FilePlan = ValueOf<typeof FilePlan>;
 
 export const FILE_COMMANDS = {
-  set_files: { number: 96, feature: "files", fields: { scopeId: varint, change: FilesChange } },
+  set_files: { number: 96, since: 5, fields: { scopeId: varint, change: FilesChange } },
   /** Asks the owners to export everything now. The outcome carries `flushIndex`. */
-  flush_files: { number: 97, feature: "files", fields: { scopeId: varint } },
+  flush_files: { number: 97, since: 5, fields: { scopeId: varint } },
   /** Precedes the write of a file. `from` must be the watermark. */
-  plan_file: { number: 98, feature: "files", fields: { streamId: varint, from: varint, plan: FilePlan } },
+  plan_file: { number: 98, since: 5, fields: { streamId: varint, from: varint, plan: FilePlan } },
   /** Moves the watermark to `to`: the end of the planned file, which now exists, or the watermark itself if there is no plan. */
-  finish_file: { number: 99, feature: "files", fields: { streamId: varint, to: varint, flushedIndex: varint } },
+  finish_file: { number: 99, since: 5, fields: { streamId: varint, to: varint, flushedIndex: varint } },
   /** Moves the watermark from `from` past offsets that have no records, and so need no file. */
-  skip_file_gap: { number: 127, feature: "gaps", fields: { streamId: varint, from: varint, to: varint } },
+  skip_file_gap: { number: 127, since: 9, fields: { streamId: varint, from: varint, to: varint } },
   /** Lets every node show why the export is failing. */
-  fail_file: { number: 100, feature: "files", fields: { streamId: varint, reason: text } },
+  fail_file: { number: 100, since: 5, fields: { streamId: varint, reason: text } },
   /** Frees the records that a deleted stream has kept for its export. Unless that is abandoned, it must be complete. */
-  end_final_export: { number: 220, feature: "finalExport", fields: { streamId: varint, isAbandoned: flag } },
+  end_final_export: { number: 220, since: 13, fields: { streamId: varint, isAbandoned: flag } },
 } satisfies CommandDefinitions;
 
 export type FileCommand = CommandIn<typeof FILE_COMMANDS>;

@@ -3,7 +3,7 @@ import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../..
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
 import { type Codec, enumeration, flag, list, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
 
-/** The types that the feature `tables` knows. The others need `exactColumns`. */
+/** The types of command version 9. The others need version 10. */
 export const FIRST_TYPE_CODES = { string: 1, long: 2, double: 3, boolean: 4, timestamp: 5, json: 6 };
 const columnKind = enumeration<ColumnKind>("column type", { ...FIRST_TYPE_CODES, decimal: 7, date: 8, timestamp_ntz: 9 });
 
@@ -34,33 +34,33 @@ const COMMIT_FIELDS = { scopeId: varint, tableId: varint, version: varint, schem
 
 export const TABLE_COMMANDS = {
   /** Replaces the list. A column keeps its id for as long as its name is in the list. */
-  set_columns: { number: 151, feature: "tables", fields: { scopeId: varint, columns: list(struct(COLUMN_FIELDS)) } },
+  set_columns: { number: 151, since: 9, fields: { scopeId: varint, columns: list(struct(COLUMN_FIELDS)) } },
   /** Like `finish_file`, for a stream that has typed columns or a table. A table's file then waits for a commit. */
   finish_typed_file: {
     number: 152,
-    feature: "tables",
+    since: 9,
     fields: { streamId: varint, to: varint, flushedIndex: varint, isTable: flag, misfits: list(Misfits) },
   },
   /** Points the table to its next metadata file, which has the waiting files up to `lastKey`. */
-  commit_table: { number: 153, feature: "tables", fields: COMMIT_FIELDS },
+  commit_table: { number: 153, since: 9, fields: COMMIT_FIELDS },
   /** Makes the waiting files due. */
-  flush_table: { number: 154, feature: "tables", fields: { scopeId: varint } },
+  flush_table: { number: 154, since: 9, fields: { scopeId: varint } },
   /** Lets every node show why commits are failing, or with null that they no longer are. */
-  fail_table: { number: 155, feature: "tables", fields: { scopeId: varint, reason: optional(text) } },
+  fail_table: { number: 155, since: 9, fields: { scopeId: varint, reason: optional(text) } },
   /** Forgets a table whose directory is gone, so that the export starts another. The export must be off. */
-  forget_table: { number: 156, feature: "tables", fields: { scopeId: varint, tableId: varint } },
+  forget_table: { number: 156, since: 9, fields: { scopeId: varint, tableId: varint } },
   /** Like `set_columns`, but a column with another type or field gets a new id, and the table's files are then rewritten. */
-  start_backfill: { number: 171, feature: "backfill", fields: { scopeId: varint, columns: list(struct(COLUMN_FIELDS)) } },
+  start_backfill: { number: 171, since: 10, fields: { scopeId: varint, columns: list(struct(COLUMN_FIELDS)) } },
   /** Notes how many rows of a version are still to be rewritten. */
   count_backfill: {
     number: 172,
-    feature: "backfill",
+    since: 10,
     fields: { scopeId: varint, backfillId: varint, version: varint, remainingRecords: varint },
   },
   /** Like `commit_table`, for a version that a backfill has made. */
-  commit_backfill: { number: 173, feature: "backfill", fields: { ...COMMIT_FIELDS, filled: FilledRows } },
+  commit_backfill: { number: 173, since: 10, fields: { ...COMMIT_FIELDS, filled: FilledRows } },
   /** Lets every node show why the backfill is waiting. */
-  fail_backfill: { number: 174, feature: "backfill", fields: { scopeId: varint, backfillId: varint, reason: text } },
+  fail_backfill: { number: 174, since: 10, fields: { scopeId: varint, backfillId: varint, reason: text } },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

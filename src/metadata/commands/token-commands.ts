@@ -23,9 +23,9 @@ export type TokenDefinition = ValueOf<typeof TokenDefinition>;
 
 export const TOKEN_COMMANDS = {
   /** Replaces a token with the same id only if that one has expired. */
-  issue_token: { number: 112, feature: "tokens", fields: { token: TokenDefinition } },
+  issue_token: { number: 112, since: 6, fields: { token: TokenDefinition } },
   /** `verifier` keeps it from removing a later token with the same id. */
-  revoke_token: { number: 113, feature: "tokens", fields: { id: text, verifier: text } },
+  revoke_token: { number: 113, since: 6, fields: { id: text, verifier: text } },
   /** Changes nothing. It keeps out the nodes that would ignore limits and subjects. */
-  enable_token_limits: { number: 140, feature: "tokenLimits", fields: {} },
+  enable_token_limits: { number: 140, since: 9, fields: {} },
 } satisfies CommandDefinitions;

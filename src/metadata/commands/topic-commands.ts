@@ -53,27 +53,27 @@ const CREATE_FIELDS = {
 
 export const TOPIC_COMMANDS = {
   /** The topic's id is the stream id of its first segment. Elastic segments get equal ranges. A partitioned topic has no `scaling`. */
-  create_topic: { number: 48, feature: "topics", fields: CREATE_FIELDS },
-  create_topic_with_options: { number: 122, feature: "streamOptions", fields: { ...CREATE_FIELDS, options: StreamOptions } },
+  create_topic: { number: 48, since: 4, fields: CREATE_FIELDS },
+  create_topic_with_options: { number: 122, since: 9, fields: { ...CREATE_FIELDS, options: StreamOptions } },
   /** Adds partitions. If `topicId` is a plain stream, it becomes partition 0; only its owner may propose that. */
-  grow_topic: { number: 49, feature: "topics", fields: { topicId: varint, fromCount: varint, added: list(Placement) } },
+  grow_topic: { number: 49, since: 4, fields: { topicId: varint, fromCount: varint, added: list(Placement) } },
   configure_topic: {
     number: 50,
-    feature: "topics",
+    since: 4,
     fields: { topicId: varint, retention: RetentionChange, scaling: changes(SCALING_FIELDS) },
   },
   /** Starts a close or a delete, which the segments' owners then carry out. */
-  mark_topic: { number: 51, feature: "topics", fields: { topicId: varint, mark: enumeration("topic mark", { close: 0, delete: 1 }) } },
+  mark_topic: { number: 51, since: 4, fields: { topicId: varint, mark: enumeration("topic mark", { close: 0, delete: 1 }) } },
   /** Asks the owner to split one segment, or to merge two neighbours. */
-  request_reshape: { number: 52, feature: "topics", fields: RESHAPE_REQUEST_FIELDS },
+  request_reshape: { number: 52, since: 4, fields: RESHAPE_REQUEST_FIELDS },
   /** Records why segments were not split or merged, and withdraws their request. */
-  skip_reshape: { number: 53, feature: "topics", fields: { action: ReshapeAction, streamIds: list(varint), reason: text } },
+  skip_reshape: { number: 53, since: 4, fields: { action: ReshapeAction, streamIds: list(varint), reason: text } },
   /** Seals the parents and creates the children, owned by the proposer. Both are in range order. */
-  reshape: { number: 54, feature: "topics", fields: { parents: list(SealedParent), children: list(NewChild), reason: text } },
+  reshape: { number: 54, since: 4, fields: { parents: list(SealedParent), children: list(NewChild), reason: text } },
   /** Confirms that a segment of a closing topic is durably closed. */
-  close_segment: { number: 55, feature: "topics", fields: { streamId: varint } },
+  close_segment: { number: 55, since: 4, fields: { streamId: varint } },
   /** Removes a segment of a topic that is being deleted, or a sealed one that is no longer needed. */
-  remove_segment: { number: 56, feature: "topics", fields: { streamId: varint } },
+  remove_segment: { number: 56, since: 4, fields: { streamId: varint } },
 } satisfies CommandDefinitions;
 
 export type TopicCommand = CommandIn<typeof TOPIC_COMMANDS>;

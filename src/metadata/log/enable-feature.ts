@@ -17,16 +17,8 @@ import type { Metadata } from "./metadata.ts";
 
 export type FeatureSource = Pick<Metadata, "view" | "propose">;
 
-/** The command for each feature, or else for its version. */
-const COMMANDS: Partial<Record<string | number, Command>> = {
-  queues: { type: "enable_queues" },
-  tokenLimits: { type: "enable_token_limits" },
-  7: { type: "enable_kafka" },
-  9: { type: "enable_compression" },
-  10: { type: "enable_version_10" },
-  11: { type: "enable_version_11" },
-  12: { type: "enable_version_12" },
-  13: { type: "enable_version_13" },
+/** The command for each version above the floor. */
+const COMMANDS: Readonly<Record<number, Command>> = {
   14: { type: "enable_version_14" },
 };
 
@@ -56,7 +48,7 @@ export function tryEnableFeature(metadata: FeatureSource, feature: Feature): Pro
 async function propose(metadata: FeatureSource, feature: Feature): Promise<void> {
   const nodeId = olderNodeId(metadata.view, feature);
   if (nodeId !== null) throw olderNodeError(feature, nodeId);
-  const command = (typeof feature === "string" ? COMMANDS[feature] : undefined) ?? COMMANDS[versionOf(feature)];
+  const command = COMMANDS[versionOf(feature)];
   assert(command !== undefined, `a command enables ${labelOf(feature)}`);
   const inFlight = proposals.get(metadata) ?? new Map<Command, Promise<void>>();
   const send = async (): Promise<void> => {

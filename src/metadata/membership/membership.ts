@@ -12,7 +12,6 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { Command } from "../commands/command.ts";
 import { Proposer } from "../log/proposer.ts";
 import type { Snapshotter } from "../log/snapshotter.ts";
 import { LogTruncation } from "../log/truncation.ts";
@@ -43,8 +42,6 @@ export interface MembershipOptions {
   readonly hasFastFailover: boolean;
   readonly isRetentionPaused: boolean;
   readonly needsConsentToExpire: (entry: StreamEntry) => boolean;
-  /** Called just before the maintenance proposes a command. */
-  readonly enableFeaturesFor: (command: Command) => void;
   readonly store: SqlStore;
   readonly heartbeatReader: HeartbeatReader;
   readonly clock: Clock;
@@ -148,10 +145,7 @@ export class Membership {
       databaseNowMs: () => databaseClock.nowMs(),
       isInUse: (streamId) => this.#sources?.isInUse?.(streamId) === true,
       withhold: (streamId, applied) => this.#sources?.withhold?.(streamId, applied),
-      propose: (command) => {
-        options.enableFeaturesFor(command);
-        return this.proposer.propose(command, [], this.lease.claim());
-      },
+      propose: (command) => this.proposer.propose(command, [], this.lease.claim()),
     });
     this.#saving = this.#newLoop("snapshot", "the metadata snapshot", LOG_TRUNCATE_INTERVAL_MS, () => this.#saveRound());
     this.#maintaining = this.#newLoop("maintenance", "metadata maintenance", MAINTENANCE_INTERVAL_MS, async () => {

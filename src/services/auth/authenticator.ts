@@ -7,7 +7,6 @@ import { parseToken } from "../../domain/auth/token-format.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { hasPeers } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
@@ -55,11 +54,6 @@ export class Authenticator {
     const secret = this.deps.secret();
     if (secret === null) throw unavailable("this node has not loaded the cluster secret yet, which signed tokens need");
     return secret;
-  }
-
-  /** Call before signing a token with limits or a subject. An older node would ignore both, and store a subject that a client forged. */
-  async enableLimits(): Promise<void> {
-    await enableFeature(this.deps.metadata, "tokenLimits");
   }
 
   /** The grant of requests without a credential, or null if they are not allowed. */

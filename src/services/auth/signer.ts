@@ -47,7 +47,6 @@ export class Signer {
     const limits = inheritLimits(request.limits);
     const higher = findHigherLimit(grant.scope.limits, limits);
     if (higher !== null) throw grant.refusal(`cannot sign a token with higher limits than its own: ${higher}`);
-    if (subject !== undefined || limits !== undefined) await this.authenticator.enableLimits();
     const claims = { streams, ops, aud, ...(subject === undefined ? {} : { sub: subject }), ...(limits && { limits }) };
     const expiresAtMs = this.#expiryOf(grant, request.ttlMs);
     const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims, expiresAtMs });

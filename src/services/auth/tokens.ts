@@ -8,7 +8,6 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { TOKENS_MAX } from "../../metadata/commands/token-commands.ts";
-import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
@@ -74,8 +73,6 @@ export class Tokens {
       const widening = findWidening(caller.scope, scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
-    if (scope.limits !== undefined) await enableFeature(metadata, "tokenLimits");
-    if (scope.ops.includes("view")) await enableFeature(metadata, "viewPermission");
     const token = generateToken(id, random);
     const issuedBy = caller?.token?.id ?? "";
     const outcome = await metadata.propose({ type: "issue_token", token: { id, verifier: verifierOf(token.secret), scope, issuedBy } })

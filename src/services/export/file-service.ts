@@ -1,10 +1,8 @@
 /**
- * The operations on the export of streams and topics as files. Any node serves them. They throw `not_found` for an unknown name, and
- * `unavailable` while a node of an older version is live.
+ * The operations on the export of streams and topics as files. Any node serves them. They throw `not_found` for an unknown name.
  */
 import type { TypedColumn } from "../../domain/typed-column.ts";
 import type { ExportFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
-import type { SettingValue } from "../../wire/setting.ts";
 import type { TableStore } from "./iceberg/table-directory.ts";
 
 /** Where the files go. It follows the contract of `ObjectStore`, but its keys may also contain `=` and `~`. */
@@ -32,8 +30,8 @@ export interface FilesStatus {
   readonly backfill?: {
     readonly doneRecords: number;
     readonly remainingRecords: number | null;
-    /** Whether a node of 0.4.0 is live, which keeps the values that a column already has. */
-    readonly hasOlderNode: boolean;
+    /** The CLI takes a status without it for that of a 0.4.0 server, and warns. */
+    readonly hasOlderNode: false;
   };
   /** Present for a table: the namespace and the name that it has in the catalog. */
   readonly table?: readonly string[];
@@ -46,23 +44,12 @@ export interface MetadataFile {
   readonly json: string;
 }
 
-/** An absent member stays as it is. */
-export interface ColumnsChange {
-  readonly columns?: readonly TypedColumn[] | undefined;
-  readonly valueFormat?: SettingValue | undefined;
-  readonly isBackfill?: boolean;
-}
-
 export interface FileService {
-  /** Throws `unavailable` if an export cannot be turned on now. */
-  checkAvailable(format: ExportFormat): void;
   /** Returns null if the export is off or the name is unknown. */
   formatOf(name: string): Promise<ExportFormat | null>;
   /** Turns the export on, unless it already has this format. A table counts as Parquet too. Throws `conflict` if it has another. */
   enable(name: string, format: ExportFormat): Promise<void>;
   configure(name: string, change: FilesChange): Promise<void>;
-  /** Throws `unavailable` if the change would fill a column from a schema's `@type` while a node is live that would leave it null. */
-  checkTypePaths(name: string, change: ColumnsChange): Promise<void>;
   /**
    * Replaces the typed columns. Throws `conflict` if that would change the type of one without a backfill of the table. A running backfill
    * starts again if a column is new or gets another field, because the rows that it has done lack those values.

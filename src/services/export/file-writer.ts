@@ -10,7 +10,7 @@
  *
  * A file that exists may be an earlier attempt's, or one that was exported after the backup from which this cluster was restored. So it
  * counts as the planned one only if it holds the same records. No node replaces a file, so of two that write the same plan, the first
- * decides its bytes. The plan's size is there for releases before 0.6.0, which compare only that.
+ * decides its bytes. The plan's size is part of the stored command, but is not compared.
  */
 
 import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
@@ -22,7 +22,6 @@ import type { Random } from "../../lib/random.ts";
 import { MIB } from "../../lib/units.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
-import { hasFeature, supports } from "../../metadata/commands/features.ts";
 import type { ExportFormat, FileCommand, FilePlan } from "../../metadata/commands/file-commands.ts";
 import type { Misfits, TableCommand } from "../../metadata/commands/table-commands.ts";
 import { sourceName } from "../../metadata/live-entry.ts";
@@ -120,7 +119,7 @@ export class FileWriter {
     const bytesMax = isTyped ? Math.min(this.fileBytes, this.#budgets.typedFileBytes) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
-      const plan = { to: file.to, key, format, sizeBytes: await this.#sizeToPlan(key, format, file) };
+      const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : file.sizeBytes };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
     });
@@ -141,17 +140,6 @@ export class FileWriter {
     const table = findTable(metadata, store, scopeIdOf(entry));
     if (table === null) throw new Superseded();
     return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}${backfillMark(table.backfill)}`, random);
-  }
-
-  /**
-   * An older node that takes the plan over writes another size, and the releases between it and this one would reject that file unless the
-   * size is left open. Such a node may also start after the plan was made, until the log keeps it out.
-   */
-  async #sizeToPlan(key: string, format: ExportFormat, { sizeBytes }: EncodedFile): Promise<number> {
-    const { metadata, store } = this.deps;
-    if (format === "iceberg") return FILE_SIZE_UNKNOWN;
-    const mayDiffer = format === "parquet" ? !supports(metadata.view, "thirdFileLayout") : !hasFeature(metadata.view, "secondFileLayout");
-    return mayDiffer && (await store.size(key)) === null ? FILE_SIZE_UNKNOWN : sizeBytes;
   }
 
   /** Makes sure that the file of an earlier plan exists. The stream's `end` is below the plan's if it has lost a part of its WAL. */

@@ -10,11 +10,9 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
-import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
 import type { ExportFormat, FileCommand, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
-import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { postNotice } from "../../metadata/log/notices.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
@@ -22,12 +20,10 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
 import { isRunning, type StoredColumn } from "../../metadata/state/table-export.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
-import { framedPartsOf } from "../schemas/record-decoder.ts";
-import { isTypePath } from "../schemas/type-names.ts";
 import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
-import type { ColumnsChange, FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
+import type { FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
 import { describeReplacedValues, formatColumns } from "./formats/column-list.ts";
 import { streamDirectory } from "./formats/paths.ts";
 import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
@@ -44,7 +40,7 @@ const FAILING_FLUSH_WAIT_MS = 5000;
 const FIRST_VERSION_WAIT_MS = 10_000;
 /** After a restore, a table may have no committer until the original's lease has expired. */
 const MOVE_WAIT_MS = 20_000;
-const MOVE_REMEDY = "if this lasts, give every node the same path in --files, and upgrade any that runs 0.4.0 or older";
+const MOVE_REMEDY = "if this lasts, give every node the same path in --files";
 const DEFAULT_TYPE_WARNING = `the content type is ${OCTET_STREAM}, so the files hold the bodies as binary data; if they are JSON or text, change the contentType setting`;
 
 export interface FilesDeps {
@@ -65,10 +61,6 @@ export class Files implements FileService {
     this.#watch = new ViewWatch(deps.metadata, deps.clock);
   }
 
-  checkAvailable(format: ExportFormat): void {
-    requireFeature(this.deps.metadata.view, format === "iceberg" ? "tables" : "files");
-  }
-
   async formatOf(name: string): Promise<ExportFormat | null> {
     await requireCurrentView(this.deps.metadata);
     return this.#streamsOf(name)[0]?.files?.format ?? null;
@@ -85,7 +77,7 @@ export class Files implements FileService {
   async configure(name: string, change: FilesChange): Promise<void> {
     await requireCurrentView(this.deps.metadata);
     const files = this.#streamsOf(name)[0]?.files;
-    // Turning off what was never on must not make the database unreadable for an older version.
+    // Turning off what was never on needs no command.
     if (files === undefined && !change.format && change.intervalMs === undefined) return;
     const startsTable = change.format === "iceberg" && files?.format !== "iceberg";
     // Not at the first time, because users also turn off an export whose root is only unmounted.
@@ -109,23 +101,9 @@ export class Files implements FileService {
     if (!exists) await this.#propose(name, (scopeId) => ({ type: "forget_table", scopeId, tableId: pointer.tableId }));
   }
 
-  async checkTypePaths(name: string, { columns, valueFormat, isBackfill = false }: ColumnsChange): Promise<void> {
-    const { clock, metadata } = this.deps;
-    await requireCurrentView(metadata);
-    if (this.#findScopeId(name) === null) return;
-    const wasFramed = this.#hasFramedBodies(name);
-    const isFramed = valueFormat === undefined ? wasFramed : valueFormat === "registry";
-    // In plain JSON, `@type` is a field like any other.
-    if (!isFramed) return;
-    const current = this.columnsOf(name);
-    const isNew = (path: string): boolean => isBackfill || !wasFramed || current.every((known) => known.path !== path);
-    if ((columns ?? current).some(({ path }) => isTypePath(path) && isNew(path))) await enableFeature(metadata, "typePaths", clock);
-  }
-
   async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
-    await this.checkTypePaths(name, { columns, isBackfill });
+    await requireCurrentView(this.deps.metadata);
     const current = this.columnsOf(name);
-    if (isBackfill) await this.#prepareTypeChanges(name, current, columns);
     if (isBackfill) await this.#startBackfill(name, columns);
     else await this.#changeColumns(name, current, columns);
     const replaced = isBackfill ? describeReplacedValues(current, columns) : null;
@@ -136,30 +114,6 @@ export class Files implements FileService {
     this.deps.log.warn("dropped the columns that the new list leaves out; if you need them, add them again and backfill the table", fields);
   }
 
-  async #prepareTypeChanges(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
-    const { clock, log, metadata } = this.deps;
-    const changed = columns.filter((column) =>
-      current.some((known) => known.name === column.name && known.path === column.path && known.type !== column.type),
-    );
-    if (changed.length === 0) return;
-    if (hasFeature(metadata.view, "formerColumns")) await enableFeature(metadata, "formerColumns", clock);
-    else {
-      const problem = "a node runs an older version, so a column whose type changes loses the values that it took from an earlier field";
-      log.warn(`${problem}; if it had one, backfill a column for that field`, { stream: name, columns: formatColumns(changed) });
-    }
-  }
-
-  async #prepareFieldChanges(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
-    const { clock, log, metadata } = this.deps;
-    const changed = current.filter((known) => columns.some((column) => column.name === known.name && column.path !== known.path));
-    if (changed.length === 0 || !this.#streamsOf(name)[0]?.files?.format) return;
-    if (hasFeature(metadata.view, "formerColumns")) await enableFeature(metadata, "formerColumns", clock);
-    else {
-      const problem = "a node runs an older version, so the records that are in no file yet get no values from a column's earlier field";
-      log.warn(`${problem}; if you need them, backfill a column for that field`, { stream: name, columns: formatColumns(changed) });
-    }
-  }
-
   async #changeColumns(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
@@ -167,7 +121,6 @@ export class Files implements FileService {
       const remedy = "add one with another name, or rewrite a table's rows with --backfill";
       throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; ${remedy}`);
     }
-    await this.#prepareFieldChanges(name, current, columns);
     const hasNewValues = columns.some((column) => !current.some((known) => known.name === column.name && known.path === column.path));
     const restartsBackfill = hasNewValues && isRunning(this.#tableOf(name)?.backfill);
     // The columns change first, because a backfill that itself gives a column another field drops the column's values.
@@ -321,7 +274,6 @@ export class Files implements FileService {
     const hasBinaryBodies =
       table === null && streams.some(({ settings }) => isDefaultType(settings.contentType) && !settings.options?.valueFormat);
     const { doneRecords = 0, remainingRecords = 0, error: backfillError = null } = table?.backfill ?? {};
-    const hasOlderNode = !hasFeature(this.deps.metadata.view, "fullBackfill");
     return {
       format,
       intervalMs,
@@ -329,7 +281,7 @@ export class Files implements FileService {
       fileCount: streams.reduce((sum, { files }) => sum + files.fileCount, 0),
       lagRecords: Number.isNaN(lagRecords) ? null : lagRecords,
       error: streams.find(({ files }) => files.error !== null)?.files.error ?? table?.pointer.error ?? backfillError,
-      ...(remainingRecords === 0 ? {} : { backfill: { doneRecords, remainingRecords, hasOlderNode } }),
+      ...(remainingRecords === 0 ? {} : { backfill: { doneRecords, remainingRecords, hasOlderNode: false } }),
       ...(columns.length === 0 ? {} : { misfits: Object.fromEntries(columns.map((column) => [column.name, column.misfitCount])) }),
       ...(table === null ? {} : { table: [...tableName.namespace, tableName.name] }),
       ...(hasBinaryBodies ? { warning: DEFAULT_TYPE_WARNING } : {}),
@@ -351,11 +303,6 @@ export class Files implements FileService {
   #liveTable(scopeId: number): Table | null {
     const table = findTable(this.deps.metadata, this.deps.store, scopeId);
     return table === null || table.isDeleted ? null : table;
-  }
-
-  #hasFramedBodies(name: string): boolean {
-    const scope = tableExportOf(this.deps.metadata.view, this.#scopeIdOf(name));
-    return scope !== null && framedPartsOf(scope.settings).includes("body");
   }
 
   #storedColumnsOf(name: string): readonly StoredColumn[] {

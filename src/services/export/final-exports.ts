@@ -13,9 +13,7 @@ import { isPicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { exportErrorOf, isFlushComplete } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { type FinalExport, originalName } from "../../metadata/state/final-export.ts";
@@ -61,19 +59,6 @@ export class FinalExports {
       const { size } = metadata.view.streamIdsInFinalExport();
       if (size > 0 && size <= WAKING_EXPORTS_MAX && outcomes.some(({ applied }) => applied)) this.loop.wake();
     });
-    onOwnershipEvent(metadata, (event) => {
-      if (event.type === "stream_changed" && event.before !== null && event.after === null) this.#warnIfUnsupported(event.before);
-    });
-  }
-
-  /** Every node must apply a removal in the same way, so there is no final export while a node lacks the feature. */
-  #warnIfUnsupported(removed: StreamEntry): void {
-    const { metadata, log } = this.deps;
-    const { name, files, segment } = removed;
-    if (files === undefined || files.format === null || supports(metadata.view, "finalExport")) return;
-    if (files.exportedOffset === segment?.seal?.finalOffset || !this.#isResponsibleFor(removed)) return;
-    const fields = { stream: name, exportedOffset: files.exportedOffset };
-    log.warn("removed a stream without a final export, because a node runs an older version; upgrade it", fields);
   }
 
   async #round(): Promise<void> {

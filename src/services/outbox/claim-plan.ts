@@ -2,7 +2,6 @@
 
 import { BATCH_HEADERS_MAX } from "../../domain/limits.ts";
 import type { FailedRow, OpenBatch, OutboxRow } from "../../io/sql/outbox/outbox-database.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Attempt, RowRecord } from "./batch-sender.ts";
 import { hasId, needsKeys, rowProblem, toRecord, UNREADABLE_PROBLEM } from "./row-rules.ts";
@@ -26,7 +25,6 @@ export interface ClaimTerms {
 
 export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestBytesMax, problemOf }: ClaimTerms): ClaimPlan {
   const plan: ClaimPlan = { attempts: [], failed: [], postponed: new Set() };
-  const hasCreationTimes = supports(view, "creationTimes");
   for (const [stream, streamRows] of Map.groupBy(rows, (row) => row.stream)) {
     const problem = problemOf(stream, streamRows);
     const isKeyNeeded = needsKeys(view, stream);
@@ -35,7 +33,7 @@ export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestByte
     let sizeBytes = 0;
     for (const row of streamRows) {
       const error = row.isUnreadable ? UNREADABLE_PROBLEM : (problem ?? rowProblem(row, isKeyNeeded, requestBytesMax));
-      const record = error ?? toRecord(row, hasCreationTimes);
+      const record = error ?? toRecord(row, true);
       if (typeof record === "string") {
         plan.failed.push({ id: row.id, checksum: row.checksum, error: record });
         continue;
@@ -47,8 +45,8 @@ export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestByte
     }
     if (accepted.length === 0) continue;
     const batch = toBatch(view, stream, accepted, epoch);
-    const isTimed = hasCreationTimes && accepted.some(({ record }) => hasId(record.headers));
-    plan.attempts.push({ stream, batch: isTimed ? { ...batch, hasCreationTimes } : batch, rows: accepted, isRepeat: false });
+    const isTimed = accepted.some(({ record }) => hasId(record.headers));
+    plan.attempts.push({ stream, batch: isTimed ? { ...batch, hasCreationTimes: true } : batch, rows: accepted, isRepeat: false });
   }
   return plan;
 }

@@ -31,8 +31,7 @@ import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { MIB } from "../../lib/units.ts";
-import { type FeatureSource, tryEnableFeature } from "../../metadata/log/enable-feature.ts";
-import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
+import type { FeatureSource } from "../../metadata/log/enable-feature.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { type Attempt, BatchSender, type BatchSenderDeps, type RowRecord } from "./batch-sender.ts";
 import { describeRefusal, partFor, streamsIn } from "./change-parts.ts";
@@ -53,7 +52,6 @@ const IDLE_PAUSE_FACTOR = 10;
 const IDLE_PAUSE_MS_MAX = 10_000;
 /** How long a round waits for the appends of its new batches. */
 export const APPEND_WAIT_MS = 1000;
-const ENABLE_WAIT_MS = 5000;
 export const RETRY_MS = 1000;
 /** Much longer than the wait for a lock, which holds up all streams. */
 export const LOCKED_RETRY_MS = 5000;
@@ -106,7 +104,6 @@ export class OutboxRounds {
   #nextScanAtMs = 0;
   #nextReviewAtMs = 0;
   #nextFailureLogAtMs = 0;
-  #firstEnabling: Promise<unknown> | null = null;
 
   constructor(
     private readonly deps: OutboxRoundsDeps,
@@ -247,7 +244,6 @@ export class OutboxRounds {
     const isAsScanned = ({ id, stream }: OutboxRow) => stream === streamOfId.get(id) || this.#nameProblem(stream) !== null;
     const rows = loaded.rows.filter((row) => !row.hasError && isAsScanned(row));
     this.unloaded.noteLoad(streamOfId.keys(), rows);
-    await this.#enableCreationTimes(rows);
     const epoch = this.#nextEpoch;
     const problemOf = (stream: string, streamRows: readonly OutboxRow[]) => this.#streamProblem(stream, streamRows);
     const { attempts, failed, postponed } = planClaim(rows, { view: metadata.view, epoch, requestBytesMax, problemOf });
@@ -257,15 +253,6 @@ export class OutboxRounds {
     const isLeft = ({ id, stream }: ScannedRow) => (!streamOfId.has(id) || postponed.has(id)) && !refused.includes(stream);
     this.#scanned = this.#scanned.filter(isLeft);
     await Promise.all(attempts.filter(({ stream }) => !refused.includes(stream)).map((attempt) => this.#send(attempt)));
-  }
-
-  /** The relay must work without the cluster's database, so it waits for that only once. */
-  async #enableCreationTimes(rows: readonly OutboxRow[]): Promise<void> {
-    const mayHaveIds = rows.some(({ headers }) => headers?.includes(MESSAGE_HEADERS.messageId));
-    const enabling = mayHaveIds ? tryEnableFeature(this.deps.metadata, "creationTimes") : null;
-    if (enabling === null) return;
-    this.#firstEnabling ??= settlesWithin(this.deps.clock, enabling, ENABLE_WAIT_MS);
-    await this.#firstEnabling;
   }
 
   /** Resolves when the append has ended, or when it has taken so long that the other streams must go on without it. */

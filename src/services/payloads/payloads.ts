@@ -108,7 +108,6 @@ export class Payloads implements PayloadService {
     return scopeId;
   }
 
-  /** The command also keeps the cluster's older nodes out, so a ticket shows that every node can read references. */
   async #note(name: string, scopeId: number, period: number): Promise<void> {
     const { clock, metadata } = this.#deps;
     const scope = metadata.view.payloadScope(scopeId);

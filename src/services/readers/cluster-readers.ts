@@ -13,7 +13,6 @@ import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { olderNodeError, supports } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
@@ -128,10 +127,8 @@ export class ClusterReaders {
     const entries = readerIds.flatMap((readerId) => liveEntry(view, readerId) ?? []);
     const [first] = entries;
     if (first === undefined) return [];
-    const owner = view.ownerOf(first)?.owner;
     const liveIds = entries.map(({ streamId }) => streamId);
     try {
-      if (owner?.state === "live" && !supports(owner, "readerSurveys")) throw olderNodeError("readerSurveys", owner.name.nodeId);
       const response = await this.#askOwner(first.streamId, { readerIds: liveIds, names });
       const reply = response?.result ?? { found: [], elsewhereIds: liveIds.slice(1), failures: [] };
       if (reply.elsewhereIds.length === liveIds.length) throw unavailable(`${first.name} is moving to another node`);

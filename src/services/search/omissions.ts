@@ -14,6 +14,7 @@ export const OMISSION_REASONS = [
   "open_transaction",
   "unreadable_field",
   "unreadable_value",
+  // Only servers up to 0.7.0 count it. It keeps its place in the cursor.
   "older_node",
 ] as const;
 export type OmissionReason = (typeof OMISSION_REASONS)[number];

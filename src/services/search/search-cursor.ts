@@ -26,9 +26,8 @@ export function startingState(total: number, partitionCount: number): SearchStat
   return { total, partitionCount, searched: 0, skipped: 0, rank: 0, streamId: 0, offset: 0, end: 0, omissions: {} };
 }
 
-/** A node of 0.4.0 rejects a cursor that has the counts of omissions. */
-export function encodeCursor(state: SearchState, withOmissions: boolean): string {
-  const counts = withOmissions ? OMISSION_REASONS.map((reason) => state.omissions[reason] ?? 0) : [];
+export function encodeCursor(state: SearchState): string {
+  const counts = OMISSION_REASONS.map((reason) => state.omissions[reason] ?? 0);
   return [...FIELDS.map((field) => state[field]), ...counts].join("-");
 }
 

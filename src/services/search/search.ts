@@ -10,20 +10,17 @@ import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/units.ts";
-import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "../auth/account.ts";
 import type { ClusterStreams, ClusterStreamsDeps } from "../cluster/cluster-streams.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, readOnly } from "../cluster/owner-calls.ts";
 import { streamsOf } from "../cluster/units.ts";
-import { listenerOf } from "../ownership/owner-listener.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { isTypePath } from "../schemas/type-names.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
-import { parseConditions } from "./condition-parser.ts";
 import { decodeForFilter } from "./decoded-record.ts";
 import { compileJobBodyTest, JOB_BODY_EXPLANATIONS } from "./job-bodies.ts";
 import {
@@ -75,8 +72,7 @@ interface Scan {
   readonly next: number;
   readonly end: number;
   skipped: number;
-  /** A node of 0.4.0 does not send it. */
-  readonly omissions?: OmissionCounts;
+  readonly omissions: OmissionCounts;
   readBytes: number;
   matchBytes: number;
 }
@@ -95,8 +91,6 @@ export class Search {
     const { clock, cluster, metadata } = this.deps;
     const { terms, segmentId, matchesMax, cursor } = request;
     compileFilter(terms);
-    requireFeature(metadata.view, "search");
-    if (terms.where.some((term) => parseConditions(term).length > 1)) requireFeature(metadata.view, "joinedConditions");
     const resumed = cursor ? decodeCursor(cursor) : null;
     if (!cluster.exists(name)) await requireCurrentView(metadata);
     const entries = streamsOf(metadata.view, name).filter(
@@ -104,7 +98,6 @@ export class Search {
     );
     const [first] = entries;
     if (first === undefined) throw notFound(segmentId === undefined ? name : `${name}?segment=${segmentId}`);
-    if (framedPartsOf(first.settings).includes("body") && pathsOf(terms).some(isTypePath)) requireFeature(metadata.view, "typePaths");
     const state = resumed ?? startingState(await this.#count(entries, request), entries.length);
     const matches: Match[] = [];
     let matchBytes = 0;
@@ -120,18 +113,12 @@ export class Search {
     let mustPause = false;
     const ranked = this.#rank(name, entries, terms.key, state.partitionCount);
     const remaining = ranked.filter(({ rank }) => rank >= state.rank);
-    const comparesValues = terms.where.length > 0 || Boolean(terms.text);
-    // The cursor of a mixed cluster has no omissions, so the owners of the segments so far have to tell.
-    if (comparesValues && state.searched > 0 && !hasFeature(metadata.view, "searchOmissions")) {
-      const reached = ranked.filter(({ rank }) => rank <= state.rank).map(({ entry }) => entry);
-      if (await this.#hasOlderOwner(reached)) addOmissions(state.omissions, "older_node", state.searched);
-    }
     for (const { entry, rank } of remaining) {
       const { streamId } = entry;
       if (resumed === null || rank > state.rank) Object.assign(state, { rank, streamId, offset: 0, end: 0 });
       else if (streamId !== state.streamId) throw new PicoError("conflict", `${name} was replaced during the search; start again`);
       do {
-        if (mustPause) return result(encodeCursor(state, hasFeature(metadata.view, "searchOmissions")));
+        if (mustPause) return result(encodeCursor(state));
         const part = { ...request, offset: state.offset, end: state.end, bytesMax, matchesMax: matchesMax - matches.length };
         const scan = (await this.#scanAtOwner(streamId, part, signal))?.result;
         if (scan === undefined) break;
@@ -139,8 +126,7 @@ export class Search {
         state.end = scan.end;
         state.searched += scan.next - scan.from;
         state.skipped += scan.skipped;
-        for (const reason of OMISSION_REASONS) addOmissions(state.omissions, reason, scan.omissions?.[reason] ?? 0);
-        if (comparesValues && scan.omissions === undefined) addOmissions(state.omissions, "older_node", scan.next - scan.from);
+        for (const reason of OMISSION_REASONS) addOmissions(state.omissions, reason, scan.omissions[reason] ?? 0);
         matches.push(...scan.matches);
         matchBytes += scan.matchBytes;
         const waitMs = account?.charge("read", scan.readBytes - scan.matchBytes) ?? 0;
@@ -166,16 +152,6 @@ export class Search {
       return { entry, rank: segmentId + steps * RANK_STEP };
     });
     return ranked.sort((left, right) => left.rank - right.rank);
-  }
-
-  async #hasOlderOwner(entries: readonly StreamEntry[]): Promise<boolean> {
-    const { metadata, router } = this.deps;
-    for (const { name, streamId } of entries) {
-      const route = await router.route(name, listenerOf(metadata.view, streamId));
-      const commandVersion = route.kind === "elsewhere" ? route.olderVersion : undefined;
-      if (commandVersion !== undefined && !supports({ commandVersion }, "searchOmissions")) return true;
-    }
-    return false;
   }
 
   async #count(entries: readonly StreamEntry[], { sinceMs, untilMs }: SearchRequest): Promise<number> {

@@ -2,6 +2,7 @@
 
 import type { Clock } from "../../lib/clock.ts";
 import type { FeatureDefinition } from "../../metadata/commands/features.ts";
+import { FLOOR_VERSION } from "../../metadata/commands/floor.ts";
 import { enableFeature, type FeatureSource } from "../../metadata/log/enable-feature.ts";
 import type { Setting } from "../../wire/setting.ts";
 
@@ -9,7 +10,7 @@ import type { Setting } from "../../wire/setting.ts";
 export function featureOfSettings(settings: readonly Setting[]): FeatureDefinition | null {
   let newest: FeatureDefinition | null = null;
   for (const { name, since = 0 } of settings) {
-    if (since > (newest?.since ?? 0)) newest = { since, label: `the setting ${name}` };
+    if (since > (newest?.since ?? FLOOR_VERSION)) newest = { since, label: `the setting ${name}` };
   }
   return newest;
 }

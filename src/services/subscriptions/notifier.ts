@@ -3,13 +3,9 @@ import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { parseRetryAfter } from "../../lib/encoding/retry-after.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
-import { hasFeature } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { isRehearsal } from "../../metadata/state/restores.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
-import { listenerOf } from "../ownership/owner-listener.ts";
-import type { PeerChannel, PeerSender } from "../ownership/peer-channel.ts";
-import type { Router } from "../ownership/router.ts";
 import { callbackUrl, linkDocument, linkPath } from "./documents.ts";
 import type { SubscriptionKeys } from "./keys.ts";
 import type { Offer, WebhookTransport } from "./subscription-service.ts";
@@ -19,21 +15,8 @@ export type NotifyResult =
   | { readonly kind: "accepted" | "done" }
   | { readonly kind: "failed"; readonly problem: string; readonly retryAfterMs?: number | undefined };
 
-/** Asks the owner of a wake stream to append an event. */
-interface AnnounceMessage {
-  readonly wakeStream: string;
-  readonly event: string;
-}
-
-interface AnnounceReply {
-  /** Why the event was not stored, or null if it was. */
-  readonly problem: string | null;
-}
-
 export interface NotifierDeps {
   readonly clock: Clock;
-  readonly router: Router;
-  readonly peers: PeerChannel;
   readonly metadata: Metadata;
   readonly cluster: Pick<ClusterStreams, "append">;
   readonly keys: SubscriptionKeys;
@@ -45,12 +28,10 @@ export interface NotifierDeps {
 export class Notifier {
   /** The attempts since the node started. */
   readonly counts = { delivered: 0, failed: 0 };
-  readonly #sendAnnounce: PeerSender<AnnounceMessage, AnnounceReply>;
   readonly #isRehearsal: boolean;
 
   constructor(private readonly deps: NotifierDeps) {
     this.#isRehearsal = isRehearsal(deps.metadata.view);
-    this.#sendAnnounce = deps.peers.define("announce", (message: AnnounceMessage) => this.#appendEvent(message));
   }
 
   /** A null `baseUrl` stands for this node's own. Rejects only for a broken invariant. */
@@ -104,28 +85,18 @@ export class Notifier {
   }
 
   async #announce(wakeStream: string, { config, generation, links }: Offer): Promise<NotifyResult> {
-    const { clock, metadata, router } = this.deps;
+    const { clock, cluster } = this.deps;
     const stream = links[0] === undefined ? "" : linkPath(config.root, links[0]);
     const event = JSON.stringify({ type: "wake", subscription_id: config.id, stream, generation, ts: clock.nowMs() });
-    const message: AnnounceMessage = { wakeStream, event };
-    // A node from before queues does not know the message with which `ClusterStreams` appends.
-    const entry = hasFeature(metadata.view, "queues") ? null : metadata.view.streamByName(wakeStream);
-    const route = entry === null ? null : await router.route(wakeStream, listenerOf(metadata.view, entry.streamId));
-    const { problem } = await (route?.kind === "elsewhere"
-      ? this.#sendAnnounce(route, message).catch(toReply)
-      : this.#appendEvent(message));
-    return problem === null ? { kind: "accepted" } : { kind: "failed", problem: `failed to append to the wake stream: ${problem}` };
+    try {
+      await cluster.append(wakeStream, [{ key: null, headers: [], body: utf8Encoder.encode(event) }]);
+      return { kind: "accepted" };
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      const remedy = error.code === "not_found" ? "; create it" : "";
+      return { kind: "failed", problem: `failed to append to the wake stream: ${error.message}${remedy}` };
+    }
   }
-
-  #appendEvent({ wakeStream, event }: AnnounceMessage): Promise<AnnounceReply> {
-    const record = { key: null, headers: [], body: utf8Encoder.encode(event) };
-    return this.deps.cluster.append(wakeStream, [record]).then(() => ({ problem: null }), toReply);
-  }
-}
-
-function toReply(error: unknown): AnnounceReply {
-  if (!isPicoError(error)) throw error;
-  return { problem: error.code === "not_found" ? `${error.message}; create it` : error.message };
 }
 
 function isDone(reply: Uint8Array): boolean {

@@ -32,7 +32,7 @@ export type StoredCursor = readonly [streamId: number, position: number];
 
 export interface SubscriptionRecord {
   readonly config?: SubscriptionConfig;
-  /** Replaces the URL in `config`. It needs the feature `webhookChange`. */
+  /** Replaces the URL in `config`. */
   readonly webhookUrl?: string;
   /** Null stands for the address of the node that runs the subscription. */
   readonly baseUrl?: string | null;

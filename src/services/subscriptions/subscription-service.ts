@@ -60,7 +60,7 @@ export interface DeliveryFailure {
   readonly message: string;
   /** Wall clock time. */
   readonly retryAtMs: number;
-  /** The delay that the webhook asked for with `Retry-After`, if it did. Older nodes ignore it. */
+  /** The delay that the webhook asked for with `Retry-After`, if it did. */
   readonly requestedDelayMs?: number;
 }
 

@@ -4,9 +4,7 @@ import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "..
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { requireFeature } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
-import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { encodeStateRecord } from "../coordination/state-log.ts";
 import { requireClient } from "../ownership/client-gone.ts";
@@ -132,7 +130,6 @@ export class Subscriptions implements SubscriptionService {
       const limit = SUBSCRIPTIONS_PER_NODE_MAX;
       throw new PicoError("capacity_exceeded", `this node has reached its limit of ${limit} subscriptions; delete some`, { limit });
     }
-    requireFeature(metadata.view, "subscriptions");
     const selection = new Selection(config);
     for (const name of config.streams) selection.explicit.add(name);
     await requireCurrentView(metadata);
@@ -177,13 +174,11 @@ export class Subscriptions implements SubscriptionService {
   }
 
   async setWebhookUrl(name: SubscriptionName, url: string, clientGone?: AbortSignal): Promise<void> {
-    const { clock, metadata } = this.deps;
     const runner = await this.#require(name, clientGone);
     if (runner.config.delivery.type !== "webhook") {
       throw new PicoError("bad_request", `subscription ${JSON.stringify(name.id)} has a wake stream, so it has no webhook to change`);
     }
     await this.#checkWebhookUrl(url);
-    await enableFeature(metadata, "webhookChange", clock);
     requireClient(clientGone);
     await runner.setWebhookUrl(url);
   }

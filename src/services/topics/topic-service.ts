@@ -168,7 +168,7 @@ export interface TopicService {
   reviewChange(name: string, change: SettingsUpdate): Promise<ChangeEffects>;
   /**
    * Changes the options and the retention of a plain stream or a topic atomically, and returns the new settings. Returns null and does
-   * nothing if no option can change, so that the caller can change the retention in a way that older nodes understand.
+   * nothing if the change has no option, because the retention alone has its own commands.
    */
   setOptions(name: string, change: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null>;
   /** Has the owner of a plain stream change it, for clients that cannot be sent there. */

@@ -9,7 +9,6 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { defineOwnerCall, defineTargetCall, type OwnerCall, withHold } from "../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../coordination/coordinator-host.ts";
@@ -139,10 +138,9 @@ export class Transactions {
 
   /** Like `find`, but creates the stream if needed. */
   async create(streamName: string): Promise<Coordinator> {
-    const { clock, metadata, streams } = this.deps;
+    const { streams } = this.deps;
     const known = await this.find(streamName);
     if (known !== null) return known;
-    await enableFeature(metadata, "transactions", clock);
     await streams.create({ ...STATE_STREAM, records: [], name: streamName });
     return this.#host.get(streamName);
   }

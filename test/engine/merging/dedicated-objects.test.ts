@@ -1,7 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import type { MergeSettings } from "../../../src/engine/merging/settings.ts";
 import { DEDICATED_LEVEL } from "../../../src/metadata/commands/command.ts";
-import { versionOf } from "../../../src/metadata/commands/features.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
 import { MergeBench, named, rounds, SMALL, started } from "./merge-fixture.ts";
@@ -28,30 +27,23 @@ function rangesOf(objects: readonly ObjectEntry[]): (number | undefined)[][] {
 }
 
 describe("a merge", () => {
-  async function mergeMixed(bench: MergeBench, commandVersion: number) {
+  async function mergeMixed(bench: MergeBench) {
     const ids = [await bench.create(), await bench.create(), await bench.create()] as const;
     const upload = (at: number) =>
       bench.upload([namedStream(ids[0], at, 1), namedStream(ids[1], at * COUNT, COUNT), namedStream(ids[2], at, 1)]);
     const inputs = [...(await upload(0)), ...(await upload(1))];
-    bench.metadata.view.putCounters({ commandVersion });
     expect(await bench.merge(inputs)).toBe("done");
     return ids;
   }
 
   test("gives a stream with enough bytes dedicated objects, and its neighbours one shared object", async () => {
     const bench = benchWith();
-    const [before, busy, after] = await mergeMixed(bench, versionOf("compression"));
+    const [before, busy, after] = await mergeMixed(bench);
     expect(rangesOf(bench.metadata.view.dedicatedObjectsOf(busy))).toEqual([[0, 2 * COUNT - 1]]);
     expect([...bench.metadata.view.sharedObjects()]).toMatchObject([{ summary: { level: 1, streamCount: 2 } }]);
     expect(await bench.read(busy, 0, 2 * COUNT)).toEqual(named(busy, 0, 2 * COUNT));
     for (const streamId of [before, after]) expect(await bench.read(streamId, 0, 2)).toEqual(named(streamId, 0, 2));
     expect((await bench.tail(busy))?.nextOffset).toBe(2 * COUNT);
-  });
-
-  test("writes no dedicated object while older nodes can register", async () => {
-    const bench = benchWith();
-    await mergeMixed(bench, versionOf("compression") - 1);
-    expect(bench.live()).toMatchObject([{ summary: { level: 1, streamCount: 3 } }]);
   });
 });
 

@@ -50,13 +50,6 @@ describe("a node's share of merging", () => {
     expect(shareOf(HOLDER)).toEqual({ objectIds: [large, small, merged], streamIds: [streamId] });
   });
 
-  test("is empty without the lease while an older node may hold it", () => {
-    const { fixture, large, small, merged, shareOf } = cluster();
-    fixture.state.putCounters({ commandVersion: versionOf("compression") - 1 });
-    expect(shareOf(PEER).objectIds).toEqual([]);
-    expect(shareOf(HOLDER).objectIds).toEqual([large, small, merged]);
-  });
-
   test("is merged without the lease", async () => {
     const bench = new MergeBench({ ...SMALL, dedicatedBytesMin: 100 });
     bench.isAllowed = false;

@@ -4,7 +4,6 @@ import { MERGE_DEPTH_MAX } from "../../../src/engine/merging/settings.ts";
 import { listAll } from "../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { LogFields } from "../../../src/lib/telemetry/log.ts";
-import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { append, create, entryOf, NodeGroup } from "../../services/ownership/node-group.ts";
 import { codeOf } from "../../support/code-of.ts";
@@ -148,7 +147,6 @@ test.each([
   using stage = new Stage();
   const first = await stage.start(1);
   await create(first, "/s");
-  await settled(Promise.resolve(enableFeature(first.metadata, "transactions")));
   const writer = new TransactionWriter(first.streams, "/s");
   const steps: (() => Promise<unknown>)[] = [
     () => writer.send("a"),

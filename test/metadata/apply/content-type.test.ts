@@ -28,15 +28,6 @@ test.each([
   expect(decodeRow("s7", Uint8Array.fromHex(hex))).toEqual({ kind: "stream", entry });
 });
 
-test("the type cannot change while an older node is live", async () => {
-  using group = new NodeGroup();
-  const node = await group.start(1);
-  await group.startWithVersion(2, 7);
-  await settled(node.streams.create(UNTYPED));
-  await expect(settled(node.topics.setContentType("/s", "text/plain"))).rejects.toThrow("node 2 runs an older version");
-  await settled(node.topics.setContentType("/s", UNTYPED.contentType));
-});
-
 test("of two concurrent changes, the second is a conflict", async () => {
   using group = new NodeGroup();
   const node = await group.start(1);

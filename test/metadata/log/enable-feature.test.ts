@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { PROPOSAL_WAIT_MS } from "../../../src/domain/limits.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
-import { type Feature, labelOf, supports, versionOf } from "../../../src/metadata/commands/features.ts";
+import { COMMAND_VERSION, type Feature, labelOf, supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
 import { enableFeature, tryEnableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import type { Proposal } from "../../../src/metadata/log/metadata.ts";
@@ -32,18 +32,7 @@ async function start(feature: Feature) {
   return { clock, metadata, registerOlderNode };
 }
 
-describe.each<Feature>([
-  "kafka",
-  "compression",
-  "queues",
-  "tokenLimits",
-  "transactions",
-  "version10",
-  "version11",
-  "version12",
-  "version13",
-  "version14",
-])("%s", (feature) => {
+describe.each<Feature>(["httpMemberChanges", { since: COMMAND_VERSION, label: "the newest setting" }])("%j", (feature) => {
   test("stays off while an older node is live", async () => {
     const { metadata, registerOlderNode } = await start(feature);
     expect(await registerOlderNode()).toBe("live");
@@ -63,9 +52,9 @@ describe.each<Feature>([
 });
 
 test("a caller with a clock does not wait out a database outage", async () => {
-  const { clock, metadata } = await start("queues");
+  const { clock, metadata } = await start("httpMemberChanges");
   const propose = (): Proposal => ({ outcome: new Promise(() => {}), isSent: true, withdraw: () => false });
-  const failure = enableFeature({ view: metadata.view, propose }, "queues", clock)?.catch((error: unknown) => error);
+  const failure = enableFeature({ view: metadata.view, propose }, "httpMemberChanges", clock)?.catch((error: unknown) => error);
   await clock.advance(PROPOSAL_WAIT_MS);
   expect(await failure).toMatchObject({ code: "unavailable" });
 });

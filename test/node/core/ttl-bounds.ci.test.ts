@@ -2,7 +2,17 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { MemorySqlStore } from "../../metadata/memory-sql-store.ts";
-import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, startTransfer } from "../../services/ownership/node-group.ts";
+import {
+  append,
+  bodies,
+  create,
+  entryOf,
+  NodeGroup,
+  nameOf,
+  ownerOf,
+  preventHandOvers,
+  startTransfer,
+} from "../../services/ownership/node-group.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { GatedWal } from "../../support/gated-wal.ts";
@@ -185,10 +195,11 @@ describe("a transfer", () => {
     await expectExpiry(group, second, "/a", movedMs + 900, movedMs + 1000);
   });
 
-  test("uses no command that a node of an older version cannot read, and then allows a whole TTL after the transfer's deadline", async () => {
+  test("without a hand-over allows a whole TTL after the transfer's deadline", async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
-    const second = await group.startWithVersion(2, 2);
+    const second = await group.start(2);
+    preventHandOvers(first);
     await create(first, "/a", ["0"], 25n);
     await move(group, "/a", first, second);
     await expectExpiry(group, second, "/a", 55_000);

@@ -1,9 +1,6 @@
 /** Backfills, and tables of records with a schema, on a manual clock. */
 import { expect, test } from "bun:test";
-import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
-import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
-import { noted } from "../../support/noted-log.ts";
 import { avroRecord, FakeRegistry, framed } from "../schemas/fake-registry.ts";
 import { startTableStage } from "./table-stage.ts";
 
@@ -366,34 +363,4 @@ test.each(["turned off", "lost"])("a row that keeps its JSON is a misfit in @typ
   expect(await column(stage, "amount")).toEqual([5n, null, null, 6n]);
   expect(await column(stage, "type")).toEqual([null, null, "Person", null]);
   expect(await stage.status()).toMatchObject({ misfits: { kind: 2, amount: 0, type: 2 } });
-});
-
-async function registerOlderNode(stage: Stage, commandVersion: number): Promise<void> {
-  const node = { nodeId: 2, nodeEpoch: 1 };
-  const terms = { addresses: NO_ADDRESSES, wal: { kind: "local", description: "older" }, slots: 0, failoverTimeoutMs: 600_000 } as const;
-  const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion, replaces: null })]);
-  await settled(stage.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
-}
-
-test("while a node of 0.6.0 is live, a change of type stores no former column, and warns of that", async () => {
-  const { log, lines } = noted();
-  using stage = await startTableStage({ log });
-  await registerOlderNode(stage, 12);
-  await stage.setColumns("amount:long");
-  await stage.setColumns("amount:double", true);
-  expect(stage.table().formerColumns).toEqual([]);
-  expect(lines.filter(({ text }) => text.includes("loses the values"))).toMatchObject([{ fields: { columns: "amount:double" } }]);
-});
-
-test("while a node of 0.4.0 is live, a column for @type is accepted only where it is a field of plain JSON", async () => {
-  using stage = await startTableStage();
-  await registerOlderNode(stage, 10);
-  await stage.setColumns("@type:string", true);
-  expect(await stage.status()).toMatchObject({ backfill: { hasOlderNode: true } });
-  await finish(stage);
-  await useRegistry(stage);
-  await stage.setColumns("@type:string,amount:long");
-  for (const isBackfill of [false, true]) {
-    expect(await stage.setColumns("event.@type:string", isBackfill).catch(String)).toContain("node 2 runs an older version");
-  }
 });

@@ -3,9 +3,8 @@ import { afterEach, expect, test } from "bun:test";
 import { retainedRangeOf } from "../../../src/engine/objects/retained-range.ts";
 import type { Digest } from "../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { codeOf } from "../../support/code-of.ts";
-import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
+import { coreSettings } from "../../support/core-settings.ts";
 import { hideRecords } from "../../support/hidden-records.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
@@ -96,18 +95,6 @@ async function setUp({ fileBytes = 1_000_000, wallMs = Date.UTC(2030, 0, 1, 12) 
       const walKeys = page.objects.map(({ key }) => key).filter((key) => key.includes("/wal/"));
       const segments = await settled(Promise.all(walKeys.map((key) => deps.store.read(key))));
       return Math.max(...segments.map((segment) => segment?.[13] ?? 0));
-    },
-    async registerOlderNode() {
-      const node = { nodeId: 2, nodeEpoch: 1 };
-      const terms = {
-        addresses: NO_ADDRESSES,
-        wal: { kind: "local", description: "older" },
-        slots: 0,
-        failoverTimeoutMs: 600_000,
-      } as const;
-      const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 7, replaces: null })]);
-      await settled(deps.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
-      await settled(stage.core.metadata.catchUp());
     },
     retainedFrom(name = "/s") {
       const { view } = stage.core.metadata;
@@ -284,26 +271,6 @@ test("a file that another version planned with another size is finished after a 
   expect([stage.store.files(), await stage.status()]).toMatchObject([["ab"], { error: null, lagRecords: 0, fileCount: 1 }]);
 });
 
-test("while an older node is live, a plan leaves the size open, unless a foreign file has its key", async () => {
-  const stage = await setUp();
-  await stage.registerOlderNode();
-  const plan = () => stage.core.metadata.view.streamByName("/s")?.files?.plan;
-  await stage.append("a");
-  stage.store.fault = "response";
-  const create = stage.store.createStreamed.bind(stage.store);
-  const plannedSizes: unknown[] = [];
-  stage.store.createStreamed = (...request) => {
-    plannedSizes.push(plan()?.sizeBytes);
-    return create(...request);
-  };
-  await stage.flush();
-  const [key = ""] = stage.store.texts.keys();
-  stage.store.texts.set(key.replace("0.jsonl", "1.jsonl"), "other");
-  await stage.append("b");
-  await expect(stage.flush()).rejects.toThrow("exists with other records");
-  expect(plannedSizes).toEqual([0, stage.store.texts.get(key)?.length]);
-});
-
 test("a fork exports what it inherits, even after it and its source have trimmed that", async () => {
   const stage = await setUp();
   const { streams } = stage.core;
@@ -377,7 +344,6 @@ test("a planned file whose records are all removed before it is written is left 
 
 test("files have no open or aborted record, even where an upload has merged it with committed ones", async () => {
   const stage = await setUp();
-  await settled(stage.core.metadata.propose({ type: "enable_compression" }).outcome);
   const writer = new TransactionWriter(stage.core.streams, "/s");
   for (const value of "ab") {
     await settled(writer.send("x"));
@@ -391,7 +357,6 @@ test("files have no open or aborted record, even where an upload has merged it w
 
 test("a flush waits for the records behind an open transaction, but not for a later transaction", async () => {
   const stage = await setUp();
-  await settled(stage.core.metadata.propose({ type: "enable_compression" }).outcome);
   const first = new TransactionWriter(stage.core.streams, "/s", 1n);
   await stage.append("a");
   await settled(first.send("b"));
@@ -405,8 +370,7 @@ test("a flush waits for the records behind an open transaction, but not for a la
 
 test("many flushes that wait for open transactions leave the node responsive", async () => {
   const stage = await setUp();
-  const { streams, files, metadata } = stage.core;
-  await settled(metadata.propose({ type: "enable_compression" }).outcome);
+  const { streams, files } = stage.core;
   const writers = [..."abcdef"].map((name) => new TransactionWriter(streams, `/${name}`));
   for (const writer of writers) {
     await settled(streams.create({ ...STREAM, name: writer.name }));

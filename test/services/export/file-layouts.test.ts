@@ -45,10 +45,10 @@ async function planOlderFile({ core: { metadata } }: Stage, sizeBytes: number = 
 }
 
 /** The older node's write arrives after this node has found no file, and just before its own. */
-function writeOlderFileFirst({ store }: Stage): void {
+function writeOlderFileFirst({ store }: Stage, file: Uint8Array = OLDER_FILE): void {
   const create = store.createStreamed.bind(store);
   spyOn(store, "createStreamed").mockImplementationOnce(async (key, ...rest) => {
-    await store.create(key, OLDER_FILE);
+    await store.create(key, file);
     return create(key, ...rest);
   });
 }
@@ -71,21 +71,16 @@ test("a file is accepted from an older node that started only after the plan was
   expect(await expectOneFile(stage, plan)).toEqual(OLDER_FILE);
 });
 
-test("a plan has the size again once no older node can start", async () => {
+test("a plan has the size of its file", async () => {
   using stage = await startWithRecords("parquet");
-  await settled(stage.core.metadata.propose({ type: "enable_version_11" }).outcome);
   const plan = await planFile(stage);
   stage.store.fault = null;
   expect(await expectOneFile(stage, plan)).toHaveLength(plan.sizeBytes);
 });
 
-test("while the size is left open, a foreign file that already has the key is still rejected", async () => {
+test("a foreign file that already has the key is rejected", async () => {
   using stage = await startWithRecords("parquet");
-  const size = stage.store.size;
-  spyOn(stage.store, "size").mockImplementationOnce(async (key) => {
-    await stage.store.create(key, Buffer.from("other"));
-    return size(key);
-  });
+  writeOlderFileFirst(stage, Buffer.from("other"));
   await expect(stage.flush()).rejects.toThrow("exists with other records");
 });
 

@@ -9,7 +9,6 @@ import { readParquetColumns } from "../../support/parquet-columns.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
 import { TransactionWriter } from "../../support/transaction-writer.ts";
-import { NodeGroup } from "../ownership/node-group.ts";
 import { startTableStage } from "./table-stage.ts";
 
 const STREAM = { name: "/s", contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
@@ -197,15 +196,6 @@ test.each(["stream", "topic"] as const)("the delete of a %s during a backfill is
   expect(JSON.stringify(stage.warnings).match(/unfinished backfill/g)).toHaveLength(1);
 });
 
-test("acquiring an exported stream long before its deadline does not keep 0.6.0 out", async () => {
-  using stage = await startTableStage({ format: null });
-  await settled(stage.core.streams.create({ ...STREAM, name: "/daily", ttlSeconds: 86_400n }));
-  await settled(stage.core.files.configure("/daily", { format: "jsonl" }));
-  await stage.restart();
-  await stage.appendTo("/daily", "a");
-  expect(stage.core.metadata.view.commandVersion).toBeLessThan(13);
-});
-
 test("a fork's final export keeps the records of its deleted source, but not the source's name", async () => {
   using stage = await setUp("parquet");
   const { streams, files } = stage.core;
@@ -228,21 +218,4 @@ test("a fork's final export keeps the records of its deleted source, but not the
       .split("\n"),
   ).toHaveLength(3);
   expect(stage.core.metadata.view.streamCount).toBe(0);
-});
-
-test("while a node of 0.6.0 is live, a delete removes the stream as that node does, and warns", async () => {
-  const group = new NodeGroup();
-  const warnings: object[] = [];
-  group.log = { ...silentLog, warn: (_message: string, fields: object) => warnings.push(fields), child: () => group.log };
-  const node = await group.start(1);
-  try {
-    await group.startWithVersion(2, 12);
-    await settled(node.streams.create(STREAM));
-    await settled(node.files.configure("/s", { format: "jsonl" }));
-    await settled(node.streams.delete("/s"));
-    expect(node.metadata.view.commandVersion).toBeLessThan(13);
-    expect([node.metadata.view.streamCount, warnings]).toEqual([0, [{ stream: "/s", exportedOffset: 0 }]]);
-  } finally {
-    for (const each of group.nodes) each.abandon();
-  }
 });

@@ -1,10 +1,8 @@
 /** That each record is in a table exactly once, and that the table stays small, on a manual clock. */
 
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
 import { writeNextVersion } from "../../../src/services/export/iceberg/next-version.ts";
-import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { startTableStage } from "./table-stage.ts";
@@ -215,18 +213,6 @@ test("a GC hold keeps expired files, and the first commit after it deletes them"
   expect([/metadata\.json$/, /snap-/].map((pattern) => stage.store.count(pattern))).toEqual([2, 2]);
 });
 
-test("tables and typed columns are unavailable while a node of the last release is live", async () => {
-  using stage = await startTableStage({ format: null });
-  const node = { nodeId: 2, nodeEpoch: 1 };
-  const terms = { addresses: NO_ADDRESSES, wal: { kind: "local", description: "older" }, slots: 0, failoverTimeoutMs: 600_000 } as const;
-  const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 7, replaces: null })]);
-  await settled(stage.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
-  for (const change of [() => stage.configure({ format: "iceberg" }), () => stage.setColumns("n:long")]) {
-    expect(await change().catch(String)).toContain("Iceberg tables and typed columns cannot be used yet: node 2 runs an older version");
-  }
-  await stage.configure({ format: "parquet" });
-});
-
 test("a restored table goes back to a version whose metadata file has been deleted", async () => {
   using stage = await startTableStage();
   await stage.append("a");
@@ -235,7 +221,7 @@ test("a restored table goes back to a version whose metadata file has been delet
   const random = new SeededRandom(1);
   for (let version = pointer.version + 1; version <= pointer.version + 12; version++) {
     const base = await directory.readVersion(version - 1);
-    const change = { version, base, nowMs: stage.clock.nowMs(), snapshotsMax: 100, hasColumnSizes: true };
+    const change = { version, base, nowMs: stage.clock.nowMs(), snapshotsMax: 100 };
     const next = await writeNextVersion(directory, random, {
       ...change,
       columns: { ...columns, schemaId: version },

@@ -1,7 +1,6 @@
 /** Kafka groups on a node's core, on the manual clock. */
 import { expect, test } from "bun:test";
 import type { PicoError } from "../../../src/lib/errors.ts";
-import { versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { ClassicClaim } from "../../../src/services/groups/classic/protocol.ts";
 import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
@@ -89,14 +88,4 @@ test("a transfer ends the waiting joins, and the new coordinator goes on with th
   expect(await codeOf(source.groups.classic.heartbeat("g", claim))).toBe("unavailable");
   expect(await codeOf(target.groups.classic.heartbeat("g", claim))).toBe("rebalance_in_progress");
   expect(await settled(target.groups.classic.join("g", joinRequest(claim.memberId), NEVER))).toMatchObject({ generation: 2 });
-});
-
-test("no Kafka member joins while a live node could not read it", async () => {
-  using nodes = new NodeGroup();
-  const node = await nodes.start(1);
-  await nodes.startWithVersion(7, versionOf("kafka") - 1);
-  await settled(node.metadata.catchUp());
-  const rejection = await settled(node.groups.classic.join("g", joinRequest(null), NEVER)).catch((error: unknown) => error);
-  expect(rejection).toMatchObject({ code: "unavailable", message: expect.stringContaining("node 7 runs an older version") });
-  expect(node.metadata.view.streamByName("group g")).toBeNull();
 });

@@ -1,17 +1,15 @@
 /** Patterns that reach a group's limits, on the manual clock. A name counts as one partition even if it does not exist. */
-import { expect, setDefaultTimeout, test } from "bun:test";
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../../src/domain/limits.ts";
-import { versionOf } from "../../../src/metadata/commands/features.ts";
-import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { ConsumerHeartbeat } from "../../../src/services/groups/core/group-service.ts";
+import * as sharedMatches from "../../../src/services/groups/membership/shared-matches.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { create, entryOf, NodeGroup } from "../ownership/node-group.ts";
 import { groupRecords } from "./group-records.ts";
 
 setDefaultTimeout(120_000);
 
-const NEVER = new AbortController().signal;
 const CLIENT = { instanceId: null, clientId: "client", clientHost: "", zone: null, sessionTimeoutMs: 300_000, rebalanceTimeoutMs: 300_000 };
 
 const chats = (count: number, prefix = "/chat/") => Array.from({ length: count }, (_, at) => prefix + `${at}`.padStart(5, "0"));
@@ -33,7 +31,7 @@ class PatternMember {
       },
       ...this.fields,
     };
-    this.#epoch = (await settled(groups.consumer.heartbeat("g", request, NEVER))).epoch;
+    this.#epoch = (await settled(groups.consumer.heartbeat("g", request))).epoch;
   }
 
   async subscription({ groups }: NodeCore): Promise<readonly string[]> {
@@ -141,21 +139,26 @@ test("a hundred members with one pattern share its matches, which are stored onc
 test("members whose tokens differ do not share matches", async () => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
-  await settled(Promise.resolve(enableFeature(node.metadata, "mixedGroups")));
   const narrow = new PatternMember({ scope: "narrow" });
   await narrow.beat(node, ["/a"]);
   await new PatternMember({ scope: "wide" }).beat(node, ["/a", "/b"]);
   expect(await narrow.subscription(node)).toEqual(["/a"]);
 });
 
-test("while an older node is live, members store their own matches, and one that finds no room is still admitted", async () => {
+test("members that an earlier release has stored with their own matches keep them, and one that finds no room is still admitted", async () => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
-  await nodes.startWithVersion(7, versionOf("mixedGroups") - 1);
-  await settled(node.metadata.catchUp());
-  for (let count = 0; count < 10; count++) await new PatternMember().beat(node, LONG_NAMES);
-  const last = new PatternMember({ names: [`/${"r".repeat(499)}`] });
-  await last.beat(node, LONG_NAMES);
-  expect(last.leftOut).toBe(LONG_NAMES.length);
+  const members = Array.from({ length: 10 }, () => new PatternMember());
+  {
+    // Without a key, the members are stored as 0.4.0 stored them.
+    using _key = spyOn(sharedMatches, "matchesKeyOf").mockReturnValue(undefined);
+    for (const member of members) await member.beat(node, LONG_NAMES);
+  }
   expect(new Set((await groupRecords(node, "g")).map(({ version }) => version))).toEqual(new Set([5]));
+  node.abandon();
+  const upgraded = await nodes.start(1);
+  expect(await members[0].subscription(upgraded)).toEqual(LONG_NAMES);
+  const last = new PatternMember({ names: [`/${"r".repeat(499)}`] });
+  await last.beat(upgraded, LONG_NAMES);
+  expect(last.leftOut).toBe(LONG_NAMES.length);
 });

@@ -1,7 +1,6 @@
 /** Groups with members of both of Kafka's protocols, on the manual clock. */
 import { expect, test } from "bun:test";
 import { encodeConsumerMessage } from "../../../src/api/kafka/wire/consumer-protocol.ts";
-import { versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { type ClassicSync, type MemberShare, NO_PARTITIONS } from "../../../src/services/groups/classic/protocol.ts";
 import type { KafkaProtocol } from "../../../src/services/groups/core/group-service.ts";
@@ -67,7 +66,7 @@ class ConsumerMember implements Member {
     const client = { clientId: "client", clientHost: "", zone: null, sessionTimeoutMs: SESSION_MS, rebalanceTimeoutMs: SESSION_MS };
     const subscription = { names: this.names, pattern: null, assignor: null, match: async () => [] };
     const request = { ...this.claim, ...client, ...subscription, epoch: this.claim.generation, holding: new Set(this.held) };
-    const { epoch, assigned } = await settled(consumer.heartbeat("g", request, NEVER));
+    const { epoch, assigned } = await settled(consumer.heartbeat("g", request));
     this.claim = { ...this.claim, generation: epoch };
     this.held = assigned;
     return assigned.length > 0;
@@ -236,17 +235,4 @@ test.each(CHANGES)("from %s to %s, a token must cover the streams of the waiting
   const checked: (readonly string[])[] = [];
   await settled(node.groups.guardedBy((streams) => checked.push(streams)).classic.summary("g"));
   expect(checked).toEqual([["/a", "/b"]]);
-});
-
-test.each(CHANGES)("from %s to %s, no member is admitted while a live node could not read the group", async (from, to) => {
-  using nodes = new NodeGroup();
-  const node = await nodes.start(1);
-  await memberOf(from).poll(node);
-  await nodes.startWithVersion(7, versionOf("mixedGroups") - 1);
-  await settled(node.metadata.catchUp());
-  const rejection = memberOf(to)
-    .poll(node)
-    .catch((error: unknown) => error);
-  await nodes.clock.advance(1000);
-  expect(await rejection).toMatchObject({ code: "unavailable", message: expect.stringContaining("all nodes are upgraded") });
 });

@@ -13,12 +13,9 @@ const ROW = {
   createdAtMs: 5,
 } as OutboxRow;
 
-test.each([
-  [11, undefined, ["pico-message-id"]],
-  [12, true, ["pico-message-id", "pico-created-at"]],
-])("a batch has creation times only if no older node can repeat it: command version %d", (commandVersion, hasCreationTimes, names) => {
-  const view = { commandVersion, topics: { byName: () => null }, streamByName: () => null } as unknown as View;
+test("a batch with ids has creation times", () => {
+  const view = { topics: { byName: () => null }, streamByName: () => null } as unknown as View;
   const [attempt] = planClaim([ROW], { view, epoch: 1, requestBytesMax: 1000, problemOf: () => null }).attempts;
-  expect(attempt?.batch.hasCreationTimes).toBe(hasCreationTimes);
-  expect(attempt?.rows[0]?.record.headers.map(({ name }) => name)).toEqual(names);
+  expect(attempt?.batch.hasCreationTimes).toBe(true);
+  expect(attempt?.rows[0]?.record.headers.map(({ name }) => name)).toEqual(["pico-message-id", "pico-created-at"]);
 });

@@ -141,3 +141,10 @@ export async function startTransfer(node: NodeCore, name: string, toNodeId: numb
   const deadlineMs = Math.ceil(node.metadata.databaseNowMs() + forMs);
   return propose(node, { type: "start_transfer", streamId: entryOf(node, name).streamId, toNodeId, deadlineMs });
 }
+
+/** The node then finds that the target of a transfer has stopped taking streams at the last moment, and only releases the stream. */
+export function preventHandOvers({ liveness, metadata }: NodeCore): void {
+  // The transfer asks `liveness`, and the release asks the heartbeats.
+  Object.assign(liveness, { takesStreams: () => true });
+  Object.assign(metadata.heartbeatMonitor, { takesStreams: () => false });
+}

@@ -9,7 +9,7 @@ import { failure } from "../../support/faulty-store.ts";
 import { GatedWal } from "../../support/gated-wal.ts";
 import { holdUpload } from "../../support/held-upload.ts";
 import { quiet, settled } from "../../support/manual-clock.ts";
-import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, propose, startTransfer } from "./node-group.ts";
+import { append, bodies, create, entryOf, NodeGroup, nameOf, ownerOf, preventHandOvers, propose, startTransfer } from "./node-group.ts";
 
 const TEST_MS = 60_000;
 
@@ -285,12 +285,13 @@ test(
 );
 
 test(
-  "a TTL stream released to an older node that died is acquired by the next request after the transfer ends",
+  "a TTL stream released to a node that died is acquired by the next request after the transfer ends",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
-    const second = await group.startWithVersion(2, 2);
+    const second = await group.start(2);
     await group.until("node 1 sees that node 2 accepts streams", () => first.liveness.takesStreams(nameOf(second)));
+    preventHandOvers(first);
     await create(first, "/a", ["a0"], 3n);
     second.abandon();
     await startTransfer(first, "/a", 2);
@@ -310,12 +311,13 @@ test(
 );
 
 test(
-  "a TTL stream survives if its target, an older node, acquires it late",
+  "a released TTL stream survives if its target acquires it late",
   async () => {
     using group = new NodeGroup();
     const first = await group.start(1);
-    const second = await group.startWithVersion(2, 2);
+    const second = await group.start(2);
     await group.until("node 1 sees that node 2 accepts streams", () => first.liveness.takesStreams(nameOf(second)));
+    preventHandOvers(first);
     await create(first, "/a", ["a0"], 5n);
     const propose = second.metadata.propose.bind(second.metadata);
     const rejected = Promise.reject(new PicoError("unavailable", "the database is not responding"));

@@ -189,16 +189,6 @@ describe("a reservation", () => {
     await node.store("/s", "a", "b", "c");
     expect(types).toEqual(["note_payloads"]);
   });
-
-  test("is rejected while a node runs a version that cannot read references", async () => {
-    await using cluster = new PayloadCluster();
-    const node = await cluster.start(1);
-    await cluster.start(2, 4);
-    await node.create("/s");
-    const response = await node.requestReservation(valid);
-    expect(response.status).toBe(503);
-    expect(await response.text()).toContain("payloads cannot be used yet: node 2 runs an older version");
-  });
 });
 
 describe("an upload through the node", () => {

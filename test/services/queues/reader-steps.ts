@@ -49,7 +49,7 @@ export const JOINS: Record<string, (core: NodeCore, group?: string) => Promise<u
   classic: ({ groups }) => groups.classic.join("audit", joinRequest(null, { subscription: ["/jobs"] }), NEVER),
   consumer: ({ groups }) => {
     const member = { ...SESSION, memberId: "member", epoch: 0, clientHost: "", zone: null, assignor: null, holding: null };
-    return groups.consumer.heartbeat("audit", { ...member, names: [], pattern: "jo.*", match: async () => ["/jobs"] }, NEVER);
+    return groups.consumer.heartbeat("audit", { ...member, names: [], pattern: "jo.*", match: async () => ["/jobs"] });
   },
 };
 

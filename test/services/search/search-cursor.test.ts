@@ -17,6 +17,5 @@ test("a cursor keeps the order of its numbers, because another release may conti
     older_node: 20,
   };
   expect(decodeCursor(cursor)).toEqual({ ...position, omissions });
-  expect(encodeCursor({ ...position, omissions }, true)).toBe(cursor);
-  expect(encodeCursor({ ...position, omissions }, false)).toBe("1-2-3-4-5-6-7-8");
+  expect(encodeCursor({ ...position, omissions })).toBe(cursor);
 });

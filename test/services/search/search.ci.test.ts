@@ -150,11 +150,10 @@ test("says that it stopped at an open transaction", async () => {
   expect(await find()).toMatchObject({ records: { length: 3 }, omissions: [] });
 });
 
-test("a cursor has the form of 0.4.0 unless it may carry the omissions", () => {
+test("a cursor carries the omissions, and one of 0.4.0 is read without them", () => {
   const state = { ...startingState(9, 2), offset: 5, omissions: { payload: 3 } };
-  expect(encodeCursor(state, false)).toBe("9-2-0-0-0-0-5-0");
   expect(decodeCursor("9-2-0-0-0-0-5-0")).toMatchObject({ total: 9, offset: 5, omissions: { payload: 0 } });
-  expect(decodeCursor(encodeCursor(state, true))).toMatchObject(state);
+  expect(decodeCursor(encodeCursor(state))).toMatchObject(state);
 });
 
 test("finds a text or a header in one batch of several", async () => {

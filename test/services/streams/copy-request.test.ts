@@ -1,12 +1,9 @@
 import { expect, test } from "bun:test";
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { runInline } from "../../../src/lib/async/work-queue.ts";
-import { supports } from "../../../src/metadata/commands/features.ts";
 import { OLD_RECORDS_OPTION } from "../../../src/metadata/commands/stream-options.ts";
 import { copyRequest } from "../../../src/services/streams/copy-request.ts";
-import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
-import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
 import { record, TestNode } from "../../support/test-node.ts";
 
 const HOUR_MS = 3_600_000;
@@ -14,15 +11,6 @@ const HOUR_MS = 3_600_000;
 function copyTo(node: Pick<TestNode, "streams">, from: number, next: number, records: readonly StoredRecord[]) {
   return node.streams.append(runInline(copyRequest("/a", { from, next, records, producerId: "original", keepsOffsets: true })));
 }
-
-test("the first copy keeps older nodes out of the cluster", async () => {
-  const clock = new ManualClock();
-  const core = await startMemoryCore(clock, memoryBackends(clock));
-  await settled(core.streams.create({ ...STATE_STREAM, name: "/a", records: [] }));
-  expect(supports(core.metadata.view, "copiedRecords")).toBe(false);
-  await settled(copyTo(core, 0, 5, []));
-  expect(supports(core.metadata.view, "copiedRecords")).toBe(true);
-});
 
 test("many gaps take one aborted range, and read the same from the cache, the WAL and data objects", async () => {
   let node = await new TestNode().start(1);

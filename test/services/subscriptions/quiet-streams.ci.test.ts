@@ -2,7 +2,6 @@
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { PeerTransport } from "../../../src/services/ownership/peer-channel.ts";
@@ -202,7 +201,6 @@ test("a record behind a transaction that has no coordinator is delivered, althou
   await stage.start();
   await settled(stage.create("/chat/0"));
   await stage.subscribe();
-  await settled(enableFeature(stage.core().metadata, "transactions"));
   await settled(new TransactionWriter(stage.core().streams, "/chat/0").send("open"));
   await stage.append("/chat/0");
   await stage.restart("crash");

@@ -243,20 +243,6 @@ test("a new URL gets an undelivered wake at once, keeps the cursors, and lasts a
   expect((await stage.describe()).failure).toBeNull();
 });
 
-test("the URL changes only once every node can read the change, and older nodes are then kept out", async () => {
-  const stage = await setUp(DONE);
-  const { subscriptions, metadata } = stage.core;
-  const [own] = metadata.view.unendedRegistrations();
-  const older = { ...own, name: { ...own.name, nodeId: 2 }, commandVersion: 10 };
-  {
-    using _nodes = spyOn(metadata.view, "unendedRegistrations").mockReturnValue([own, older]);
-    await expect(settled(subscriptions.setWebhookUrl(NAME, "https://new.example"))).rejects.toThrow("node 2 runs an older version");
-  }
-  expect((await stage.describe()).config.delivery).toMatchObject({ url: "https://worker.example" });
-  await settled(subscriptions.setWebhookUrl(NAME, "https://new.example"));
-  expect(metadata.view.commandVersion).toBeGreaterThan(older.commandVersion);
-});
-
 test("only the record of a new URL has version 2, so that an older node rejects it instead of calling the previous URL", async () => {
   const stage = await setUp(DONE);
   await settled(stage.core.subscriptions.setWebhookUrl(NAME, "https://new.example"));

@@ -369,12 +369,6 @@ test("on a slow bucket, a whole transaction is visible within five PUTs", async 
   expect(await bodies(node, "/a")).toEqual(["y"]);
 });
 
-test("transactions wait until every node knows them", async () => {
-  using nodes = new NodeGroup();
-  await nodes.startWithVersion(2, 7);
-  await expect(init(await nodes.start(1))).rejects.toThrow("Kafka transactions cannot be used yet: node 2");
-});
-
 test("ids are limited in number and expire, and their stream is trimmed", async () => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);

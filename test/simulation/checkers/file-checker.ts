@@ -7,7 +7,6 @@
  * A table's records count once they are in a committed version (`table-checker.ts`). A scope is a plain stream or a whole topic.
  */
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { supports } from "../../../src/metadata/commands/features.ts";
 import { originalName } from "../../../src/metadata/state/final-export.ts";
 import type { PayloadStream } from "../actors/payloads/payload-stage.ts";
 import type { FileRow } from "../model/file-rows.ts";
@@ -42,7 +41,6 @@ export class FileChecker {
   readonly #failedIds = new Set<number>();
   /** The removed scopes whose last records need not be exported. */
   readonly #excusedIds = new Set<number>();
-  #hasFinalExports = false;
 
   constructor(
     private readonly deps: TopicScenarioDeps,
@@ -74,12 +72,7 @@ export class FileChecker {
   }
 
   #noteRemovals(command: Command): void {
-    const { checker, model, stage } = this.deps;
-    if (!this.#hasFinalExports) {
-      const isRemoved = (scopeId: number) => !this.#exists(scopeId) && !checker.state.streamIdsInFinalExport().has(scopeId);
-      for (const scopeId of this.#exports.keys().filter(isRemoved)) this.#excusedIds.add(scopeId);
-      this.#hasFinalExports = supports(checker.state, "finalExport");
-    }
+    const { model, stage } = this.deps;
     if (command.type === "fail_file") this.#failedIds.add(command.streamId);
     if (command.type === "fail_table") this.#failedIds.add(command.scopeId);
     if (command.type !== "end_final_export" || !command.isAbandoned) return;

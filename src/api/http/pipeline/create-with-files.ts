@@ -17,7 +17,6 @@ export async function createWithFiles(
   const given = headers[names.files] ?? "";
   const format = EXPORT_FORMATS.find((known) => known === given.toLowerCase());
   if (format === undefined) throw invalidField("header", names.files, EXPORT_FORMATS.join(" or "), given);
-  context.files.checkAvailable(format);
   const response = await create();
   if (!response.ok) return response;
   await context.files.enable(name, format).catch((error: unknown) => {

@@ -48,9 +48,7 @@ const FILES_MEMBERS = {
             {
               doneRecords: t.Integer(),
               remainingRecords: t.Union([t.Integer(), t.Null()]),
-              hasOlderNode: t.Optional(
-                t.Boolean({ description: "Whether a node of 0.4.0 is live, which keeps the values that a column already has" }),
-              ),
+              hasOlderNode: t.Optional(t.Boolean({ description: "Always false. It remains for the clients that read it" })),
             },
             { description: "Only while a backfill runs: the rows that it has rewritten, and those that are left, once they are counted" },
           ),

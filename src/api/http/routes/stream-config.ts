@@ -133,7 +133,6 @@ async function serveConfig(call: ConfigCall): Promise<Response> {
   const { protocol, context, exchange, params } = call;
   const isTopic = findTopic(context, exchange, params.name) !== null;
   const change = await readChange(call, params.name);
-  await checkTypePaths(call, params.name, change);
   if (isTopic) return reviewed(call, change, () => serveTopicConfig(call, params.name, change));
   exchange.gate = context.gate ?? null;
   return protocol.routing.route(exchange, params.name, () => reviewed(call, change, () => serveStreamConfig(call, params.name, change)));
@@ -149,13 +148,6 @@ async function reviewed(
   const effects = await context.topics.reviewChange(params.name, change);
   for (const permission of permissionsForChange(effects)) exchange.grant?.require(permission, params.name);
   return audit(actsOfChange(params.name, effects), serve);
-}
-
-/** The node that receives the request checks this, because an owner of 0.4.0 would accept the column and leave it null. */
-async function checkTypePaths({ context }: ConfigCall, name: string, { columns, options, isBackfill }: ConfigChange): Promise<void> {
-  const { valueFormat } = options;
-  if (columns === null && !isBackfill && valueFormat === undefined) return;
-  await context.files.checkTypePaths(name, { columns: columns ?? undefined, valueFormat, isBackfill });
 }
 
 async function serveStreamConfig(call: ConfigCall, name: string, change: ConfigChange): Promise<Response> {

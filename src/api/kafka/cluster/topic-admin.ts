@@ -1,9 +1,7 @@
 /** Creates, changes and deletes topics, on any node. Names are absolute and already authorized. Methods reject with `KafkaError`. */
 
-import { KAFKA_BATCH_BYTES_DEFAULT } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
-import { type OptionsChange, withOptions } from "../../../metadata/commands/stream-options.ts";
+import { withOptions } from "../../../metadata/commands/stream-options.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
 import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
 import type { SettingsChange, StoredSections } from "../../../wire/stream-settings.ts";
@@ -11,14 +9,12 @@ import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
-import { INERT_PREFIX } from "./inert-configs.ts";
 import type { TableChange } from "./table-configs.ts";
 
 /** Admin clients retry `NOT_CONTROLLER` by themselves. */
 const ADMIN_ERRORS: ErrorOverrides = { unavailable: "NOT_CONTROLLER", fenced_node: "NOT_CONTROLLER" };
 /** A wait this long is for an operator, for example to upgrade a node. A client that retried would never show the reason. */
 const OPERATOR_WAIT_SECONDS = 60;
-const COMPACTION_TUNING = ["tombstoneRetentionMs", "compactMinLagMs", "compactMaxLagMs", "compactDirtyRatio"];
 
 export class TopicAdmin {
   constructor(private readonly context: KafkaContext) {}
@@ -47,7 +43,7 @@ export class TopicAdmin {
   async create(name: string, partitions: number, { retention, options = {} }: StoredSections): Promise<number> {
     const { streams, topics } = this.context;
     this.checkFree(name);
-    const shared = { name, contentType: DEFAULT_CONTENT_TYPE, retention, ...withOptions({}, this.#withoutIgnored(options)) };
+    const shared = { name, contentType: DEFAULT_CONTENT_TYPE, retention, ...withOptions({}, options) };
     try {
       if (partitions > 1) {
         const { isNew, topic } = await topics.create({ ...shared, shape: { partitions } });
@@ -84,9 +80,7 @@ export class TopicAdmin {
 
   async configure({ name, id, isPlainStream }: KafkaTopic, { retention, options }: SettingsChange): Promise<void> {
     const { topics } = this.context;
-    const changed = await this.#run(topics.setOptions(name, { retention, options: this.#withoutIgnored(options) }), {
-      conflict: "INVALID_CONFIG",
-    });
+    const changed = await this.#run(topics.setOptions(name, { retention, options }), { conflict: "INVALID_CONFIG" });
     if (changed !== null || Object.keys(retention).length === 0) return;
     const change = { retention, scaling: {}, partitions: null };
     await this.#run<unknown>(isPlainStream ? topics.changeStream(id, { kind: "retention", retention }) : topics.configure(name, change));
@@ -95,22 +89,9 @@ export class TopicAdmin {
   /** The files come last, so that the first one has the formats and the columns. */
   async configureTable(name: string, { options, columns, files: change }: TableChange): Promise<void> {
     const { topics, files } = this.context;
-    await this.#run(files.checkTypePaths(name, { columns, valueFormat: options.valueFormat }));
     await this.#run(files.changeFormats(name, () => topics.setOptions(name, { options, retention: {} })));
     if (columns !== undefined) await this.#run(files.setColumns(name, columns), { conflict: "INVALID_CONFIG" });
     if (Object.keys(change).length > 0) await this.#run(files.configure(name, change));
-  }
-
-  /**
-   * Older versions accept these configs and ignore them. No option can be stored while such a node runs, so they are still ignored
-   * then, and the programs that set them keep working during an upgrade.
-   */
-  #withoutIgnored(options: OptionsChange): OptionsChange {
-    if (options.compact === true || hasFeature(this.context.metadata.view, "streamOptions")) return options;
-    const isRaised = Number(options.kafkaMaxMessageBytes) > KAFKA_BATCH_BYTES_DEFAULT;
-    const isIgnored = (name: string): boolean =>
-      name.startsWith(INERT_PREFIX) || COMPACTION_TUNING.includes(name) || (name === "kafkaMaxMessageBytes" && !isRaised);
-    return Object.fromEntries(Object.entries(options).filter(([name]) => !isIgnored(name)));
   }
 
   async #run<T>(change: Promise<T>, overrides?: ErrorOverrides): Promise<T> {

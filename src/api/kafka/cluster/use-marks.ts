@@ -10,7 +10,6 @@ import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -82,7 +81,7 @@ export class UseMarks {
     for (const streamId of this.deps.partitions.takeUsedStreamIds()) this.#noteUse(streamId);
     if (this.#unchecked.size === 0) return;
     const { view } = this.deps.metadata;
-    if (listableCount(view) < MARKING_STREAMS_MIN || !hasFeature(view, "streamOptions")) return;
+    if (listableCount(view) < MARKING_STREAMS_MIN) return;
     await mapConcurrently([...this.#unchecked], CONCURRENT_MARKS_MAX, async (topicId) => {
       await this.#mark(topicId);
       this.#unchecked.delete(topicId);

@@ -11,9 +11,7 @@ import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { KIB } from "../../../lib/units.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
-import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { SubmittedAppend, TransactionTerms } from "../../../services/streams/stream-service.ts";
 import { optionOf } from "../../../wire/stream-settings.ts";
@@ -27,7 +25,6 @@ import {
   decodeProduceBatch,
   isCompressed,
   isTransactional,
-  mayBeWrapped,
   type ProduceBatch,
 } from "../records/produce-batch.ts";
 import { checkRecords, InvalidRecords } from "../records/record-rules.ts";
@@ -162,10 +159,6 @@ export class Producing {
       const resolved = partitions.resolve(part.sent.topic, part.sent.partition, call.grant, "append");
       const entry = resolved instanceof Promise ? await this.#awaitLeader(resolved, part.sent, call) : resolved;
       partitions.noteUse(entry.streamId);
-      // Batches are converted until the gate is open.
-      if (mayBeWrapped(part.bytes)) void tryEnableFeature(this.context.metadata, "compression");
-      const opening = enableFeature(this.context.metadata, "kafka", this.context.clock);
-      if (opening !== null) await opening;
       return { ...part, entry };
     } catch (error) {
       return { ...part, error };
@@ -226,8 +219,7 @@ export class Producing {
       );
     }
     progress.decompressedBytesLeft -= chargedBytes;
-    const mayWrap = supports(this.context.metadata.view, "compression");
-    const options = { background: this.#background, mayWrap, isAppendTime: usesAppendTime(entry.settings) };
+    const options = { background: this.#background, mayWrap: true, isAppendTime: usesAppendTime(entry.settings) };
     const batch = yield* decodeProduceBatch(bytes, progress.request.version, limits, options);
     if (chargedBytes > 0) progress.decompressedBytesLeft += chargedBytes - batch.decompressedBytes;
     const aheadMsMax = optionOf(entry.settings, "kafkaTimestampAheadMs");

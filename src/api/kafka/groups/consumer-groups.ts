@@ -2,8 +2,6 @@
 
 import { GROUP_NAME_BYTES_MAX, GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { newMemberId } from "../../../services/groups/coordinator/lookup.ts";
 import { ASSIGNORS } from "../../../services/groups/core/assign.ts";
 import type { ConsumerHeartbeat } from "../../../services/groups/core/group-service.ts";
@@ -52,19 +50,14 @@ export class ConsumerGroupRequests {
   }
 
   async heartbeat(request: KafkaRequest<"ConsumerGroupHeartbeat">, call: GroupCall): Promise<ResponseBody<"ConsumerGroupHeartbeat">> {
-    const { metadata, clock, settings } = this.context;
+    const { settings } = this.context;
     const { body } = request;
     try {
       const problem = problemOf(request);
       if (problem !== null) throw new KafkaError("INVALID_REQUEST", problem);
       const group = await call.open(body.groupId);
       const heartbeat = this.#read(request, call);
-      // Older nodes respond with this error too, and franz-go then falls back to the classic protocol.
-      if (!hasFeature(metadata.view, "consumerProtocol"))
-        throw new KafkaError("UNSUPPORTED_VERSION", "a node runs an older version; upgrade it, or set group.protocol=classic");
-      await enableFeature(metadata, "consumerProtocol", clock);
-      const { signal, startNext } = call.client;
-      const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, signal, startNext);
+      const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, call.client.startNext);
       const isUrgent = !isSettled && PATIENT_CLIENTS.includes(call.client.clientSoftware);
       const intervalMs = Math.min(isUrgent ? UNSETTLED_HEARTBEAT_MS : HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
       // After an error, a client sends all fields, and expects all in return.

@@ -3,10 +3,8 @@
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { OTHER_PROTOCOL } from "../../../services/groups/coordinator/coordinator.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/core/group-service.ts";
 import { GroupAccess, isGroupName } from "../../../services/groups/group-access.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
@@ -90,11 +88,6 @@ export class GroupCall {
     throw new KafkaError("NOT_COORDINATOR", "this node is not the group's coordinator");
   }
 
-  /** Call it before storing members or deleting offsets. From then on, a node that cannot read such records cannot join the cluster. */
-  async enableKafkaFormats(): Promise<void> {
-    await enableFeature(this.context.metadata, "kafka", this.context.clock);
-  }
-
   /** By this node's view. Null while the group's owner is being recovered. */
   coordinatorOf(group: string, known: readonly Broker[] = this.context.brokers.list()): Broker | null {
     return this.context.brokers.coordinatorOf(groupStreamName(group), known);
@@ -111,8 +104,6 @@ export class GroupCall {
 
   errorOf(error: unknown, overrides?: ErrorOverrides): KafkaError {
     // Most responses of a group have no field for a message.
-    if (isPicoError(error, "unavailable") && error.details.what === OTHER_PROTOCOL)
-      this.context.notices.warn("a Kafka consumer is waiting to join", { reason: error.message });
     if (isPicoError(error, "capacity_exceeded")) this.context.notices.warn("a Kafka group has reached a limit", { reason: error.message });
     return toKafkaError(this.context, error, { ...GROUP_ERRORS, ...overrides });
   }

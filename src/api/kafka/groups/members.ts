@@ -29,7 +29,6 @@ export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupC
   try {
     const group = await call.open(body.groupId);
     const join = readJoin(request, call);
-    await call.enableKafkaFormats();
     const result = await call.groups.classic.join(group, join, call.client.signal);
     if (result.kind === "id_required") return reject(ERROR_CODES.MEMBER_ID_REQUIRED, result.memberId);
     const { memberId, generation, protocolType, protocolName, leaderId, skipsAssignment } = result;

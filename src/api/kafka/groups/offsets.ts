@@ -3,10 +3,8 @@
 import type { Permission } from "../../../domain/auth/scope.ts";
 import { OFFSET_METADATA_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
-import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
-import type { CommittedOffset, OffsetChanges, OnApplied } from "../../../services/groups/core/group-service.ts";
+import type { CommittedOffset, OnApplied } from "../../../services/groups/core/group-service.ts";
 import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/core/record-format.ts";
 import { STALE_EPOCH } from "../../../services/groups/membership/member-epochs.ts";
 import { auditOf } from "../audit.ts";
@@ -49,11 +47,9 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
     const offsets = Array.from(latest, ([streamId, { committedOffset, committedMetadata }]): StoredOffset => {
       return [streamId, committedOffset < EARLIEST_POSITION ? NO_OFFSET : Number(committedOffset), committedMetadata || null];
     });
-    const changes = await toChanges(offsets, call);
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
-    if (changes.deletedOffsets.length > 0) await call.enableKafkaFormats();
     const acts = body.memberId === "" ? [{ act: "reset_offsets", name: group } as const] : [];
-    const commit = () => call.groups.classic.commit(group, changes, claim, call.client.startNext);
+    const commit = () => call.groups.classic.commit(group, { offsets, deletedOffsets: [] }, claim, call.client.startNext);
     if (latest.size > 0) await auditOf(call.context, "OffsetCommit", call.client)(acts, commit);
     return { topics };
   } catch (error) {
@@ -63,18 +59,6 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
       : call.errorCodeOf(error, { capacity_exceeded: "INVALID_COMMIT_OFFSET_SIZE" });
     return { topics: mapPartitions(body.topics, ({ partitionIndex }) => ({ partitionIndex, errorCode })) };
   }
-}
-
-/** While an older node could coordinate the group, a negative offset is replaced by its effect on a consumer. */
-async function toChanges(offsets: readonly StoredOffset[], { context: { metadata } }: ClientCall): Promise<OffsetChanges> {
-  if (offsets.some(([, position]) => position < 0)) await tryEnableFeature(metadata, "negativeOffsets");
-  if (supports(metadata.view, "negativeOffsets")) return { offsets, deletedOffsets: [] };
-  const startOf = (streamId: number): number => metadata.view.streamById(streamId)?.startOffset ?? NO_OFFSET;
-  const resolved = offsets.map(([id, position, text]): StoredOffset => [id, position === EARLIEST_POSITION ? startOf(id) : position, text]);
-  return {
-    offsets: resolved.filter(([, position]) => position >= 0),
-    deletedOffsets: resolved.filter(([, position]) => position < 0).map(([streamId]) => streamId),
-  };
 }
 
 export function checkOffset({
@@ -157,7 +141,6 @@ export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call:
   try {
     const group = await call.open(body.groupId);
     const topics = await resolvePartitions(body.topics, call, "read");
-    await call.enableKafkaFormats();
     const streamIds = usable(topics).map(({ streamId }) => streamId);
     const acts = streamIds.length > 0 ? [{ act: "delete_offsets", name: group } as const] : [];
     const kept = await auditOf(call.context, "OffsetDelete", call.client)(acts, () => call.groups.classic.deleteOffsets(group, streamIds));

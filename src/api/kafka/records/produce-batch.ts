@@ -85,7 +85,7 @@ export interface ProduceBatch {
 
 export interface DecodeOptions {
   readonly background?: BackgroundDecompressor;
-  /** Whether every node can read wrapped batches. @default false */
+  /** Keeps the batch as it was sent if that is worth it, instead of converting its records. @default false */
   readonly mayWrap?: boolean;
   /** Drops the producer's timestamps, so that consumers get the time of the append. @default false */
   readonly isAppendTime?: boolean;
@@ -154,11 +154,6 @@ function* decode(
 function isWorthWrapping(sentBytes: number, decompressedBytes: number): boolean {
   if (Math.max(sentBytes - RECORDS_AT, decompressedBytes) > WRAPPED_DECOMPRESSED_BYTES_MAX) return false;
   return sentBytes >= SMALL_BATCH_BYTES || decompressedBytes > sentBytes;
-}
-
-/** False if a batch that is not checked yet will be converted in any case. */
-export function mayBeWrapped(batch: Uint8Array | null): boolean {
-  return isCompressed(batch) || (batch?.length ?? 0) >= SMALL_BATCH_BYTES;
 }
 
 /** Consumers trust the timestamp type and the highest timestamp. Returns a corrected copy if the producer got one wrong. */

@@ -1,7 +1,6 @@
 /** FindCoordinator, for groups and transactional ids. Any node answers it. */
 
 import { sleep } from "../../../lib/clock.ts";
-import { olderNodeError, olderNodeId } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { groupStreamName } from "../../../services/groups/core/group-service.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
@@ -72,7 +71,5 @@ function groupStream(groupId: string, call: GroupCall): string {
 
 function transactionStream(transactionalId: string, { context, client }: GroupCall): string {
   const id = new TransactionCall(context, client).authorize(transactionalId, "describe");
-  const olderId = olderNodeId(context.metadata.view, "transactions");
-  if (olderId !== null) throw new KafkaError("COORDINATOR_NOT_AVAILABLE", olderNodeError("transactions", olderId).message);
   return coordinatorStreamOf(id);
 }

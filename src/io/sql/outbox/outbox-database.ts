@@ -56,7 +56,7 @@ export interface OpenBatch {
   /** One for each id. */
   readonly checksums: readonly number[];
   readonly sizeBytes: number;
-  /** Set if its records with an id have the time of their creation. It needs the feature `creationTimes`. */
+  /** Set if its records with an id have the time of their creation. */
   readonly hasCreationTimes?: true;
 }
 

@@ -8,7 +8,6 @@ import type { OutboxSurvey } from "../../../io/sql/outbox/survey.ts";
 import { withTimeout } from "../../../lib/async/with-timeout.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf, unavailable } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
@@ -88,7 +87,6 @@ export class ClusterOutbox {
   async #ask(node: RegistrationEntry, question: Question): Promise<Reply | null> {
     const { metadata, router } = this.core;
     if (sameRegistration(node.name, metadata.registration)) return this.#reply(question);
-    if (!supports(node, "outboxStatus")) return { outbox: null };
     const address = node.addresses.pico ?? node.addresses.durableStreams;
     if (address === null || router.isLost(node.name)) return null;
     const late = new AbortController();

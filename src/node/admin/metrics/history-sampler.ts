@@ -2,7 +2,6 @@
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import { queueStreamName } from "../../../services/queues/queue-service.ts";
 import type { NodeCore } from "../../core/node-core.ts";
@@ -20,14 +19,13 @@ const JOB_TOTALS = ["sampledCount", "ready", "leased", "delayed", "dead", "succe
 type Query = { readonly kind: "group" | "queue" | "stream"; readonly name?: string };
 type DeadCount = { readonly name: string; readonly value: number };
 type JobTotals = Record<(typeof JOB_TOTALS)[number], number>;
-/** An older node sends neither `dead` nor `jobs`. */
 type Part = {
   readonly samples: HistoryRow[];
   readonly growing: ReturnType<History["growing"]>;
-  readonly dead?: DeadCount[];
-  readonly jobs?: JobTotals;
+  readonly dead: DeadCount[];
+  readonly jobs: JobTotals;
 };
-type Whole = Required<Omit<Part, "jobs">> & { readonly jobs?: JobTotals & { readonly queueCount: number }; readonly complete: boolean };
+type Whole = Omit<Part, "jobs"> & { readonly jobs?: JobTotals & { readonly queueCount: number }; readonly complete: boolean };
 
 export class HistorySampler {
   readonly #histories = { group: new History(), queue: new History(), stream: new History() };
@@ -59,9 +57,8 @@ export class HistorySampler {
 
   async read(query: Query): Promise<Whole> {
     const { metadata, router } = this.core;
-    const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses, commandVersion }) => {
+    const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses }) => {
       if (sameRegistration(node, metadata.registration)) return this.#readHere(query);
-      if (!supports({ commandVersion }, "history")) return null;
       const address = addresses.pico ?? addresses.durableStreams;
       return address === null || router.isLost(node) ? null : this.#ask({ kind: "elsewhere", address, node }, query).catch(() => null);
     });

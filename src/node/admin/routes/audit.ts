@@ -31,7 +31,7 @@ const AuditedAct = t.Object({
 const AuditResponse = t.Object(
   {
     acts: t.Array(AuditedAct, { description: "Newest first" }),
-    complete: t.Boolean({ description: "False if a node did not respond, or runs an older release" }),
+    complete: t.Boolean({ description: "False if a node did not respond" }),
   },
   { $id: "RecentActs" },
 );

@@ -28,7 +28,7 @@ export function gcRoutes(source: AdminService) {
         200: response(GcResponse, "The resulting hold", { heldUntilMs: 1_760_000_003_600 }),
         400: invalidBody("the body is an object: Expected union value"),
         413: BODY_TOO_LARGE,
-        503: unavailable("This node is not serving, the database does not respond, or a node of the cluster runs an older version"),
+        503: unavailable("This node is not serving, or the database does not respond"),
       },
       detail: {
         summary: "Hold or release garbage collection",

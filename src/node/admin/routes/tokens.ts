@@ -22,7 +22,7 @@ const SCOPE_EXAMPLE: typeof ScopeSchema.static = {
 };
 const TOKEN_EXAMPLE = { id: "chat/backend", scope: SCOPE_EXAMPLE, createdAtMs: 1_760_000_000_000 };
 
-const UNAVAILABLE = unavailable("This node is not serving, the database does not respond, or a node of the cluster runs an older version");
+const UNAVAILABLE = unavailable("This node is not serving, or the database does not respond");
 
 const TokenParams = t.Object({ id: t.String({ description: "The token's id. It may contain slashes.", examples: ["chat/backend"] }) });
 

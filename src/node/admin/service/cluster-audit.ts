@@ -3,7 +3,6 @@
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import { recordCountBelow } from "../../../metadata/state/thinned-base.ts";
 import { AuditLog, type TargetSize, UNMEASURED } from "../../../services/audit/audit-log.ts";
 import type { RecentAct } from "../../../services/audit/recent-acts.ts";
@@ -21,7 +20,7 @@ const MEASURE_MS_MAX = 1000;
 export interface ClusterActs {
   /** Newest first. */
   readonly acts: readonly (RecentAct & { readonly nodeId: number })[];
-  /** False if a node did not respond, or runs an older release. */
+  /** False if a node did not respond. */
   readonly complete: boolean;
 }
 
@@ -45,11 +44,11 @@ export class ClusterAudit {
   async recentActs(): Promise<ClusterActs> {
     if (this.#cluster === null) return { acts: [], complete: false };
     const { core, ask } = this.#cluster;
-    const asked = Array.from(core.metadata.view.unendedRegistrations(), async ({ name: node, addresses, commandVersion }) => {
+    const asked = Array.from(core.metadata.view.unendedRegistrations(), async ({ name: node, addresses }) => {
       const ofNode = (acts: readonly RecentAct[]): ClusterActs["acts"] => acts.map((act) => ({ ...act, nodeId: node.nodeId }));
       if (sameRegistration(node, core.metadata.registration)) return ofNode(this.log.recentActs);
       const address = addresses.pico ?? addresses.durableStreams;
-      if (address === null || core.router.isLost(node) || !supports({ commandVersion }, "recentActs")) return null;
+      if (address === null || core.router.isLost(node)) return null;
       const reply = await ask({ kind: "elsewhere", address, node }, {}).catch(() => null);
       return reply === null ? null : ofNode(JSON.parse(reply.json));
     });

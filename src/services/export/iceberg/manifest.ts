@@ -87,7 +87,7 @@ export function encodeMetrics({ recordCount, columns, columnBytes }: FileStatist
   return { columnSizes: sizes.copy(), countsAndBounds: writer.copy() };
 }
 
-export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema, hasColumnSizes: boolean): Uint8Array {
+export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema): Uint8Array {
   const header = {
     schema: JSON.stringify(schema),
     "schema-id": String(schema["schema-id"]),
@@ -95,9 +95,9 @@ export function encodeManifest(entries: readonly ManifestEntry[], schema: TableS
     "partition-spec-id": "0",
     "format-version": "2",
     content: "data",
-    ...(hasColumnSizes && { [LAYOUT]: "2" }),
+    [LAYOUT]: "2",
   };
-  const dataFile = record("r2", [...DATA_FILE_FIELDS, ...(hasColumnSizes ? [COLUMN_SIZES] : []), ...COUNTS_AND_BOUNDS]);
+  const dataFile = record("r2", [...DATA_FILE_FIELDS, COLUMN_SIZES, ...COUNTS_AND_BOUNDS]);
   const entry = record("manifest_entry", [...ENTRY_FIELDS, field(2, "data_file", dataFile)]);
   return encodeContainer(entry, header, entries, (writer, { status, snapshotId, sequenceNumber, file }) => {
     writer.long(STATUSES.indexOf(status));
@@ -108,7 +108,7 @@ export function encodeManifest(entries: readonly ManifestEntry[], schema: TableS
     writer.present().long(file.day);
     writer.long(file.recordCount);
     writer.long(file.sizeBytes);
-    if (hasColumnSizes) writer.bytes(file.metrics.columnSizes);
+    writer.bytes(file.metrics.columnSizes);
     writer.bytes(file.metrics.countsAndBounds);
   });
 }

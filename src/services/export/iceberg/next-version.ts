@@ -32,8 +32,6 @@ export interface TableChange {
   readonly nowMs: number;
   readonly snapshotsMax: number;
   readonly columns: ColumnSet;
-  /** Whether the manifests get the layout that has the sizes of columns. */
-  readonly hasColumnSizes: boolean;
   /** Engines skip a snapshot that replaces files when they read what is new, so a change is of only one kind. */
   readonly content: Addition | Rewrite | Move;
 }
@@ -204,7 +202,7 @@ class VersionWriter {
   /** Writes none if there are no entries. */
   async #writeManifest(entries: readonly ManifestEntry[]): Promise<ManifestFile[]> {
     if (entries.length === 0) return [];
-    const bytes = encodeManifest(entries, tableSchemaOf(this.change.columns), this.change.hasColumnSizes);
+    const bytes = encodeManifest(entries, tableSchemaOf(this.change.columns));
     return [describeManifest(await this.#writeAvro("manifest", bytes), bytes.length, this.#name, entries)];
   }
 

@@ -9,7 +9,6 @@ import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -61,7 +60,7 @@ export class GroupDirectory {
   get isMarking(): boolean {
     const { view } = this.deps.metadata;
     const isCrowded = view.listStreams(groupStreamName(""), null, UNCROWDED_GROUPS_MAX + 1).length > UNCROWDED_GROUPS_MAX;
-    return (isCrowded || view.tokenCount > 0) && hasFeature(view, "streamOptions");
+    return isCrowded || view.tokenCount > 0;
   }
 
   createMarkingLoop(isAllowed: () => boolean, onFatal: (error: unknown) => void): BackgroundLoop {

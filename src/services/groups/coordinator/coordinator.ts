@@ -13,7 +13,6 @@ import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { hasFeature, requireFeature, supports } from "../../../metadata/commands/features.ts";
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import { thinnedToOf } from "../../../metadata/state/thinned-base.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -64,11 +63,6 @@ import { PendingOffsets } from "../offsets/pending-offsets.ts";
 import { TrimmedSegments } from "../offsets/trimmed-segments.ts";
 import { Waiters } from "./waiters.ts";
 
-/** Keeps a client that retries immediately from spinning. */
-const DEPARTURE_WAIT_MS = 1000;
-/** The `what` of the error for a member that cannot join those of Kafka's other protocol. */
-export const OTHER_PROTOCOL = "group protocol";
-
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
   readonly log: Logger;
   readonly clock: Clock;
@@ -103,7 +97,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const offsets = new GroupOffsets(deps.view);
     const trimmed = new TrimmedSegments(deps.view, offsets);
     const pending = new PendingOffsets();
-    const former = new FormerNames(deps.view);
+    const former = new FormerNames();
     let stored = NO_MEMBERS;
     const apply = (record: GroupRecord) => {
       stored = replaySides(stored, record);
@@ -204,11 +198,6 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     return protocol === "consumer" ? this.classic.size > 0 : this.membership.isKafka && this.membership.members.size > 0;
   }
 
-  /** Whether the members of Kafka's other protocol must leave first, because an older node could coordinate the group. */
-  isClosedTo(protocol: KafkaProtocol): boolean {
-    return this.hasMembersBesides(protocol) && !supports(this.deps.view, "mixedGroups");
-  }
-
   /** Throws unless a Kafka member may join. */
   checkProtocol(protocol: KafkaProtocol, protocolType = "consumer"): void {
     this.checkNoMembers("http");
@@ -216,19 +205,16 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const problem = `${this.log.name} has members that use the ${this.protocol} protocol; this one can join once they have all left`;
     const classicType = protocol === "classic" ? protocolType : this.classic.protocolType;
     if (classicType !== "consumer") throw new PicoError("inconsistent_protocol", problem);
-    if (!this.isClosedTo(protocol)) return;
-    throw new PicoError("unavailable", `${problem}, or all nodes are upgraded`, { what: OTHER_PROTOCOL });
   }
 
   /** Prepares a join beside members of the other protocol. A static one never leaves, so its successor removes it. */
-  async prepareMixedJoin(protocol: KafkaProtocol, instanceId: string | null, signal: AbortSignal): Promise<void> {
+  async prepareMixedJoin(protocol: KafkaProtocol, instanceId: string | null): Promise<void> {
     if (protocol === "classic") {
       const predecessor = this.membership.withInstanceId(instanceId);
       if (predecessor?.stored.revision === AWAY_EPOCH) await this.change((nowMs) => this.membership.leave(predecessor, nowMs));
     } else if (instanceId !== null && this.classic.current.members.some((member) => member.instanceId === instanceId)) {
       await this.change((nowMs) => this.classic.leave({ memberId: "", instanceId }, nowMs));
     }
-    await this.#until(() => !this.isClosedTo(protocol), DEPARTURE_WAIT_MS, signal);
   }
 
   /** The streams and topics that the group subscribes to or has committed for, sorted. */
@@ -326,9 +312,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 
   /** Call it within `respond`. */
   changeOffsets({ offsets, deletedOffsets }: OffsetChanges, isByMember = true): void {
-    const { view } = this.deps;
     const deleted = deletedOffsets.filter((streamId) => this.offsets.stored.has(streamId));
-    if (deleted.length > 0) requireFeature(view, "offsetDeletion");
     this.offsets.checkCapacity(offsets);
     this.#logThinnedRewind(offsets);
     this.#storeOffsets({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }) }, isByMember);
@@ -371,8 +355,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   #storeOffsets(record: Pick<GroupRecord, "offsets" | "deletedOffsets" | "endedProducerId">, isByMember: boolean): void {
     const { view } = this.deps;
     const { offsets = [], deletedOffsets = [] } = record;
-    const canStoreTotals = this.trimmed.isInUse || hasFeature(view, "groupTopicTotals");
-    const totals = canStoreTotals ? this.trimmed.totalsAfter(offsets, isByMember) : [];
+    const totals = this.trimmed.totalsAfter(offsets, isByMember);
     this.offsets.apply(offsets);
     this.offsets.delete(deletedOffsets);
     this.pending.apply(record);

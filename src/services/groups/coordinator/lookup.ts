@@ -1,7 +1,6 @@
 /** Finds or creates the coordinator for a request, and applies the request's guard to its group. */
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
-import { requireFeature } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { CoordinatorHost } from "../../coordination/coordinator-host.ts";
 import type { StreamService } from "../../streams/stream-service.ts";
@@ -73,11 +72,9 @@ export class GroupLookup {
   }
 
   async create(group: string, changes?: OffsetChanges): Promise<Coordinator> {
-    const { metadata, streams } = this.deps;
+    const { streams } = this.deps;
     const known = await this.find(group, changes);
     if (known !== null) return known;
-    // An older node could be given the group's stream, and would not coordinate it.
-    requireFeature(metadata.view, "groups");
     await streams.create({ ...STATE_STREAM, records: [], name: groupStreamName(group) });
     // The request has had its first effect, so it goes on even if its client leaves now.
     const created = await this.forClient(undefined).find(group);

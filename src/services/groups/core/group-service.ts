@@ -246,7 +246,7 @@ export interface ConsumerGroup extends Pick<GroupDescription, "state" | "generat
 
 /** The operations of Kafka's consumer protocol (KIP-848). */
 export interface ConsumerGroupService {
-  heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal, onApplied?: OnApplied): Promise<ConsumerState>;
+  heartbeat(group: string, request: ConsumerHeartbeat, onApplied?: OnApplied): Promise<ConsumerState>;
   /** Throws `not_found` also for a group of another protocol. */
   describe(group: string): Promise<ConsumerGroup>;
 }

@@ -10,7 +10,7 @@
  * - `groupStreams`: the names of the group's streams and topics as a JSON array, as many as fit. Absent in the marks of older nodes.
  * - `groupOtherStreamsPrefix`: the common prefix of the names that do not fit. Absent if all do.
  *
- * A mark follows its group within seconds, and an older node does not update it. So it may only spare a load, and never decide a change.
+ * A mark follows its group within seconds, and earlier releases did not update it. So it may only spare a load, and never decide a change.
  */
 import type { OptionsChange, StreamOptions } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

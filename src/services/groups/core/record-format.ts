@@ -51,10 +51,7 @@
 import type { ClassicGroup } from "../classic/protocol.ts";
 import type { Assignor } from "./assign.ts";
 
-/**
- * The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, version 5 `negativeOffsets` or
- * `consumerProtocol`, version 6 `mixedGroups`, version 7 `formerGroupNames`, and version 8 `httpMemberChanges`.
- */
+/** The highest version. It needs the feature `httpMemberChanges`. */
 export const GROUP_RECORD_VERSION = 8;
 
 /** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */
@@ -133,7 +130,7 @@ export interface GroupRecord {
   readonly formerNames?: readonly (readonly [name: string, leftAtMs: number | null])[];
 }
 
-/** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
+/** The lowest version that has the record's fields, so that the previous release can read the records that need no later one. */
 export function groupRecordVersion(record: GroupRecord): number {
   const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
   const { members = [], matches } = record.membership ?? record.memberChanges ?? {};

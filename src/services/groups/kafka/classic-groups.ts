@@ -1,8 +1,8 @@
 /** Implements `ClassicGroupService`: runs each request on its group's coordinator, and does the waiting. */
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
-import { requireFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import { summarize } from "../catalog/describe.ts";
 import { unknownMember } from "../classic/admission.ts";
 import type { Reply } from "../classic/membership.ts";
@@ -11,10 +11,10 @@ import type { Coordinator } from "../coordinator/coordinator.ts";
 import { type GroupLookup, newMemberId } from "../coordinator/lookup.ts";
 import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges, OnApplied } from "../core/group-service.ts";
 import { checkCommit, identify } from "../membership/member-epochs.ts";
-import { enableMixedGroups, type ProtocolChangeDeps } from "../membership/protocol-change.ts";
 
-export interface ClassicGroupsDeps extends ProtocolChangeDeps {
+export interface ClassicGroupsDeps {
   readonly random: Random;
+  readonly metadata: { readonly view: View };
 }
 
 export class ClassicGroups implements ClassicGroupService {
@@ -25,17 +25,11 @@ export class ClassicGroups implements ClassicGroupService {
 
   async join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult> {
     const { memberId, profile } = request;
-    if (memberId === null) requireFeature(this.deps.metadata.view, "kafkaGroups");
     const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
-    if (coordinator.hasMembersBesides("classic")) {
-      await enableMixedGroups(this.deps);
-      if (memberId === null) await coordinator.prepareMixedJoin("classic", profile.instanceId, signal);
-    }
+    if (memberId === null && coordinator.hasMembersBesides("classic")) await coordinator.prepareMixedJoin("classic", profile.instanceId);
     this.lookup.checkGuard(coordinator);
     const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
     const start = (nowMs: number, reply: Reply<JoinResult>) => {
-      // A former member must learn that it has lost its partitions before it waits.
-      if (memberId !== null && coordinator.isClosedTo("classic")) throw unknownMember(memberId);
       coordinator.checkProtocol("classic", request.protocolType);
       coordinator.classic.join(request, newId, nowMs, reply);
     };

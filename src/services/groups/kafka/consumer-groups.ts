@@ -1,37 +1,29 @@
 /** Implements `ConsumerGroupService` with the incremental members of a group's `Membership`. */
 import { PicoError } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
-import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
 import type { GroupLookup } from "../coordinator/lookup.ts";
 import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState, OnApplied } from "../core/group-service.ts";
 import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "../membership/member-epochs.ts";
 import { explicitNames, type Member, type Profile } from "../membership/membership.ts";
-import { enableMixedGroups, type ProtocolChangeDeps } from "../membership/protocol-change.ts";
 import { matchesKeyOf, subscriptionOf } from "../membership/shared-matches.ts";
 import { fitMatches } from "./pattern-matches.ts";
 
 export class ConsumerGroups implements ConsumerGroupService {
   constructor(
-    private readonly deps: ProtocolChangeDeps,
+    private readonly deps: { readonly metadata: { readonly view: View } },
     private readonly lookup: GroupLookup,
   ) {}
 
-  async heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal, onApplied?: OnApplied): Promise<ConsumerState> {
+  async heartbeat(group: string, request: ConsumerHeartbeat, onApplied?: OnApplied): Promise<ConsumerState> {
     const { memberId, epoch, holding } = request;
     const isJoin = epoch === JOIN_EPOCH;
     const known = isJoin ? null : await this.lookup.ofMember(group, memberId);
     const pattern = request.pattern ?? known?.membership.members.get(memberId)?.stored.kafka?.pattern ?? "";
     const matches = pattern === "" || epoch < 0 ? [] : await request.match(pattern);
     const coordinator = known ?? (await this.lookup.create(group));
-    if (isJoin && coordinator.hasMembersBesides("consumer")) {
-      await enableMixedGroups(this.deps);
-      await coordinator.prepareMixedJoin("consumer", request.instanceId, signal);
-    }
-    // Until the feature is enabled, each member has its own copy of the matches.
-    if (pattern !== "" && coordinator.memberCount > 1) void tryEnableFeature(this.deps.metadata, "mixedGroups");
+    if (isJoin && coordinator.hasMembersBesides("consumer")) await coordinator.prepareMixedJoin("consumer", request.instanceId);
     this.lookup.checkGuard(coordinator);
     return coordinator.respond((nowMs) => {
       if (epoch < 0) return leave(coordinator, request, nowMs);
@@ -98,7 +90,7 @@ function profileOf(view: View, coordinator: Coordinator, request: ConsumerHeartb
   const assignor = request.assignor ?? before?.kafka?.assignor ?? null;
   const pattern = request.pattern ?? "";
 
-  const key = pattern !== "" && supports(view, "mixedGroups") ? matchesKeyOf(pattern, request.scope) : undefined;
+  const key = pattern === "" ? undefined : matchesKeyOf(pattern, request.scope);
   const fitting = fitMatches(view, coordinator, { before: replaced, names, key, matches });
   if (fitting.length < matches.length) request.onMatchesLeftOut?.(matches.length - fitting.length);
   // The group tells by identity whether shared matches have changed.

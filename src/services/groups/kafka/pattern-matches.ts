@@ -12,7 +12,7 @@ export interface PatternRequest {
   /** The member as it was before this heartbeat, or the one that it replaces. */
   readonly before: StoredMember | undefined;
   readonly names: readonly string[];
-  /** Undefined if the member does not share its matches. */
+  /** Undefined if the member has no pattern. */
   readonly key: string | undefined;
   /** The most needed first. */
   readonly matches: readonly string[];

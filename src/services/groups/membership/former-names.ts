@@ -3,12 +3,10 @@
  * member left. Two cron jobs may share a group id and read one topic each. Until they have committed, only these names tell a queue
  * to keep the records of both topics. They are not among the group's streams in its description, its listing or the check of a token.
  *
- * Changes are stored with the group's next record, and so cost no write. While an older node could start, they are only in memory.
+ * Changes are stored with the group's next record, and so cost no write.
  */
 import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import { MIB } from "../../../lib/units.ts";
-import { supports } from "../../../metadata/commands/features.ts";
-import type { View } from "../../../metadata/state/view.ts";
 import type { GroupRecord } from "../core/record-format.ts";
 import type { StoredSides } from "./protocol-change.ts";
 
@@ -21,8 +19,6 @@ export class FormerNames {
   readonly #unsaved = new Set<string>();
   #subscribed: ReadonlySet<string> = new Set();
   #namesBytes = 0;
-
-  constructor(private readonly view: Pick<View, "commandVersion">) {}
 
   /** Returns when each name was last subscribed to. That is `nowMs` for the names of the last `follow`. */
   lastSubscribedAt(nowMs: number): Map<string, number> {
@@ -55,23 +51,19 @@ export class FormerNames {
   }
 
   forget(names: ReadonlySet<string>): void {
-    for (const name of names) if (this.#remove(name) && this.#canStore) this.#unsaved.add(name);
+    for (const name of names) if (this.#remove(name)) this.#unsaved.add(name);
   }
 
   /** Returns the record with the changes that are not stored yet. The caller must write it. */
   addChangesTo(record: GroupRecord): GroupRecord {
-    if (this.#unsaved.size === 0 || !this.#canStore) return record;
+    if (this.#unsaved.size === 0) return record;
     const formerNames = Array.from(this.#unsaved, (name) => [name, this.#leftAtMs.get(name) ?? null] as const);
     this.#unsaved.clear();
     return { ...record, formerNames };
   }
 
   snapshot(): GroupRecord {
-    return this.#leftAtMs.size > 0 && this.#canStore ? { formerNames: [...this.#leftAtMs] } : {};
-  }
-
-  get #canStore(): boolean {
-    return supports(this.view, "formerGroupNames");
+    return this.#leftAtMs.size > 0 ? { formerNames: [...this.#leftAtMs] } : {};
   }
 
   #noteLeft(name: string, leftAtMs: number): void {

@@ -4,8 +4,6 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { supports } from "../../../metadata/commands/features.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { exportedEndOf } from "../../../metadata/state/file-export.ts";
@@ -37,10 +35,7 @@ export class StreamAppends {
   constructor(private readonly deps: StreamAppendsDeps) {}
 
   append(request: AppendRequest): Promise<AppendResult> {
-    const { clock, metadata } = this.deps;
-    const enabled = request.copy === undefined ? null : enableFeature(metadata, "copiedRecords", clock);
-    if (enabled !== null) return enabled.then(() => this.append(request));
-    const startedMs = clock.monotonicMs();
+    const startedMs = this.deps.clock.monotonicMs();
     return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
   }
 
@@ -59,7 +54,6 @@ export class StreamAppends {
     const submit = (session: StreamSession, ready = request): SubmittedAppend => ({ result: this.#append(session, ready, startedMs) });
     if (kafka?.transaction === undefined) return this.#useForAppend(request, submit);
     const { transaction } = kafka;
-    this.deps.transactions.requireFormats();
     return this.#useForAppend(request, (session): MaybePromise<SubmittedAppend> => {
       // A batch that will not be written must not begin a transaction.
       if (!needsEnlisting(session.tail, kafka) || decideAppend(session, request).kind !== "write") return submit(session);
@@ -83,10 +77,8 @@ export class StreamAppends {
 
   /** Returns null if the append need not wait. */
   #prepare(session: StreamSession, mimeType: string | null): Promise<unknown> | null {
-    const { clock, metadata } = this.deps;
-    const enabled = this.#hasLostExported(session) ? enableFeature(metadata, "walGaps", clock) : null;
     // The topic may have got the type of the append on another node.
-    return enabled ?? (session.mayHaveNewType(mimeType) ? refreshView(metadata) : null);
+    return session.mayHaveNewType(mimeType) ? refreshView(this.deps.metadata) : null;
   }
 
   /** Only a lost WAL leaves the tail below exported offsets. But a tail that was loaded before the engine started proves nothing. */
@@ -99,8 +91,7 @@ export class StreamAppends {
    * database, a stream must not be written to until every node's WAL is read.
    */
   #skipLostExported(session: StreamSession): void {
-    const { log, metadata } = this.deps;
-    if (!supports(metadata.view, "walGaps")) throw unavailable(`stream ${session.entry.name} is waiting for the database`);
+    const { log } = this.deps;
     const firstLostOffset = session.nextOffset;
     const resumesAtOffset = exportedEndOf(session.entry);
     session.skipTo(resumesAtOffset);

@@ -10,7 +10,7 @@ export interface TailSummary {
   /** Null if the stream has never had a record of its own. */
   readonly lastTimestampMs: number | null;
   readonly isClosed: boolean;
-  /** Present if the stream is not open, and has records in or behind an open transaction. An older owner leaves it out. */
+  /** Present if the stream is not open, and has records in or behind an open transaction. */
   readonly isHeldBack?: true;
   /** The stored size, if it was requested. */
   readonly sizeBytes?: number;

@@ -29,7 +29,6 @@ import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -222,10 +221,9 @@ export class StreamReleaser {
     return { type: "release_stream", streamId, deadlineMs: paddedMs, walNumber };
   }
 
-  /** Null if the node cannot take a stream now, or if any node runs a version that cannot read a hand-over. */
+  /** Null if the node cannot take a stream now. */
   #handOverTarget(nodeId: number): RegistrationName | null {
     const { metadata, takesStreams } = this.#deps;
-    for (const node of metadata.view.unendedRegistrations()) if (!supports(node, "handOver")) return null;
     const target = metadata.view.currentRegistration(nodeId);
     return target?.state === "live" && takesStreams(target.name) ? target.name : null;
   }

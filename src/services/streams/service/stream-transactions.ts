@@ -3,8 +3,6 @@ import type { Engine } from "../../../engine/engine.ts";
 import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import { type OpenTransaction, openTransactionOf, type TransactionMarker } from "../../../engine/records/transactions.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
-import { requireFeature, supports } from "../../../metadata/commands/features.ts";
-import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { KafkaProducerInfo, OpenTransactionInfo, PartitionTransactions } from "../partition-transactions.ts";
 import { SEQUENCE_SPACE } from "../sessions/kafka-append.ts";
@@ -25,22 +23,12 @@ export interface StreamTransactionsDeps {
 export class StreamTransactions implements PartitionTransactions {
   constructor(private readonly deps: StreamTransactionsDeps) {}
 
-  /** Throws `unavailable` until no node that would misread a transaction can join the cluster. */
-  requireFormats(): void {
-    const { metadata } = this.deps;
-    if (supports(metadata.view, "transactions")) return;
-    requireFeature(metadata.view, "transactions");
-    void tryEnableFeature(metadata, "transactions");
-    throw unavailable("transactions are being enabled");
-  }
-
   async writeMarker(streamId: number, marker: TransactionMarker): Promise<void> {
     const { metadata, engine, access } = this.deps;
     // This node may not know a new stream yet.
     if (metadata.view.streamById(streamId) === null) await metadata.catchUp();
     const entry = metadata.view.streamById(streamId);
     if (entry === null || entry.isDeleted) return;
-    this.requireFormats();
     const changed = () => unavailable(`stream ${entry.name} has just been deleted or got partitions`);
     try {
       await access.use(entry.name, (session) => {

@@ -20,12 +20,12 @@ export interface AppendPart extends RoutedRecords {
 
 export interface ReadPart extends SegmentPart {
   readonly from: number;
-  /** Nothing is read or prefetched from this offset on, which is above `from`. An older owner ignores it. @default the tail */
+  /** Nothing is read or prefetched from this offset on, which is above `from`. @default the tail */
   readonly end?: number;
 }
 
 export interface LocatePart extends SegmentPart {
-  /** Also returns the timestamp of the first record from this offset on. An older owner ignores it. */
+  /** Also returns the timestamp of the first record from this offset on. */
   readonly timeAt?: number;
 }
 
@@ -43,19 +43,19 @@ export interface SegmentRequests {
     readonly bytesMax: number;
     readonly isStrict: boolean;
   };
-  /** Finds the first record at or after `sinceMs`, or the end if that is null. An older owner ignores `listsImports`. */
+  /** Finds the first record at or after `sinceMs`, or the end if that is null. */
   readonly locate: {
     readonly parts: readonly LocatePart[];
     readonly sinceMs: number | null;
     readonly listsImports?: true;
-    /** Asks whether this is the producer's last append, routed over the same number of partitions. An older owner ignores it. */
+    /** Asks whether this is the producer's last append, routed over the same number of partitions. */
     readonly stamp?: ProducerStamp;
     /** See `ReadRequest`. */
     readonly isUncommitted?: boolean;
   };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
-  /** Finds the durable tail without opening the stream. An older owner ignores `withSizes`. */
+  /** Finds the durable tail without opening the stream. */
   readonly peek: { readonly parts: readonly SegmentPart[]; readonly withSizes?: boolean };
   readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
   /** For plain streams. */
@@ -78,7 +78,7 @@ export const SEGMENT_CALLS: Readonly<Record<SegmentOperation, CallOptions>> = {
 /** Consecutive records of one segment, from the requested offset on. */
 export interface SegmentRun {
   readonly records: readonly StoredRecord[];
-  /** Where the next read starts, which may be beyond a gap. An older owner, whose segments have no gaps, leaves it out. */
+  /** Where the next read starts, which may be beyond a gap. @default the offset after the records */
   readonly next?: number | undefined;
   /** No record that follows the run, in this segment or its descendants, is older than this. Null if none is known to follow. */
   readonly horizonMs: number | null;
@@ -95,7 +95,7 @@ export interface SegmentValues {
   readonly locate: {
     readonly offset: number;
     readonly isSealed: boolean;
-    /** True for a sealed segment too. An older owner leaves it out. */
+    /** True for a sealed segment too. An owner of 0.7.0 leaves it out. */
     readonly isClosed?: boolean;
     readonly imports?: readonly ImportProducer[];
     readonly timestampMs?: number;

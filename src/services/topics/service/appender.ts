@@ -210,7 +210,7 @@ export class TopicAppender {
     throw new PicoError("match_failed", message, { partitions });
   }
 
-  /** Asks the partitions whether they have the request's stamp with this count. Returns null if unknown, as with an owner up to 0.6.0. */
+  /** Asks the partitions whether they have the request's stamp with this count. Returns null if it has no stamp. */
   async #wasRoutedOver(
     request: TopicAppendRequest,
     topic: TopicEntry,
@@ -221,11 +221,10 @@ export class TopicAppender {
     if (producer === null) return null;
     const parts = this.assign(topic, partitionCount, hashes, null, false).map(({ entry }) => ({ streamId: entry.streamId }));
     const results = await this.deps.dispatcher.send("locate", { parts, sinceMs: null, stamp: { ...producer, partitionCount } }, listener);
-    const answers = results.map((result) => (result.kind === "done" ? result.value.hasStamp : undefined));
-    if (answers.includes(true)) return true;
+    if (results.some((result) => result.kind === "done" && result.value.hasStamp === true)) return true;
     const unanswered = results.find(({ kind }) => kind !== "done");
     if (unanswered !== undefined) throw unanswered.kind === "failed" ? unanswered.error : keepsMoving(name);
-    return answers.includes(undefined) ? null : false;
+    return false;
   }
 
   /** Whether the topic has grown beyond this number of partitions within the last `withinMs`. */

@@ -2,7 +2,7 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { REMEMBERED_PARTITIONS_MIN, WATCH_LINGER_MS } from "../../../../src/api/kafka/fetch/session-cache.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { KAFKA_REQUEST_PARTITIONS_MAX, WAITERS_MAX } from "../../../../src/domain/limits.ts";
-import { append, entryOf, NodeGroup, ownerOf, propose, startTransfer } from "../../../services/ownership/node-group.ts";
+import { append, entryOf, NodeGroup, ownerOf, startTransfer } from "../../../services/ownership/node-group.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";
 import { TransactionWriter } from "../../../support/transaction-writer.ts";
@@ -87,7 +87,6 @@ describe.each([true, false])("a consumer of many partitions, with a session: %p"
   test.each([0, 1])("follows the watermarks of a transaction at isolation level %d", async (isolationLevel) => {
     using group = new NodeGroup();
     const { node, consumer } = await start(group, usesSession);
-    await propose(node, { type: "enable_compression" });
     const poll = async () => (await consumer.poll({ isolationLevel })).find(({ topic }) => topic === "t1");
     const writer = new TransactionWriter(node.streams, "/t1", 1n);
     await poll();

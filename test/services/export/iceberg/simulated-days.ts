@@ -11,10 +11,11 @@ import { type DataFile, encodeMetrics } from "../../../../src/services/export/ic
 import { type TableChange, writeNextVersion } from "../../../../src/services/export/iceberg/next-version.ts";
 import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
 import type { TableVersion } from "../../../../src/services/export/iceberg/table-metadata.ts";
-import { dataFileKey } from "../../../../src/services/export/iceberg/table-paths.ts";
+import { dataFileKey, keyOfUrl } from "../../../../src/services/export/iceberg/table-paths.ts";
 import { nextDayToMerge, UPKEEP_LIMITS } from "../../../../src/services/export/iceberg/upkeep.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { TestFileStore } from "../table-stage.ts";
+import { toFirstLayout } from "./first-layout.ts";
 
 const FIRST_DAY_MS = Date.UTC(2030, 0, 1);
 export const FILE_RECORDS = 1000;
@@ -77,11 +78,17 @@ export class SimulatedDays {
       nowMs: this.#nowMs,
       snapshotsMax,
       columns: NO_COLUMNS,
-      // As in an upgrade, so that manifests of both layouts are merged.
-      hasColumnSizes: version > 3,
       content,
     });
     if (base !== null) await this.directory.deleteExpired(version, this.table, base, snapshotsMax);
+    // As in an upgrade, so that manifests of both layouts are merged.
+    if (version === 3) await this.#rewriteInFirstLayout();
+  }
+
+  async #rewriteInFirstLayout(): Promise<void> {
+    for (const { url } of await this.directory.readManifests(this.table?.snapshots.at(-1))) {
+      await this.store.replace(keyOfUrl(this.directory.key, url), toFirstLayout(await this.directory.read(url)));
+    }
   }
 }
 

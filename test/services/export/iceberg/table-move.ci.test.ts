@@ -156,7 +156,6 @@ test("a table to which 0.4.0 has committed at its new location is repaired", asy
       base: await directory.readVersion(pointer.version),
       nowMs: stage.clock.nowMs(),
       snapshotsMax: 1,
-      hasColumnSizes: true,
       columns: { ...columns, schemaId: 1 },
       content: { added: [], lastKey: null },
     });

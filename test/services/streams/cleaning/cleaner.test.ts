@@ -304,15 +304,4 @@ describe("in a cluster", () => {
     await cleanedTo(group, second, 2);
     expect([ownerOf(second, NAME), await contents(second)]).toEqual([null, "1:a=2"]);
   });
-
-  test("options are refused, naming the node, while an older one runs, but resetting them is not", async () => {
-    using group = new NodeGroup();
-    const node = await group.start(1);
-    await group.startWithVersion(7, 7);
-    await create(node, "/plain");
-    const refusal = { code: "unavailable", message: expect.stringContaining("node 7 runs an older version") };
-    expect(await failure(createCompacted(node))).toMatchObject(refusal);
-    expect(await failure(setOptions(node, { compact: true }, "/plain"))).toMatchObject(refusal);
-    expect(await setOptions(node, { compact: null }, "/plain")).toBeNull();
-  });
 });

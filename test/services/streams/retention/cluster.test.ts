@@ -3,7 +3,7 @@ import type { Retention } from "../../../../src/metadata/commands/retention.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { record } from "../../../support/test-node.ts";
-import { append, bodies, create, entryOf, NodeGroup, ownerOf, startTransfer } from "../../ownership/node-group.ts";
+import { append, bodies, entryOf, NodeGroup, ownerOf, startTransfer } from "../../ownership/node-group.ts";
 
 const TEN_SECONDS: Retention = { ms: 10_000, bytes: null };
 
@@ -52,23 +52,4 @@ test("the new owner trims a stream after a transfer, and again after a failover"
   second.abandon();
   await group.until("the stream is trimmed again", () => entryOf(first, "/a").startOffset === 3);
   expect(await bodies(first, "/a")).toEqual([]);
-});
-
-test("retention is rejected, naming the node, until every live node supports it", async () => {
-  using group = new NodeGroup();
-  const node = await group.start(1);
-  const old = await group.startWithVersion(7, 2);
-  await settled(node.metadata.catchUp());
-  await create(node, "/plain", ["a"]);
-  const rejection = { code: "unavailable", message: "retention cannot be used yet: node 7 runs an older version; upgrade it first" };
-  expect(await createWith(node, "/a", TEN_SECONDS).catch((error) => error)).toMatchObject(rejection);
-  expect(await settled(node.streams.setRetention("/plain", { ms: 1 })).catch((error) => error)).toMatchObject(rejection);
-  expect(node.metadata.view.streamByName("/a")).toBeNull();
-  // An older version can still register.
-  await group.startWithVersion(8, 2).then((another) => stop(group, another));
-  await stop(group, old);
-  await settled(node.metadata.catchUp());
-  expect(await createWith(node, "/a", TEN_SECONDS)).toMatchObject({ isNew: true });
-  await settled(node.engine.uploadNow());
-  expect(await bodies(node, "/a")).toEqual(["a", "b"]);
 });

@@ -7,7 +7,7 @@ import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { bodiesOf, TestNode } from "../../../support/test-node.ts";
 import { TransactionWriter } from "../../../support/transaction-writer.ts";
-import { append, create, entryOf, NodeGroup, ownerOf, propose, startTransfer } from "../../ownership/node-group.ts";
+import { append, create, entryOf, NodeGroup, ownerOf, startTransfer } from "../../ownership/node-group.ts";
 import { cleanedTo, contents, createCompacted, upload } from "../cleaning/compacted-stream.ts";
 
 const SETTINGS = { slots: 0, abortedPageRangesMin: 3 };
@@ -21,7 +21,6 @@ let second: TransactionWriter;
 beforeEach(async () => {
   group = new NodeGroup();
   node = await group.start(1, SETTINGS);
-  await propose(node, { type: "enable_compression" });
   await create(node, "/s");
   first = new TransactionWriter(node.streams, "/s", 1n);
   second = new TransactionWriter(node.streams, "/s", 2n);
@@ -320,18 +319,6 @@ test("a batch that is repeated after its transaction is rejected, and opens none
   expect([first.enlistCount, node.streams.transactions.listOpen()]).toEqual([1, []]);
 });
 
-test("nothing transactional is stored while an older node is live", async () => {
-  using mixed = new NodeGroup();
-  await mixed.startWithVersion(2, 7);
-  const current = await mixed.start(1);
-  await create(current, "/s");
-  const writer = new TransactionWriter(current.streams, "/s");
-  expect([await codeOf(() => run(() => writer.send("a"))), await codeOf(() => run(() => writer.commit()))]).toEqual([
-    "unavailable",
-    "unavailable",
-  ]);
-});
-
 test("a trim stops at an open transaction", async () => {
   await steps(
     () => append(node, "/s", "a"),
@@ -359,7 +346,6 @@ test("a stream with an open transaction stays open however long it is idle", asy
   const alone = await settled(new TestNode({ clock }).start(1));
   const writer = new TransactionWriter(alone.streams, "/s");
   await steps(
-    () => alone.metadata.propose({ type: "enable_compression" }).outcome,
     () => alone.create("/s"),
     () => writer.send("a"),
     () => alone.engine.uploadNow(),

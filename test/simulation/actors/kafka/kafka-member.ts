@@ -100,7 +100,7 @@ export class KafkaMember extends Actor implements GroupMember {
     return this.shared.client.ask(
       "kafka heartbeat",
       { name: groupStreamName(KAFKA_GROUP), detail: ` by ${request.memberId} in epoch ${request.epoch}` },
-      (_streams, _topics, { groups }) => groups.consumer.heartbeat(KAFKA_GROUP, request, new AbortController().signal),
+      (_streams, _topics, { groups }) => groups.consumer.heartbeat(KAFKA_GROUP, request),
       SESSION_MS / 4,
     );
   }
