@@ -5,7 +5,8 @@
  * registration and recovery. An automatic node that loses the race for its id repeats the steps from the metadata on. Requests
  * that arrive meanwhile wait at the start gate.
  *
- * Shutdown: report not ready, drain, end live reads and stop accepting connections, upload everything and end the registration,
+ * Shutdown: report not ready, drain and release idle TTL streams, end live reads and stop accepting connections,
+ * upload everything and end the registration,
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
  * until its peers know that it has ended, and only then stops accepting connections. With `--routing proxy`, it relays its
  * clients' requests to a peer meanwhile.
@@ -481,26 +482,32 @@ class Node implements RunningNode {
     const { error, canUpload } = moved;
     if (!canUpload) return this.#stopAfterFailure(error);
     this.#log.error("the WAL's files are gone; uploading their records from memory, and then stopping", { error });
-    await this.#stop("the WAL's files are gone", 0).catch((failure: unknown) => this.#log.error("the upload failed", { error: failure }));
+    await this.#stop("the WAL's files are gone", { isUrgent: true }).catch((failure: unknown) =>
+      this.#log.error("the upload failed", { error: failure }),
+    );
     this.#resolveStopped({ error });
   }
 
   stop(reason: string): Promise<void> {
-    return this.#stop(reason, this.#settings.shutdownDrainSeconds);
+    return this.#stop(reason, { isUrgent: false });
   }
 
-  async #stop(reason: string, shutdownDrainSeconds: number): Promise<void> {
+  /** An urgent stop does nothing that would delay the upload. */
+  async #stop(reason: string, { isUrgent }: { readonly isUrgent: boolean }): Promise<void> {
     if (this.#isStopping) return;
     this.#isStopping = true;
-    const { stopTimeoutSeconds } = this.#settings;
+    const { shutdownDrainSeconds, stopTimeoutSeconds } = this.#settings;
     this.#log.info("stopping the node", { reason });
     this.#isServing = false;
-    await sleep(systemClock, shutdownDrainSeconds * 1000);
+    const times = { drainMs: isUrgent ? 0 : shutdownDrainSeconds * 1000, timeoutMs: stopTimeoutSeconds * 1000 };
+    const prepared = isUrgent || this.#core === null ? Promise.resolve() : this.#core.prepareStop(times);
+    await sleep(systemClock, times.drainMs);
     const timeUp = new AbortController();
     const late = sleep(systemClock, stopTimeoutSeconds * 1000, timeUp.signal).then(() => "late" as const);
     let end: "late" | "stopped";
     try {
-      end = await Promise.race([this.#stopGracefully(stopTimeoutSeconds * 1000).then(() => "stopped" as const), late]);
+      const stopped = prepared.then(() => this.#stopGracefully(times.timeoutMs));
+      end = await Promise.race([stopped.then(() => "stopped" as const), late]);
     } finally {
       timeUp.abort();
       // Runs after a failed stop too, so that all work ends and the locks are released.

@@ -10,8 +10,8 @@ import type { NodeContext } from "./components.ts";
 
 /** How long a stopping cluster node responds with `503` after its registration ends. Peers redirect here until they read the end. */
 export const END_NOTICE_MS = 1000;
-/** The share of the stop's timeout for storing deadlines. The listeners may take half of it, and the upload needs time too. */
-const DEADLINES_SHARE = 1 / 4;
+/** The share of the stop's timeout for storing the deadlines that `idle-release.ts` has left. */
+const DEADLINES_SHARE = 1 / 8;
 
 /** `lastNumber` is the WAL's last segment. Rejects with the reason of `signal` if it aborts first. */
 export async function endRegistration(

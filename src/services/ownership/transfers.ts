@@ -30,6 +30,8 @@ export interface TransfersOptions {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly liveness: Pick<OwnerLiveness, "takesStreams">;
+  /** Whether this node will take no streams for a long time, so that no request should wait here for one. */
+  readonly declinesStreams: () => boolean;
   /** Releases as many of the streams as possible within a bounded time. */
   readonly release: (streamIds: readonly number[]) => Promise<void>;
   readonly onFatal: (error: unknown) => void;
@@ -103,20 +105,21 @@ export class Transfers {
 
   /**
    * Also acquires streams whose owner ended before releasing them. If this node cannot accept streams, it cancels the
-   * transfers, and the streams stay unowned until a node receives a request for them.
+   * transfers, and the streams stay unowned until a node receives a request for them. If it declines streams, it also cancels the
+   * transfers of those that still have their owners.
    */
   async #acquireRound(): Promise<void> {
     const { metadata } = this.#options;
     const self = metadata.registration;
     if (self === null) return;
     const type = this.#options.liveness.takesStreams(self) ? "acquire_stream" : "finish_transfer";
-    const released: Command[] = [];
+    const commands: Command[] = [];
     for (const entry of metadata.view.transferringStreams()) {
       const { streamId, transfer, isDeleted } = entry;
-      if (transfer?.toNodeId !== self.nodeId || isDeleted || metadata.view.ownerOf(entry) !== null) continue;
-      released.push({ type, streamId });
+      if (transfer?.toNodeId !== self.nodeId || isDeleted) continue;
+      if (metadata.view.ownerOf(entry) === null || this.#options.declinesStreams()) commands.push({ type, streamId });
     }
-    await this.#propose(released);
+    await this.#propose(commands);
   }
 
   /** Proposes in bounded batches. A rejected outcome means that the transfer was settled some other way. Throws like a proposal. */

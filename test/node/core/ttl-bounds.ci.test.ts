@@ -127,12 +127,12 @@ describe("a graceful stop", () => {
       if (commands.some(({ type }) => type === "release_stream")) group.clock.stall(3000);
     });
     const stopped = node.stop();
-    while (group.clock.monotonicMs() < 36_000 && node.phase !== "stopped") await quiet();
+    while (group.clock.monotonicMs() < 33_000 && node.phase !== "stopped") await quiet();
     await group.until("the node has stopped", () => node.phase === "stopped");
     await stopped;
     const restarted = await group.start(1);
     await expectExpiry(group, restarted, "/0", 60_000);
-    await expectExpiry(group, restarted, "/599", 96_000, 97_000);
+    await expectExpiry(group, restarted, "/599", 93_000, 94_000);
   });
 
   test("stops storing deadlines in time for a short stop timeout", async () => {
@@ -155,6 +155,56 @@ describe("a graceful stop", () => {
     await bodies(node, "/a");
     await settled(node.stop());
     await expectExpiry(group, await group.start(1), "/a", 60_000);
+  });
+});
+
+describe("the preparation of a stop", () => {
+  const times = { drainMs: 0, timeoutMs: 30_000 };
+
+  test("releases the idle streams with their records and deadlines, and serves the others", async () => {
+    using group = new NodeGroup();
+    const [first, second] = await startPair(group);
+    const deadlineMs = group.clock.monotonicMs() + 60_000;
+    const idle = Array.from({ length: 300 }, (_, at) => `/${at}`);
+    await Promise.all([...idle, "/busy", "/followed"].map((name) => create(first, name, ["0"], 60n)));
+    await create(first, "/permanent", ["0"]);
+    void first.streams.wait(entryOf(first, "/followed").streamId, 1, 600_000, null);
+    await group.clock.advance(3000);
+    await append(first, "/busy", "1");
+    await settled(first.prepareStop(times));
+
+    expect(new Set(idle.map((name) => ownerOf(first, name)))).toEqual(new Set([null]));
+    expect(["/busy", "/followed", "/permanent"].map((name) => ownerOf(first, name))).toEqual([1, 1, 1]);
+    await append(first, "/busy", "2");
+    await append(first, "/0", "1");
+    await create(first, "/new");
+    await settled(first.stop());
+    await group.clock.advance(1000);
+    expect(await bodies(second, "/0")).toEqual(["0", "1"]);
+    expect(await bodies(second, "/1")).toEqual(["0"]);
+    await expectExpiry(group, second, "/299", deadlineMs);
+  });
+
+  test("keeps the balancer from refilling the node, and cancels a transfer to it", async () => {
+    using group = new NodeGroup();
+    const [first, second] = await startPair(group);
+    await Promise.all(Array.from({ length: 40 }, (_, at) => create(second, `/${at}`)));
+    await settled(first.prepareStop(times));
+    await group.clock.advance(20_000);
+    expect(first.balancer.stats.count + second.balancer.stats.count).toBe(0);
+    await startTransfer(second, "/0", 1);
+    await group.until("the transfer is cancelled", () => entryOf(second, "/0").transfer === null, 3000);
+    expect(ownerOf(second, "/0")).toBe(2);
+  });
+
+  test("ends after the drain and a share of the timeout if the database hangs", async () => {
+    using group = new NodeGroup();
+    const node = await group.start(1);
+    await create(node, "/a", [], 60n);
+    using _hang = spyOn(node.metadata, "readDatabaseClock").mockReturnValue(new Promise(() => {}));
+    const prepared = node.prepareStop({ drainMs: 1000, timeoutMs: 2000 });
+    await group.clock.advance(1500);
+    expect(Bun.peek.status(prepared)).toBe("fulfilled");
   });
 });
 

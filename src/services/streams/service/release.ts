@@ -40,8 +40,8 @@ import type { SessionTable } from "../sessions/session-table.ts";
 export const TRANSFER_CUT_MS = 10_000;
 /** How long requests to a continuously written stream may be paused so that an upload can catch up with it. */
 export const TRANSFER_HOLD_OFF_MS = 3000;
-/** The most time that a graceful stop spends on storing deadlines. The node's other streams are unavailable meanwhile. */
-const STORE_DEADLINES_MS_MAX = 5000;
+/** The most time that a node spends on storing deadlines after it has stopped serving. Its other streams are unavailable meanwhile. */
+const STORE_DEADLINES_MS_MAX = 500;
 
 export interface StreamReleaserDeps {
   readonly clock: Clock;
@@ -79,7 +79,39 @@ export class StreamReleaser {
   }
 
   /**
-   * Stores the deadlines of TTL streams by releasing them. The node must have committed its whole WAL and stopped serving.
+   * Stores the deadlines of idle TTL streams by releasing them, while the node serves. A request for such a stream acquires it again,
+   * on any node. No batch starts after the monotonic time `untilMs`. Rejects if the engine fails.
+   */
+  async releaseIdle(untilMs: number): Promise<void> {
+    const { clock, metadata } = this.#deps;
+    const unready = await this.#releaseIdleAmong(metadata.view.expiringStreams(), false, untilMs);
+    const leftMs = untilMs - clock.monotonicMs();
+    if (unready.length === 0 || leftMs < 1) return;
+    if (await this.#cut(leftMs)) await this.#releaseIdleAmong(unready, true, untilMs);
+  }
+
+  /** Returns the TTL streams of this node that were in use, or not uploaded yet. */
+  async #releaseIdleAmong(streams: Iterable<StreamEntry>, isCut: boolean, untilMs: number): Promise<StreamEntry[]> {
+    const { clock, table } = this.#deps;
+    const slices = new TimeSlicer(clock);
+    const unready: StreamEntry[] = [];
+    const batch: Promise<void>[] = [];
+    for (const { streamId, settings } of streams) {
+      const pause = slices.step(0);
+      if (pause !== null) await pause;
+      if (clock.monotonicMs() >= untilMs) break;
+      const entry = settings.ttlSeconds === null ? null : this.#ownEntry(streamId);
+      if (entry === null) continue;
+      if (table.isUnused(streamId) && this.#isReady(entry, isCut, NONE_HELD_OFF)) batch.push(this.#releaseOne(entry));
+      else unready.push(entry);
+      if (batch.length === TRANSFERS_PROPOSED_MAX) await Promise.all(batch.splice(0));
+    }
+    await Promise.all(batch);
+    return unready;
+  }
+
+  /**
+   * Stores the deadlines of the remaining TTL streams by releasing them. The node must have committed its whole WAL and stopped serving.
    * Streams that are left when time runs out expire one TTL after the registration ends, as they would after a crash. Rejects
    * if a proposal does.
    */

@@ -110,6 +110,12 @@ export class SessionTable {
     return session;
   }
 
+  /** Whether the stream has no waiting reader, no open transaction and no recent request. */
+  isUnused(streamId: number): boolean {
+    const session = this.#byId.get(streamId);
+    return session === undefined || this.#isIdle(session, SESSION_IDLE_MS_MIN);
+  }
+
   /** Whether the stream is open or being opened. */
   isNeeded(streamId: number): boolean {
     return this.#byId.has(streamId) || this.#opening.has(streamId);

@@ -18,6 +18,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { pendingRequestOf, type ReshapeRequest, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { isSegment } from "../../../metadata/tables/topic-table.ts";
+import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
 import type { Cut } from "../segments/load-sample.ts";
 
@@ -39,6 +40,7 @@ export interface SegmentWorkerDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams">;
   readonly changes: SegmentChanges;
   readonly cut: (entry: SegmentEntry) => Cut;
   readonly onFatal: (error: unknown) => void;
@@ -166,10 +168,11 @@ export class SegmentWorker {
   }
 
   async #fetch({ streamId }: SegmentEntry): Promise<void> {
-    const { metadata } = this.deps;
+    const { metadata, liveness } = this.deps;
+    const self = metadata.registration;
+    if (self === null || !liveness.takesStreams(self)) return;
     const deadlineMs = Math.ceil(metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
-    const toNodeId = metadata.registration?.nodeId;
-    if (toNodeId !== undefined) await metadata.propose({ type: "start_transfer", streamId, toNodeId, deadlineMs }).outcome;
+    await metadata.propose({ type: "start_transfer", streamId, toNodeId: self.nodeId, deadlineMs }).outcome;
   }
 
   /** `bounds` are the children's boundaries, ascending. */

@@ -26,7 +26,16 @@ async function startWorker(remove: () => Promise<void>) {
   const attempts = { count: 0 };
   const changes: Pick<SegmentChanges, "remove"> = { remove: () => (++attempts.count < ATTEMPTS_MAX ? remove() : new Promise(() => {})) };
   const cut = () => ({ at: 1, hotKeyShare: null });
-  const worker = new SegmentWorker({ clock, log: silentLog, metadata, changes: changes as SegmentChanges, cut, onFatal: () => {} });
+  const liveness = { takesStreams: () => true };
+  const worker = new SegmentWorker({
+    clock,
+    log: silentLog,
+    metadata,
+    liveness,
+    changes: changes as SegmentChanges,
+    cut,
+    onFatal: () => {},
+  });
   worker.loop.start();
   await quiet();
   return { clock, attempts, applyCommand: () => propose({ type: "resize", nodeId: 1, slots: 2 }) };
