@@ -1,5 +1,6 @@
 /** The executable's entry point: connects the CLI to the real process. */
 import { readMemoryLimit } from "../io/memory-limit.ts";
+import { runtimeMemoryOf } from "../io/runtime-memory.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import { fileDescriptorDestination } from "../lib/telemetry/log.ts";
@@ -53,6 +54,7 @@ void runProgram(process.argv.slice(2), {
   exitImmediately: (code) => process.exit(code),
   startNode: startServer,
   readMemoryLimit,
+  runtimeMemory: runtimeMemoryOf(process),
 }).then(async (exitCode) => {
   await logBuffer?.whenWritten();
   process.exit(exitCode);

@@ -17,6 +17,7 @@ import { formatError } from "./framework/format-error.ts";
 import { hideTokens } from "./framework/hide-tokens.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
+import { MEMORY_LIMIT_FLAG, passMemoryLimit } from "./server/serve-memory.ts";
 import { PROGRAM_COMMIT, PROGRAM_VERSION } from "./version.ts";
 
 const EXIT_CODE_FAILURE = 1;
@@ -136,6 +137,7 @@ function addCommand(parent: Command, definition: CommandDefinition, groupFlags: 
     const known = [...GLOBAL_FLAGS, ...shared, ...flags];
     const given = new Map([...ancestorsOf(command), command].flatMap((one) => [...givenFlags(one, known)]));
     const values = new FlagValues(given, pickVariables(known, self.environment), self.environment);
+    if (flags.some(({ flag }) => flag === MEMORY_LIMIT_FLAG.flag)) passMemoryLimit(values, self);
     run.exitCode = await definition.run({ operands: command.args, values, self });
   });
 }

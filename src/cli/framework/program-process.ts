@@ -1,6 +1,7 @@
 /** The process interface that commands use, so that tests can replace it. */
 
 import type { MemoryLimit } from "../../io/memory-limit.ts";
+import type { RuntimeMemory } from "../../io/runtime-memory.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
@@ -56,6 +57,8 @@ export interface ProgramProcess extends ServeProcess {
   readonly startNode: StartNode;
   /** Absent if memory is to be taken as ample. */
   readonly readMemoryLimit?: () => MemoryLimit;
+  /** Absent if the program does not have the process to itself. */
+  readonly runtimeMemory?: RuntimeMemory;
 }
 
 /** The reader closed the output, as in `pico read /s | head -1`, so the command has nothing left to do. */

@@ -6,6 +6,7 @@ import type { Settings } from "../../node/config/settings.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { serve } from "./serve.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
+import { runtimeMemoryWarning } from "./serve-memory.ts";
 import { readServeSettings } from "./serve-settings.ts";
 
 export const SERVE_COMMAND: CommandDefinition = {
@@ -27,6 +28,8 @@ export const SERVE_COMMAND: CommandDefinition = {
     const settings = readServeSettings(values, self.workingDirectory, self);
     const format = settings.logFormat ?? (self.isErrorsTerminal ? "text" : "json");
     const log = createLogger({ level: settings.logLevel, format, destination: self.errors, clock: self.clock });
+    const memoryWarning = runtimeMemoryWarning(settings.memoryLimit, self);
+    if (memoryWarning !== null) log.warn(memoryWarning);
     return serve(settings, log, self.startNode, self).catch((error: unknown) => {
       throw lockedWal(settings, error) ?? withDoctorHint(error) ?? error;
     });
