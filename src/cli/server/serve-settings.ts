@@ -120,6 +120,7 @@ function withAutomaticId(values: FlagValues, settings: Settings, readInterfaces:
   return {
     ...settings,
     isNodeIdAutomatic: true,
+    isStorageImplied: values.text("--storage") === null,
     pico: withOwnUrl(settings.pico, "--http-address"),
     durableStreams: withOwnUrl(settings.durableStreams, settings.pico === null ? "--http-address" : "--ds-http-address"),
   };

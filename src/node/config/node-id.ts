@@ -41,3 +41,10 @@ export function automaticRangeWarning({ nodeId, isNodeIdAutomatic }: Pick<Settin
   const range = `${AUTOMATIC_NODE_ID_MIN} to ${AUTOMATIC_NODE_ID_MAX}`;
   return `--node-id ${nodeId} is in the range of --node-id auto (${range}), so an automatic node may take it while this node is stopped; give a permanent node an id outside that range`;
 }
+
+/** Automatic nodes usually run on disks that a deploy discards. Whether this disk persists is unknown, so it is no reason to refuse. */
+export function impliedStorageWarning({ isStorageImplied, storage }: Pick<Settings, "isStorageImplied" | "storage">): string | null {
+  if (isStorageImplied !== true || storage.kind !== "file") return null;
+  const risk = `--node-id auto without --storage keeps the records in ${storage.directory}, and they are lost if a deploy discards that disk`;
+  return `${risk}; use --storage s3://…, or name the directory with --storage=${storage.id}@file://${storage.directory} if it is on a persistent disk`;
+}

@@ -1,7 +1,7 @@
 /** What a starting node says about its settings. */
 
 import { memoryWarning } from "./memory.ts";
-import { automaticRangeWarning } from "./node-id.ts";
+import { automaticRangeWarning, impliedStorageWarning } from "./node-id.ts";
 import { ignoredParameterWarnings } from "./s3-parameters.ts";
 import { authWarning, type Settings, unreachableAddressWarning } from "./settings.ts";
 
@@ -9,6 +9,7 @@ export function startWarnings(settings: Settings): string[] {
   const checks = [
     unreachableAddressWarning,
     automaticRangeWarning,
+    impliedStorageWarning,
     authWarning,
     memoryWarning,
     retentionWarning,
