@@ -289,6 +289,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     // The limits allow for a first run, which installs the system.
     [longTierTests("systemd and the backup timer", ["test/e2e/systems/systemd"], 7, 20)],
     [longTierTests("Docker and both Compose files", ["test/e2e/systems/docker"], 4, 45)],
+    [longTierTests("the Kubernetes manifests", ["test/e2e/systems/kubernetes"], 4, 15)],
     [longTierTests("SeaweedFS", ["test/e2e/systems/seaweedfs"], 3, 15)],
     [longTierTests("the oldest supported Postgres", ["test/e2e/systems/postgres"], 4, 20)],
   ],

@@ -62,3 +62,13 @@ spec:
                 readOnlyRootFilesystem: true
                 capabilities:
                   drop: [ALL]
+              volumeMounts:
+                - name: postgres-ca
+                  mountPath: /etc/pico/postgres
+                  readOnly: true
+          volumes:
+            # For sslrootcert=/etc/pico/postgres/ca.crt in PICO_META_URL. A database with a public authority needs neither.
+            - name: postgres-ca
+              configMap:
+                name: pico-postgres-ca
+                optional: true

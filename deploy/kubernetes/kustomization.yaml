@@ -6,6 +6,10 @@ resources:
   - pico.yaml
   # For a nightly backup:
   # - backup.yaml
+replicas:
+  # The number of nodes. Change it here, because the next apply undoes `kubectl scale`.
+  - name: pico
+    count: 3
 images:
   # PicoMQ is in no registry. Name the image that you built and pushed.
   - name: picomq

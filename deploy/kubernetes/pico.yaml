@@ -9,6 +9,7 @@ metadata:
   annotations:
     ignore-check.kube-linter.io/unset-cpu-requirements: A node that a CPU limit throttles can miss heartbeats and be fenced.
 spec:
+  # kustomization.yaml replaces this.
   replicas: 3
   # Before Kubernetes 1.34, a rolling update ignores this with the policy Parallel. --shutdown-drain-sec still spaces the stops.
   minReadySeconds: 10
@@ -154,12 +155,20 @@ spec:
             - name: bootstrap-token
               mountPath: /etc/pico/bootstrap
               readOnly: true
+            - name: postgres-ca
+              mountPath: /etc/pico/postgres
+              readOnly: true
       volumes:
         - name: bootstrap-token
           secret:
             secretName: pico-bootstrap-token
             # Readable by fsGroup: 0440 in octal.
             defaultMode: 288
+        # For sslrootcert=/etc/pico/postgres/ca.crt in PICO_META_URL. A database with a public authority needs neither.
+        - name: postgres-ca
+          configMap:
+            name: pico-postgres-ca
+            optional: true
 ---
 # Has no permissions in the cluster. Attach the bucket's role to it, if your platform has workload identities.
 apiVersion: v1

@@ -25,6 +25,7 @@ interface Container {
 interface Pod {
   readonly terminationGracePeriodSeconds: number;
   readonly securityContext: { runAsUser: number; runAsGroup: number };
+  readonly volumes: readonly object[];
   readonly containers: readonly [Container];
 }
 
@@ -142,6 +143,16 @@ test("a pod knows its zone, and has its WAL in Postgres only with the guide's st
   expect(await readSettings(container.args, environment)).toMatchObject({ zone: "eu-west-1b", wal: { kind: "s3" } });
   const documented = variablesFrom(readShipped("docs/operate/kubernetes.md").match(/(?<=^ {3})PICO_\w+=.*/gm) ?? []);
   expect((await readSettings(container.args, { ...environment, ...documented })).wal.kind).toBe("postgres");
+});
+
+test("the nodes and the backup mount the authority of Postgres where the guide's URL expects it", async () => {
+  const documented = variablesFrom(readShipped("docs/operate/kubernetes.md").match(/^PICO_META_URL=.*/gm) ?? []);
+  const { metadata } = await readSettings(container.args, { ...environmentOf(container.env), ...documented });
+  expect(metadata).toMatchObject({ config: { tls: { mode: "verify-full", rootCertificatePath: "/etc/pico/postgres/ca.crt" } } });
+  for (const { containers, volumes } of [pod, backupPod.spec]) {
+    expect(containers[0].volumeMounts).toContainEqual({ name: "postgres-ca", mountPath: "/etc/pico/postgres", readOnly: true });
+    expect(volumes).toContainEqual({ name: "postgres-ca", configMap: { name: "pico-postgres-ca", optional: true } });
+  }
 });
 
 test("one backup runs at a time, with the nodes' image, storage and confinement, and is not taken for a node", () => {
