@@ -34,6 +34,16 @@ groups:
           remedy: Its /ready has the phase, and its log names what it is waiting for. Run pico doctor with the node's settings.
           runbook: docs/operate/recovery/alerts.md#piconotready
 
+      - alert: PicoPeerUnreachable
+        expr: pico_unreachable_peers{job="picomq"} > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has never reached {{ $value }} of its peers, and moves no streams there."
+          remedy: pico admin nodes names the nodes and their addresses. Check their --http-address, the firewall and TLS.
+          runbook: docs/operate/recovery/alerts.md#picopeerunreachable
+
       - alert: PicoRestarting
         expr: changes(process_start_time_seconds{job="picomq"}[30m]) >= 4
         labels:

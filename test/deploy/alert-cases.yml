@@ -38,6 +38,18 @@ tests:
         eval_time: 20m
         exp_samples: []
 
+  - name: one node never reaches a peer, and another does after a minute
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_unreachable_peers{job="picomq", instance="a"}', values: 0 1x19 }
+      - { series: 'pico_unreachable_peers{job="picomq", instance="b"}', values: 0 1 0x18 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoPeerUnreachable"}', value: 1 }
+
   - name: the only node is down
     interval: 1m
     input_series:

@@ -72,6 +72,8 @@ test("a node's label shows its most important state", () => {
   expect(stateOf(node)).toEqual({ state: "good", label: "live" });
   expect(stateOf({ ...node, slots: 0, openingCount: 3 }).label).toBe("draining");
   expect(stateOf({ ...node, slots: 0, openingCount: 0 }).label).toBe("drained");
+  expect(stateOf({ ...node, unreachableFrom: [3] })).toEqual({ state: "bad", label: "unreachable from node 3" });
+  expect(stateOf({ ...node, unreachableFrom: [1, 3] }).label).toBe("unreachable from 2 nodes");
   expect(stateOf({ ...node, recoveringNode: 3 }).label).toBe("recovering node 3");
   expect(stateOf({ ...node, recoveringNode: 3, heartbeatAgeMs: 2000 })).toEqual({ state: "warn", label: "unresponsive" });
   expect(stateOf({ ...node, state: "fenced", heartbeatAgeMs: null })).toEqual({ state: "bad", label: "being recovered" });

@@ -11,6 +11,7 @@ export const UNHEARD_NODE = {
   openStreams: null,
   backlogBytes: null,
   recoveringNode: null,
+  unreachableFrom: [],
   appendRecordsPerSec: null,
   appendBytesPerSec: null,
   kafkaAddress: null,

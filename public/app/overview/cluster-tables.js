@@ -67,10 +67,12 @@ function nodeRow([node, { state, label }, heartbeat, share]) {
 }
 
 /** Returns a node's status colour and label. */
-export function stateOf({ state, heartbeatAgeMs, recoveringNode, slots, openingCount }) {
+export function stateOf({ state, heartbeatAgeMs, recoveringNode, slots, openingCount, unreachableFrom = [] }) {
   if (state === "fenced") return { state: "bad", label: "being recovered" };
   if (state !== "live") return { state: "quiet", label: state };
   if (heartbeatAgeMs !== null && heartbeatAgeMs >= UNRESPONSIVE_MS) return { state: "warn", label: "unresponsive" };
+  if (unreachableFrom.length === 1) return { state: "bad", label: `unreachable from node ${unreachableFrom[0]}` };
+  if (unreachableFrom.length > 1) return { state: "bad", label: `unreachable from ${unreachableFrom.length} nodes` };
   if (recoveringNode !== null) return { state: "warn", label: `recovering node ${recoveringNode}` };
   if (slots > 0) return { state: "good", label: "live" };
   // If the node is stopped before it is drained, its remaining streams need a takeover.

@@ -5,6 +5,7 @@ import { formatCount } from "../../lib/format-count.ts";
 import type { NodesResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
 import { AdminClient } from "./client.ts";
 import { printReply, textOrDash } from "./output.ts";
 
@@ -14,7 +15,7 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
   description: [
     "Prints one line per node, ordered by id: its epoch, advertised address and slots, the number of streams it owns (opening), the " +
       "number being transferred to it (placed), the records and bytes appended per second over the last 10 s (- if unknown), and any zone. " +
-      "Notes on stderr report nodes that are not running, a cluster in which no running node accepts streams, and a truncated list.",
+      "Notes on stderr report nodes that are not running or unreachable, a cluster in which no running node accepts streams, and a truncated list.",
     "--long adds a second line per node: its state, heartbeat age, streams in use, bytes not yet uploaded, applied command log index, " +
       "and the node it is recovering, if any.",
   ],
@@ -44,7 +45,7 @@ function describe(node: Node): string {
 
 /** Returns the notes for stderr. A dead node looks like an idle one on stdout, whose format scripts rely on. */
 function notesOn({ nodes, nodeCount }: typeof NodesResponse.static): readonly string[] {
-  const notes = nodes.flatMap((node) => noteOn(node) ?? []);
+  const notes = nodes.flatMap((node) => noteOn(node) ?? unreachableNote(node) ?? []);
   if (nodeCount > nodes.length) return [...notes, `there are ${formatCount(nodeCount - nodes.length, "more node")}`];
   const live = nodes.filter(({ state }) => state === "live");
   const isDrainStuck = live.every(({ slots }) => slots === 0) && live.some(({ openingCount }) => openingCount > 0);
@@ -56,6 +57,13 @@ function noteOn({ nodeId, state, heartbeatAgeMs }: Node): string | null {
   if (state === "fenced") return `node ${nodeId} is fenced: its streams are unavailable until it is recovered`;
   if (heartbeatAgeMs === null || heartbeatAgeMs < OWNER_SILENCE_MS) return null;
   return `node ${nodeId} has sent no heartbeat for ${Math.floor(heartbeatAgeMs / 1000)} s`;
+}
+
+function unreachableNote({ nodeId, advertisedAddress, unreachableFrom }: Node): string | null {
+  if (unreachableFrom.length === 0) return null;
+  const peers = `${unreachableFrom.length === 1 ? "node" : "nodes"} ${unreachableFrom.join(", ")}`;
+  const problem = `node ${nodeId} is unreachable at ${toPlainLine(textOrDash(advertisedAddress))} from ${peers}`;
+  return `${problem}, and gets no streams from there; check its --http-address, the firewall and TLS`;
 }
 
 function describeLoad({ state, heartbeatAgeMs, openStreams, backlogBytes, appliedIndex, recoveringNode }: Node): string {

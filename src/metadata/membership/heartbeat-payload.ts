@@ -5,6 +5,7 @@
 
 import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import type { StateMark } from "./divergence-check.ts";
 import { decodeTraffic, encodeTraffic, type TrafficReport } from "./heartbeat-traffic.ts";
 
@@ -12,6 +13,19 @@ import { decodeTraffic, encodeTraffic, type TrafficReport } from "./heartbeat-tr
 export interface KafkaAddress {
   readonly host: string;
   readonly port: number;
+}
+
+/** The most peers in each list of a `ContactReport`. */
+export const REPORTED_CONTACTS_MAX = 8;
+
+/** What has come of the first contacts between a node and its peers. These are named as by `formatRegistration`. */
+export interface ContactReport {
+  /** True once any peer has reached the node, false while its peers have only failed, and otherwise null. */
+  readonly isReachable: boolean | null;
+  /** The peers that the node has reached, and that do not know yet that they are reachable. */
+  readonly reached: readonly string[];
+  /** The peers that the node has tried in vain to reach. */
+  readonly failed: readonly string[];
 }
 
 export interface NodeLoad {
@@ -35,6 +49,8 @@ export interface NodeLoad {
   readonly kafka?: KafkaAddress | undefined;
   /** Absent during startup, and without `--zone`. */
   readonly zone?: string | undefined;
+  /** Absent during startup, and without `--routing proxy`. */
+  readonly contacts?: ContactReport | undefined;
   /**
    * The key of the process's `Presence`, in every heartbeat of a node with fast failover. It is also a promise, on which peers rely for
    * safety: the node trusts a heartbeat for only `HEARTBEAT_TRUST_MS`, and an earlier WAL segment not at all.
@@ -54,13 +70,15 @@ export interface ReportedLoad {
   readonly traffic: TrafficReport | null;
   readonly kafka: KafkaAddress | null;
   readonly zone: string | null;
+  readonly contacts: ContactReport | null;
   readonly presence: number | null;
   readonly state: StateMark | null;
 }
 
 export function encodeLoad(load: NodeLoad, state: StateMark | null): string {
   const { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount } = load;
-  const { traffic, kafka, zone, presence } = load;
+  const { traffic, kafka, zone, contacts, presence } = load;
+  const contactsBytes = contacts === undefined ? 0 : JSON.stringify({ contacts }).length;
   return JSON.stringify({
     isServing,
     takesStreams,
@@ -71,9 +89,10 @@ export function encodeLoad(load: NodeLoad, state: StateMark | null): string {
     storeWriteCount,
     kafka,
     zone,
+    contacts,
     presence,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
-    ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic) }),
+    ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic, contactsBytes) }),
   });
 }
 
@@ -93,6 +112,7 @@ export function decodeLoad(text: string): ReportedLoad {
     traffic: decodeTraffic(fields.traffic),
     kafka: toKafkaAddress(fields.kafka),
     zone: typeof fields.zone === "string" ? fields.zone : null,
+    contacts: toContactReport(fields.contacts),
     presence: toCount(fields.presence),
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
@@ -121,6 +141,15 @@ function toKafkaAddress(value: unknown): KafkaAddress | null {
   if (typeof value !== "object" || value === null || !("host" in value) || !("port" in value)) return null;
   const port = toCount(value.port);
   return typeof value.host === "string" && port !== null && port <= 65_535 ? { host: value.host, port } : null;
+}
+
+function toContactReport(value: unknown): ContactReport | null {
+  if (!isObject(value)) return null;
+  return { isReachable: toFlag(value.isReachable), reached: toTexts(value.reached), failed: toTexts(value.failed) };
+}
+
+function toTexts(value: unknown): string[] {
+  return Array.isArray(value) ? value.filter((item) => typeof item === "string") : [];
 }
 
 function toFlag(value: unknown): boolean | null {

@@ -34,10 +34,10 @@ export function weightOf({ recordsPerSec, bytesPerSec }: AppendRates): number {
   return trafficWeight(recordsPerSec, bytesPerSec);
 }
 
-/** Returns a value for `JSON.stringify`. If the streams do not fit, the least busy ones are left out. */
-export function encodeTraffic(report: TrafficReport): object {
+/** Returns a value for `JSON.stringify`. If the streams do not fit, the least busy ones are left out. `takenBytes` of their room is in other use. */
+export function encodeTraffic(report: TrafficReport, takenBytes = 0): object {
   const streams: number[][] = [];
-  let bytes = 0;
+  let bytes = takenBytes;
   for (const { streamId, recordsPerSec, bytesPerSec } of report.streams.slice(0, TRAFFIC_STREAMS_MAX)) {
     const row = [streamId, recordsPerSec, bytesPerSec];
     bytes += JSON.stringify(row).length + 1;

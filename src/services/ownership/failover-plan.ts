@@ -26,6 +26,8 @@ export interface FailoverKnowledge {
   hasExited(name: RegistrationName, counter: number): boolean;
   /** Whether the node, which may be this one, currently fails to write to the store. */
   isStoreFailing(name: RegistrationName): boolean;
+  /** Whether no peer can forward requests to the node, which may be this one. */
+  isUnreachable(name: RegistrationName): boolean;
   zone(name: RegistrationName): string | null;
   /** When this node first saw the fence, or last saw more of the victim's WAL committed. */
   progressMs(victim: RegistrationName): number;
@@ -165,13 +167,14 @@ function rankOf(name: RegistrationName, candidates: readonly RegistrationEntry[]
 
 /**
  * Ranks the live, responsive nodes that can reach the victim's WAL. First comes a later incarnation of the victim's node, which
- * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest; and last those that
- * cannot write to the store. Ties go to a node in the victim's zone, and then to the lowest node id.
+ * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest; then those that no peer
+ * reaches; and last those that cannot write to the store. Ties go to a node in the victim's zone, and then to the lowest node id.
  */
 function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverInput): RegistrationEntry[] {
   const priority = (entry: RegistrationEntry) => {
-    if (knowledge.isStoreFailing(entry.name)) return -1;
+    if (knowledge.isStoreFailing(entry.name)) return -2;
     if (entry.name.nodeId === victim.name.nodeId) return 2;
+    if (knowledge.isUnreachable(entry.name)) return -1;
     return slotsOf(entry.name.nodeId) > 0 && servesClientsOf(victim, entry) ? 1 : 0;
   };
   const zone = knowledge.zone(victim.name);

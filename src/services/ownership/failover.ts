@@ -38,6 +38,7 @@ export interface FailoverOptions {
   readonly exitWatch?: Pick<ExitWatch, "check" | "hasExited"> | undefined;
   /** Whether this node currently fails to write to the store. */
   readonly isStoreFailing: () => boolean;
+  readonly isUnreachable: (name: RegistrationName) => boolean;
   readonly zoneOf: (name: RegistrationName) => string | null;
   /** Applies other nodes' latest commands to the view. */
   readonly catchUp: () => Promise<void>;
@@ -134,6 +135,7 @@ export class Failover {
       registrations,
       slotsOf: (nodeId) => view.node(nodeId)?.slots ?? 0,
       knowledge: {
+        isUnreachable: this.#options.isUnreachable,
         zone: this.#options.zoneOf,
         observation: (name) => monitor?.node(name) ?? null,
         hasExited: (name, counter) => exitWatch?.hasExited(name, counter) === true,

@@ -9,8 +9,13 @@ export interface OwnerLiveness {
   silentForMs(registration: RegistrationName): number;
   /** Whether a live node is responsive and serving, so that it will release streams on request. */
   isServing(registration: RegistrationName): boolean;
-  /** Whether a live node can accept streams: it is serving and can write. If not, streams released to it stay unowned. */
+  /**
+   * Whether a live node can accept streams: it is serving, can write, is not about to stop, and has been reached if requests are
+   * forwarded. If not, streams released to it stay unowned.
+   */
   takesStreams(registration: RegistrationName): boolean;
+  /** Whether requests are forwarded, and every peer that has tried to reach the node has failed (`reachability.ts`). */
+  isUnreachable(registration: RegistrationName): boolean;
   /** The `--zone` of a live or fenced node. Null if it has none, or has not reported it yet. */
   zoneOf(registration: RegistrationName): string | null;
 }

@@ -43,7 +43,7 @@ export interface ViewRouterDeps {
   readonly isOwn: (registration: RegistrationName) => boolean;
   /** Whether the stream is in use on this node. If so, the view is consulted only while some transfer is pending. */
   readonly isInUse: (name: string) => boolean;
-  readonly liveness: Pick<OwnerLiveness, "silentForMs" | "takesStreams">;
+  readonly liveness: Pick<OwnerLiveness, "silentForMs" | "takesStreams" | "isUnreachable">;
 }
 
 export class ViewRouter implements Router {
@@ -143,18 +143,20 @@ export class ViewRouter implements Router {
   /**
    * Serves an unowned stream here, unless this node lacks a listener that the last owner had and another node has it; the
    * stream's clients could not follow it here. The last owner of a released stream is unknown, so its clients may use any
-   * listener.
+   * listener. A node that its peers cannot reach also leaves the stream to one of them.
    */
   #routeUnowned(entry: StreamEntry, listener: ListenerKind): Route {
     const { view, registration } = this.#deps.metadata;
     const self = registration === null ? null : view.registration(registration);
     if (self === null) return HERE;
     const last = view.lastOwnerOf(entry);
+    const isUnreachable = this.#deps.liveness.isUnreachable(self.name);
     for (const other of view.unendedRegistrations()) {
-      const isBetter =
+      const hasMoreListeners =
         last === null
           ? servesClientsOf(self, other) && !servesClientsOf(other, self)
           : servesClientsOf(last, other) && !servesClientsOf(last, self);
+      const isBetter = hasMoreListeners || (isUnreachable && servesClientsOf(last ?? self, other));
       if (!isBetter || !this.#deps.liveness.takesStreams(other.name)) continue;
       const route = this.#routeTo(entry, other, listener);
       if (route.kind === "elsewhere") return route;

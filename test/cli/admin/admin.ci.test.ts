@@ -138,6 +138,7 @@ test("unresponsive nodes, fenced nodes and a drain without a target are reported
   expect(await notesOn(live, { ...live, nodeId: 2, heartbeatAgeMs: 15_287 })).toBe("pico: node 2 has sent no heartbeat for 15 s\n");
   expect(await notesOn(live, { ...live, nodeId: 2, state: "fenced" })).toStartWith("pico: node 2 is fenced");
   expect(await notesOn({ ...live, slots: 0 }, { ...live, state: "ended" })).toContain("none can be drained");
+  expect(await notesOn({ ...live, unreachableFrom: [3, 4] })).toContain("is unreachable at - from nodes 3, 4, and gets no streams");
   expect(await notesOn({ ...live, slots: 0, openingCount: 0 })).toBe("");
 });
 
@@ -150,6 +151,7 @@ test("--long adds node status, failovers and stream moves", async () => {
     appendBytesPerSec: 800,
     kafkaAddress: null,
     zone: null,
+    unreachableFrom: [],
     nodeId: 2,
     slots: 1,
     state: "live" as const,
@@ -216,7 +218,7 @@ test("the responses of an earlier version, which lack the newer fields, are acce
   await using node = await MemoryNode.start();
   await fetch(`${node.pico}/a`, { method: "PUT" });
   const added = ["appendRecordsPerSec", "appendBytesPerSec", "busiestStreams", "retentionMs", "retentionBytes"];
-  added.push("kafkaAddress", "zone", "topic", "topicCount", "segmentCount");
+  added.push("kafkaAddress", "zone", "unreachableFrom", "topic", "topicCount", "segmentCount");
   for (const [words, path, expected] of [
     [["nodes"], "nodes", " recordsPerSec=- bytesPerSec=- (this node)\n"],
     [["cluster"], "cluster", "streams=1 "],

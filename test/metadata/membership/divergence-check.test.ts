@@ -74,7 +74,7 @@ test("marks at different indexes are not compared, and half of the nodes is not 
 test("the heartbeat payload round-trips, and missing or malformed fields decode as null", () => {
   const state = { index: 64, hash: "ff-3" };
   const load = { isServing: false, takesStreams: false, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
-  const probes = { isStoreFailing: true, storeWriteCount: 4 };
+  const probes = { isStoreFailing: true, storeWriteCount: 4, contacts: { isReachable: false, reached: ["2@1"], failed: ["3@1"] } };
   expect(decodeLoad(encodeLoad({ ...load, ...probes }, state))).toEqual({
     ...load,
     ...probes,
@@ -91,6 +91,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     backlogBytes: null,
     durableNumber: null,
     isStoreFailing: null,
+    contacts: null,
     storeWriteCount: null,
     traffic: null,
     kafka: null,

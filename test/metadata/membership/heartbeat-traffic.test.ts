@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/io/sql/sqlite/limits.ts";
-import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
+import { decodeLoad, encodeLoad, REPORTED_CONTACTS_MAX } from "../../../src/metadata/membership/heartbeat-payload.ts";
 
 const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
-const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null, zone: null, presence: null };
+const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null, zone: null, contacts: null, presence: null };
 const EARLIER_MEMBERS = '"isServing":true,"takesStreams":true,"openStreams":3,"backlogBytes":7,"durableNumber":9';
 
 test("the report is one more member of the payload, beside those that earlier versions read", () => {
@@ -42,7 +42,14 @@ test("the largest payload fits in a heartbeat, and keeps the busiest streams", (
   const load = { isServing: false, takesStreams: false, openStreams: most, backlogBytes: most, durableNumber: most };
   const kafka = { host: "h".repeat(253), port: 65_535 };
   const probes = { isStoreFailing: false, storeWriteCount: most };
+  const peers = Array.from({ length: REPORTED_CONTACTS_MAX }, () => `-2147483648@${most}`);
+  const contacts = { isReachable: false, reached: peers, failed: peers };
   const text = encodeLoad({ ...load, ...probes, kafka, traffic: { ...rates, streams } }, { index: most, hash: "f".repeat(128) });
   expect(text.length).toBeLessThanOrEqual(HEARTBEAT_LOAD_BYTES_MAX);
   expect(decodeLoad(text).traffic?.streams.slice(0, 64)).toEqual(streams.slice(0, 64));
+  const withContacts = encodeLoad(
+    { ...load, ...probes, kafka, contacts, traffic: { ...rates, streams } },
+    { index: most, hash: "f".repeat(128) },
+  );
+  expect(withContacts.length).toBeLessThanOrEqual(HEARTBEAT_LOAD_BYTES_MAX);
 });

@@ -79,6 +79,7 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
       }),
       hasExited: () => false,
       zone: () => null,
+      isUnreachable: () => false,
       isStoreFailing: ({ nodeId }) => failing.includes(nodeId),
       progressMs: (victim) => at(fencedAgo, victim) ?? NOW_MS,
       recovery: (victim) => {

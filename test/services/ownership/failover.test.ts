@@ -43,6 +43,7 @@ function setUp(self = SELF) {
     log: noted.log,
     view: fixture.state,
     self: () => self,
+    isUnreachable: () => false,
     isStoreFailing: () => false,
     zoneOf: () => null,
     monitor: () => ({

@@ -31,6 +31,8 @@ export class NodeGroup {
   readonly connections: MemorySqlStore[] = [];
   /** Applies to nodes opened from now on. */
   log = silentLog;
+  /** Whether messages from one node to another fail, as at a firewall. */
+  isBlocked: (fromNodeId: number, toNodeId: number) => boolean = () => false;
   readonly #reachable = new Map<number, NodeCore>();
 
   constructor(store?: (clock: ManualClock) => ObjectStore) {
@@ -80,8 +82,10 @@ export class NodeGroup {
         settings: coreSettings({ nodeId, ...changes }),
         incarnationLock,
         peers: {
-          send: ({ node }, message, signal) =>
-            this.#reachable.get(node.nodeId)?.peers.serve(message, signal) ?? Promise.reject(unavailable("the node is unreachable")),
+          send: ({ node }, message, signal) => {
+            const receiver = this.isBlocked(nodeId, node.nodeId) ? undefined : this.#reachable.get(node.nodeId);
+            return receiver?.peers.serve(message, signal) ?? Promise.reject(unavailable("the node is unreachable"));
+          },
         },
       }),
     );

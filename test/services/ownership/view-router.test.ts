@@ -51,7 +51,7 @@ async function setUp() {
       mode,
       isOwn: (name) => sameRegistration(name, self),
       isInUse: () => isInUse,
-      liveness: { silentForMs, takesStreams: (name) => silentForMs(name) < OWNER_SILENCE_MS },
+      liveness: { silentForMs, isUnreachable: () => false, takesStreams: (name) => silentForMs(name) < OWNER_SILENCE_MS },
     });
   const release = () => propose({ type: "release_stream", streamId, walNumber: 0, deadlineMs: null });
   const startTransfer = (toNodeId: number) =>

@@ -159,6 +159,7 @@ function coreStats(core: NodeCore): CoreStats {
     producers: streams.producerStats,
     waiterCount: streams.waiterCount,
     heldCount: core.holds.count,
+    unreachablePeerCount: core.reachability.failedCount,
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
     cleaner: core.cleaner.stats,

@@ -396,6 +396,11 @@ const LOG: readonly MetricDefinition[] = [
   ),
   coreGauge("pico_lease_held", "1 while this node runs maintenance", ({ metadata }) => flag(metadata.isLeaseHeld)),
   coreGauge(
+    "pico_unreachable_peers",
+    "Live nodes that this node must forward requests to, but has never reached",
+    ({ unreachablePeerCount }) => unreachablePeerCount,
+  ),
+  coreGauge(
     "pico_state_differing_nodes",
     "Nodes whose metadata state differs from this node's at the same command; any value above 0 is a defect",
     ({ metadata }) => metadata.differingCount,

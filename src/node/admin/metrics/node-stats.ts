@@ -51,6 +51,8 @@ export interface CoreStats {
   readonly waiterCount: number;
   /** Requests that wait for a failover. */
   readonly heldCount: number;
+  /** Peers that this node has tried in vain to reach. */
+  readonly unreachablePeerCount: number;
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
   readonly retention: RetentionStats;

@@ -28,6 +28,7 @@ const NODE_EXAMPLE: typeof NodeResponse.static = {
   openStreams: 1,
   backlogBytes: 4096,
   recoveringNode: null,
+  unreachableFrom: [],
   appendRecordsPerSec: 1024,
   appendBytesPerSec: 262_144,
   kafkaAddress: "127.0.0.1:9092",

@@ -215,6 +215,12 @@ export const NodeResponse = t.Object(
       null,
     ),
     zone: Added(Nullable(t.String({ description: "Its `--zone`" }), `if it has none, or ${NO_HEARTBEAT}`), null),
+    unreachableFrom: Added(
+      t.Array(NodeId("Id of a node"), {
+        description: "The nodes with `--routing proxy` that have tried to reach it and never succeeded. They move no streams to it",
+      }),
+      [],
+    ),
     warning: t.Optional(
       t.String({ description: "Present in the response to a drain if the other nodes lack one of this node's HTTP listeners" }),
     ),

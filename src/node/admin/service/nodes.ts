@@ -13,7 +13,7 @@ import { formatListenAddress } from "../../config/settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { NodeResponse, NodesResponse } from "../schemas/cluster.ts";
 
-/** A node's status according to its last heartbeat. Each field is null if it is unknown. */
+/** A node's status according to its last heartbeat. Each field is null or empty if it is unknown. */
 export interface NodeStatus {
   /** The time since its last heartbeat. */
   readonly ageMs: number | null;
@@ -23,6 +23,7 @@ export interface NodeStatus {
   readonly traffic: AppendRates | null;
   readonly kafka: KafkaAddress | null;
   readonly zone: string | null;
+  readonly unreachableFrom: readonly number[];
   /** The registration that it is recovering. */
   readonly recovering: RegistrationName | null;
 }
@@ -35,6 +36,7 @@ const UNKNOWN_STATUS: NodeStatus = {
   traffic: null,
   kafka: null,
   zone: null,
+  unreachableFrom: [],
   recovering: null,
 };
 
@@ -47,6 +49,7 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
   const ageOf = (seenMs: number) => Math.round(clock.monotonicMs() - seenMs);
   return (name) => {
     const { registration, lastHeartbeat, heartbeatMonitor, view } = core.metadata;
+    const unreachableFrom = core.reachability.unreachableFrom(name);
     if (sameRegistration(name, registration)) {
       return {
         ageMs: lastHeartbeat === null ? null : ageOf(lastHeartbeat.monotonicMs),
@@ -55,6 +58,7 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
         traffic: core.traffic,
         kafka: core.kafkaAddress,
         zone: core.liveness.zoneOf(name),
+        unreachableFrom,
         recovering: core.failover.recovering[0] ?? null,
       };
     }
@@ -70,6 +74,7 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
       traffic,
       kafka,
       zone,
+      unreachableFrom,
       recovering: seen.recovering,
     };
   };
@@ -144,5 +149,6 @@ function describe(
     appendBytesPerSec: status.traffic?.bytesPerSec ?? null,
     kafkaAddress: status.kafka === null ? null : formatListenAddress(status.kafka),
     zone: status.zone,
+    unreachableFrom: [...status.unreachableFrom],
   };
 }

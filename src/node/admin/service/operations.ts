@@ -58,6 +58,9 @@ async function assertTarget(view: View, liveness: OwnerLiveness, clock: Clock, n
   const registration = view.currentRegistration(nodeId);
   if (node === null || node.isRemoved || registration?.state !== "live") throw unknownTarget(nodeId);
   if (node.slots === 0) throw new PicoError("bad_request", `node ${nodeId} has 0 slots, so it accepts no streams`, { what: "toNode" });
+  if (liveness.isUnreachable(registration.name)) {
+    throw unavailable(`node ${nodeId} cannot accept streams: no other node can reach it; check its --http-address, the firewall and TLS`);
+  }
   if (await waitForHeartbeat(clock, () => liveness.takesStreams(registration.name))) return;
   throw unavailable(`node ${nodeId} cannot accept streams now: it is unresponsive, not serving or unable to write`);
 }

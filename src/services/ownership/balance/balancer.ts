@@ -336,7 +336,9 @@ export class Balancer {
       const canTake = liveness.takesStreams(registration.name);
       const listeners = LISTENER_KINDS.filter((kind) => registration.addresses[kind] !== null);
       const zone = liveness.zoneOf(registration.name);
-      nodes.push({ nodeId, slots: slotsOf(nodeId), zone, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
+      // An unreachable node still gets the streams that are created on it, and those that it recovers as it starts. So it is drained.
+      const slots = liveness.isUnreachable(registration.name) ? 0 : slotsOf(nodeId);
+      nodes.push({ nodeId, slots, zone, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
     }
     return nodes;
   }

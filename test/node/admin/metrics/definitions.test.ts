@@ -133,6 +133,7 @@ const STATS: NodeStats = {
       isLeaseHeld: true,
       differingCount: 260,
     },
+    unreachablePeerCount: 2,
     objects: {
       levels: [
         { level: 0, objects: 1, bytes: 2 },
@@ -396,6 +397,7 @@ const EXPECTED = {
   pico_snapshot_last_timestamp_seconds: 132,
   pico_snapshots_total: 133,
   pico_state_differing_nodes: 260,
+  pico_unreachable_peers: 2,
   pico_snapshot_conflicts_total: 134,
   'pico_objects{"state":"live"}': 135,
   pico_object_bytes: 136,
