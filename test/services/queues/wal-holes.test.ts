@@ -74,3 +74,18 @@ test("a queue goes on after the loss of any run of its later records", async () 
   await nodes.clock.advance(60_000);
   expect(await settled(queues.describe("copy-1-2"))).toMatchObject({ leased: 0 });
 });
+
+test("a leased job is not delivered again if the move of the cursor past it is lost", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  await create(node, "/jobs", ["a"]);
+  await settled(node.queues.create("jobs", {}));
+  const [{ receipt }] = await receive(node, "jobs");
+  await settled(node.queues.settle("jobs", { extend: [{ receipt, leaseMs: 10_000 }] }));
+  const stored = await bodies(node, "queue jobs");
+  await storeQueue(node, "copy", [stored[0], stored.at(-1)]);
+
+  expect(await receive(node, "copy")).toEqual([]);
+  await nodes.clock.advance(11_000);
+  expect(await receive(node, "copy")).toMatchObject([{ attempt: 2 }]);
+});

@@ -75,6 +75,9 @@ export function addInvalid(context: QueueContext, streamId: number, record: Stor
 
 export function addEntry(context: QueueContext, streamId: number, record: StoredRecord, dueAtMs: number, nowMs: number): Entry {
   const { state, records } = context;
+  // A lost part of the WAL may have had the move of the cursor past this record, while a later change of its entry has survived.
+  const existing = state.entries.find(streamId, record.offset);
+  if (existing !== undefined) return existing;
   const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), chainOf(context, record));
   if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
   noteOrigin(context, entry, record);
