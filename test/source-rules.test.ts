@@ -244,7 +244,7 @@ const EDGES: readonly { readonly call: RegExp; readonly allowed: readonly string
 const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[] = [
   { call: /\bentries\.(remove|kill)\(|\bblocks\.remove\(/, owner: "endings/endings.ts" },
   { call: /\bids\.free\w*\(/, owner: "endings/endings.ts" },
-  { call: /\.notices\.push\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
+  { call: /\.addNotice\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
 ];
@@ -403,7 +403,7 @@ describe("the checks detect", () => {
   test.each([
     "state.entries.remove(entry);",
     "ids.freeOne(digest, origin);",
-    "state.notices.push(notice);",
+    "state.addNotice(notice);",
     "state.setTotals({ lost: 1 });",
     "state.setTotals({ lastBatch, dead: 0 });",
   ])("a change of a queue outside its owner: %s", (text) => {

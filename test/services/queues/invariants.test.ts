@@ -5,8 +5,11 @@ import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { Upkeep } from "../../../src/services/queues/coordinator/upkeep.ts";
 import { BatchAppender } from "../../../src/services/queues/messages/batch-appender.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries.ts";
+import { Entry } from "../../../src/services/queues/state/entry.ts";
+import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, NodeGroup } from "../ownership/node-group.ts";
+import { InvariantChecker } from "./model/invariants.ts";
 
 let nodes: NodeGroup;
 let node: NodeCore;
@@ -49,4 +52,27 @@ test("a coordinator with a leased message does not end as idle", async () => {
   await nodes.clock.advance(61_000);
   const [{ parts }] = upkeeps.mock.contexts;
   expect(() => parts.endIfIdle(false)).toThrow("broken invariant: a coordinator stays in memory");
+});
+
+test.each<[string, (table: EntryTable, leased: Entry) => void]>([
+  ["a record has at most one entry", (table) => table.add(new Entry(1, 0, 0, 0), "waiting", 0)],
+  ["an entry is reserved before it is leased", (table, leased) => table.lease(leased, 2, 0, 1000)],
+  ["an expired lease ends", (table) => table.advance(1000, () => {})],
+  ["only a waiting entry is rescheduled", (table, leased) => table.reschedule(leased, 0, 5000, 0)],
+  ["a batch of dead letters has only dead entries", (table, leased) => table.assignBatch(leased, 1)],
+])("the table of entries asserts that %s", (invariant, misuse) => {
+  const table = new EntryTable();
+  const leased = new Entry(1, 0, 0, 0);
+  table.add(leased, "leased", 0);
+  expect(() => misuse(table, leased)).toThrow(`broken invariant: ${invariant}`);
+});
+
+test("the model's full check notices a cursor that has not passed an entry", async () => {
+  using invariants = new InvariantChecker();
+  const { moveCursor } = QueueState.prototype;
+  using _stuck = spyOn(QueueState.prototype, "moveCursor").mockImplementation(function (this: QueueState, streamId) {
+    moveCursor.call(this, streamId, 0);
+  });
+  await receive();
+  expect(() => invariants.throwIfBroken()).toThrow("the cursor will not make a second job of an entry");
 });

@@ -30,6 +30,7 @@ function load(records) {
 function lease(state, offset, sentAtMs, traits = null) {
   const entry = Object.assign(new Entry(STREAM, offset, 900, 0), { sentAtMs, traits });
   state.entries.add(entry, "waiting", 1000);
+  state.entries.reserve({ max: 1 });
   state.entries.lease(entry, 5, 1000, 30_000);
   return entry;
 }
@@ -126,6 +127,7 @@ test("a hold and its release are written as the golden text of version 5, and a 
   const state = load([configOf(0)]);
   const entry = new Entry(STREAM, 3, 900, 44);
   state.entries.add(entry, "waiting", 1000);
+  state.entries.reserve({ max: 1 });
   state.entries.lease(entry, 5, 1000, 30_000);
   endEntry(state, entry, "cancelled", 2000);
   expect(textOf(state.takeChange(2000))).toBe('{"version":5,"settled":[[7,3,1]],"atMs":2000,"keyHolds":[[7,3,5,[44,0,31000]]]}');
@@ -140,6 +142,7 @@ test("a failed step is written as its golden text, and a snapshot keeps it", () 
   const state = load([configOf(0)]);
   const entry = new Entry(STREAM, 3, 900, 0);
   state.entries.add(entry, "waiting", 1000);
+  state.entries.reserve({ max: 1 });
   state.entries.lease(entry, 5, 1000, 30_000);
   const retry = [{ receipt: "1-7-3-5", delayMs: 0, error: "declined", failedStep: "charge" }];
   applySettlement(state, { queueId: 1, isDeleted: () => false }, { retry }, 2000, () => 0);

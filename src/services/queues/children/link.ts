@@ -2,6 +2,7 @@
  * The session of a queue of parents at one queue of children. It names the open children there, and collects their ends. Any doubt, such
  * as an error or a new coordinator on the other side, is resolved by naming them all again.
  */
+import { assert } from "../../../lib/assert.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -47,6 +48,7 @@ export class Link<Call> {
 
   /** Call `ask` after the last one. */
   add(ticket: number, ref: string, call: Call): void {
+    assert(!this.#open.has(ticket), "each open child has its own id");
     this.#open.set(ticket, { call, ref });
     this.#unnamed.add(ticket);
   }

@@ -79,7 +79,7 @@ export class Watchers {
     const nowMs = this.context.clock.monotonicMs();
     const watcher = { children: new WatchList(), unreadable: [], session: null, askedAtMs: nowMs, reviewedAtMs: nowMs, needsPoke: false };
     this.#watchers.set(parentQueueId, watcher);
-    this.context.state.watchedEnds.isTracking = true;
+    this.context.state.watchedEnds.setTracking(true);
     return watcher;
   }
 
@@ -147,6 +147,6 @@ export class Watchers {
     for (const [parentQueueId, { askedAtMs }] of this.#watchers) {
       if (clock.monotonicMs() - askedAtMs > SILENCE_MS_MAX) this.#watchers.delete(parentQueueId);
     }
-    state.watchedEnds.isTracking = this.#watchers.size > 0;
+    state.watchedEnds.setTracking(this.#watchers.size > 0);
   }
 }

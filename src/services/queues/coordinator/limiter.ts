@@ -20,7 +20,7 @@ const PAGE_ENTRIES = 1000;
 
 export class Limiter {
   constructor(private readonly context: QueueContext) {
-    context.state.entries.allowance = () => this.#allowance();
+    context.state.entries.limitDeliveries(() => this.#allowance());
     context.state.entries.limitKeys(context.state.config.settings.keyConcurrencyMax);
   }
 
@@ -58,7 +58,7 @@ export class Limiter {
   /** Reads the keys of the messages that the queue has already taken. Call it before the queue gets a limit for each key. */
   async learnKeys(): Promise<void> {
     const { state, records, store } = this.context;
-    state.entries.slots.isTracking = true;
+    state.entries.slots.startTracking();
     const unknown = [...state.entries.all()].filter(({ slotKey }) => slotKey === 0);
     while (unknown.length > 0) {
       const page = unknown.splice(-PAGE_ENTRIES);

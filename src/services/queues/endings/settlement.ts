@@ -1,4 +1,5 @@
 /** The rules for settling messages, and for leases that expire. Pure. */
+import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/queue-settings.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -155,6 +156,7 @@ function snoozeMsOf(state: QueueState, entry: Entry, nowMs: number, delayMs: num
 
 /** Ends a lease without counting its attempt. */
 export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
+  assert(entry.state === "leased", "only a leased job gets its attempt back");
   entry.attempts -= 1;
   const call = entry.traits?.call;
   const wait = entry.traits?.wait ?? (call === undefined ? undefined : { type: "call", name: call });
@@ -164,6 +166,7 @@ export function releaseLease(state: QueueState, entry: Entry, nowMs: number, del
 
 /** Counts a failed attempt. The job becomes a dead letter if that was its last, and otherwise waits `delayMs` for the next. */
 function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number, failedStep?: string): void {
+  assert(entry.state === "leased", "only a leased job fails");
   const { entries, config, details } = state;
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
   entry.isSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);

@@ -4,6 +4,7 @@
  *
  * A *row* stands for `count` jobs at consecutive offsets that were sent together and ended together.
  */
+import { assert } from "../../../lib/assert.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { EndedJob } from "../queue-service.ts";
 import type { EndsRow } from "./record.ts";
@@ -26,6 +27,7 @@ export class EndRing {
   constructor(private readonly limit: () => number) {}
 
   push(row: EndsRow): void {
+    assert(row.number > (this.#rows.at(-1)?.number ?? -1), "the history is in the order in which jobs ended");
     this.#rows.push(row);
     this.#jobCount += row.count;
   }

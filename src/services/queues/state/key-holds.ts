@@ -5,6 +5,7 @@
  * next job waiting as the lease did. `EntryTable` releases the hold when the worker sends any outcome of that delivery, or at `untilMs`.
  * That is when the lease would have expired, but at most `KEY_HOLD_MS_MAX` after the cancel.
  */
+import { assert } from "../../../lib/assert.ts";
 import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { DeliveryId, KeyHold, KeyHoldRow } from "./record.ts";
 
@@ -69,6 +70,7 @@ export class KeyHolds {
     // In a queue that is not ordered, the hash is 0. The hold then uses one of its key's concurrency slots, which `KeySlots` counts.
     if (keyHash === 0) return;
     const count = (this.#counts.get(keyHash) ?? 0) + change;
+    assert(count >= 0, "only a busy key is released");
     if (count === 0) this.#counts.delete(keyHash);
     else this.#counts.set(keyHash, count);
   }

@@ -4,6 +4,7 @@
  */
 
 import { hashKey } from "../../../domain/key-hash.ts";
+import { assert } from "../../../lib/assert.ts";
 import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 
 /**
@@ -14,11 +15,29 @@ export function keyHashOf(key: Uint8Array | null): number {
 }
 
 export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; readonly rank: number; readonly state: string }> {
-  max = Number.POSITIVE_INFINITY;
-  /** Whether new entries need a `slotKey`. A queue without the limit does not hash or store its keys. */
-  isTracking = false;
+  #max = Number.POSITIVE_INFINITY;
+  #isTracking = false;
   readonly #used = new Map<number, number>();
   readonly #waiting = new Map<number, IndexedHeap<Entry>>();
+
+  get max(): number {
+    return this.#max;
+  }
+
+  /** Whether new entries need a `slotKey`. A queue without the limit does not hash or store its keys. */
+  get isTracking(): boolean {
+    return this.#isTracking;
+  }
+
+  /** Call it before a limit is set, while the keys of the existing entries are being read. */
+  startTracking(): void {
+    this.#isTracking = true;
+  }
+
+  setLimit(max: number | null): void {
+    this.#isTracking = max !== null;
+    this.#max = max ?? Number.POSITIVE_INFINITY;
+  }
 
   /** Gives up the entry's slot, or its place among those that wait for one. Call it before the entry's state changes. */
   leave(entry: Entry): void {
@@ -45,7 +64,7 @@ export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; reado
   }
 
   #isFull(key: number): boolean {
-    return (this.#used.get(key) ?? 0) >= this.max;
+    return (this.#used.get(key) ?? 0) >= this.#max;
   }
 
   #count(key: number, state: string, change: number): void {
@@ -55,6 +74,7 @@ export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; reado
   /** Takes or frees a slot, regardless of the limit. The hold of a cancelled job has a slot too, although it has no entry. */
   changeUsed(key: number, change: number): void {
     const used = (this.#used.get(key) ?? 0) + change;
+    assert(used >= 0, "only a slot that is in use is freed");
     if (used === 0) this.#used.delete(key);
     else this.#used.set(key, used);
   }

@@ -5,6 +5,7 @@
  * A record of this queue is a letter unless the stream is trimmed past it, it lies below the cursor's `end`, or it has the mark `skip`.
  * What a dead-letter queue has done with a letter is known only there, until a redrive or a purge enters it here.
  */
+import { assert } from "../../../lib/assert.ts";
 import { isRedriving, type LetterCursor } from "./cursors.ts";
 import type { QueueState } from "./state.ts";
 
@@ -145,6 +146,7 @@ export class LetterLedger {
   }
 
   purgeBelow(streamId: number, tail: number): void {
+    assert(this.canPurgeBelow(streamId, tail), "a purge of dead letters drops no redriven job");
     if (tail > this.firstOffset(streamId)) this.state.moveLetterCursor(streamId, tail, tail);
   }
 

@@ -51,8 +51,7 @@ function windowStartOf({ timestampMs, createdAtMs }: JobTimes): number {
 }
 
 export class MessageIds {
-  /** How many ids were forgotten for lack of room while their window was still open, since the queue was loaded. */
-  forgottenEarly = 0;
+  #forgottenEarly = 0;
   /** When the job was sent whose id was last forgotten for lack of room. */
   #evictedSentAtMs = Number.NEGATIVE_INFINITY;
   #latestSentAtMs = 0;
@@ -69,6 +68,11 @@ export class MessageIds {
   readonly #endedJobs: PartialOrigin[] = [];
 
   constructor(readonly idsMax: number = AMPLE_BUDGETS.queueIds) {}
+
+  /** How many ids were forgotten for lack of room while their window was still open, since the queue was loaded. */
+  get forgottenEarly(): number {
+    return this.#forgottenEarly;
+  }
 
   get size(): number {
     return this.#rows.size;
@@ -107,7 +111,7 @@ export class MessageIds {
     if (holder !== null && isWithinWindow(times, holder, windowMs)) return false;
     const row = { digest, timestampMs: times.timestampMs, segmentId, offset, createdAtMs: times.createdAtMs };
     const evicted = this.put(row);
-    if (evicted !== null && times.timestampMs - evicted.timestampMs < windowMs) this.forgottenEarly += 1;
+    if (evicted !== null && times.timestampMs - evicted.timestampMs < windowMs) this.#forgottenEarly += 1;
     this.#added.push(row);
     return true;
   }

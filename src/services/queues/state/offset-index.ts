@@ -2,6 +2,7 @@
  * Counts entries or blocks in each *run* of 512 consecutive offsets. A list of jobs in one state goes through the offsets in order, and
  * uses this to skip the runs that have no such job. Pure.
  */
+import { assert } from "../../../lib/assert.ts";
 
 export const RUN_OFFSETS = 512;
 
@@ -12,6 +13,7 @@ export class OffsetIndex {
     const runs = this.#byStream.get(streamId) ?? new Map<number, number>();
     const start = offset - (offset % RUN_OFFSETS);
     const count = (runs.get(start) ?? 0) + change;
+    assert(count >= 0, "only an indexed offset is removed");
     if (runs.size === 0) this.#byStream.set(streamId, runs);
     if (count > 0) runs.set(start, count);
     else if (runs.delete(start) && runs.size === 0) this.#byStream.delete(streamId);

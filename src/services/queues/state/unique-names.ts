@@ -17,8 +17,7 @@ const DOUBT_MS = 1000;
 const EVICTED_NAMES = 1000;
 
 export class UniqueNames {
-  /** How many names were forgotten for lack of room while they could still have dropped a duplicate, since the queue was loaded. */
-  forgottenEarly = 0;
+  #forgottenEarly = 0;
   /** The holders that have had no delivery, by the digest of their name, oldest first. Some may have been cancelled or lost since. */
   readonly #undelivered = new Map<string, UniqueHolder>();
   /** The other holders, in the order of their first deliveries. */
@@ -30,6 +29,11 @@ export class UniqueNames {
     private readonly isWaiting: (holder: UniqueHolder) => boolean,
     private readonly namesMax: number = AMPLE_BUDGETS.queueIds,
   ) {}
+
+  /** How many names were forgotten for lack of room while they could still have dropped a duplicate, since the queue was loaded. */
+  get forgottenEarly(): number {
+    return this.#forgottenEarly;
+  }
 
   get changedCount(): number {
     return this.#changed.size;
@@ -106,7 +110,7 @@ export class UniqueNames {
     if (this.#undelivered.size + this.#delivered.size <= this.namesMax) return;
     const larger = this.#delivered.size > this.#undelivered.size ? this.#delivered : this.#undelivered;
     for (const oldest of larger.keys().take(EVICTED_NAMES)) {
-      if (sentAtMs !== null && this.holderAt(oldest, sentAtMs) !== null) this.forgottenEarly += 1;
+      if (sentAtMs !== null && this.holderAt(oldest, sentAtMs) !== null) this.#forgottenEarly += 1;
       larger.delete(oldest);
     }
   }

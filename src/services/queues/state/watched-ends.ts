@@ -5,7 +5,7 @@ const OFFSETS_MAX = 100_000;
 
 export class WatchedEnds {
   /** False while no parent waits. Ends then cost nothing here. */
-  isTracking = false;
+  #isTracking = false;
   #offsets: number[] = [];
   #hasUnknown = false;
 
@@ -13,9 +13,13 @@ export class WatchedEnds {
     return this.#offsets.length === 0 && !this.#hasUnknown;
   }
 
+  setTracking(isTracking: boolean): void {
+    this.#isTracking = isTracking;
+  }
+
   /** Takes the offset in the job's reference, or null if it is not known which jobs have ended. */
   add(offset: number | null): void {
-    if (!this.isTracking) return;
+    if (!this.#isTracking) return;
     if (offset === null || this.#offsets.length >= OFFSETS_MAX) this.#hasUnknown = true;
     else this.#offsets.push(offset);
   }

@@ -1,4 +1,5 @@
 /** The calls of one job, as its records show them. A child costs one byte here, and its reference stays in the call's record. Pure. */
+import { assert } from "../../../lib/assert.ts";
 import { CALL_RESULTS_BYTES_MAX } from "../../../wire/jobs.ts";
 import type { ChildCounts, NewStep } from "../queue-service.ts";
 import { callOfPartial, callOfRound, parseCall, parseEndedStep } from "./call-format.ts";
@@ -39,6 +40,7 @@ export class CallProgress {
   }
 
   end(index: number, type: keyof typeof END_CODES): void {
+    assert(this.isOpen(index), "a child ends once");
     this.#codes[index] = END_CODES[type];
     this.counts[type] += 1;
   }

@@ -4,6 +4,7 @@
  * `thinning-requests.ts` takes care of the finished jobs that a trim cannot reach.
  */
 
+import { assert } from "../../../lib/assert.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { streamsOf } from "../../cluster/units.ts";
@@ -85,6 +86,10 @@ export class Trimmer {
       const { offsets, thinning, holds, purgedReaders, unreachableIds } = points;
       this.#unreachableIds = unreachableIds;
       const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
+      const floors = new Map(ownNeeds.map(([streamId, floor]) => [streamId, floor]));
+      for (const [streamId, offset] of due) {
+        assert(offset <= (floors.get(streamId) ?? 0), "a trim removes only durably settled jobs");
+      }
       await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
       if (name === source) this.#thinning.update(thinning);
       const justPassedOver = holds.filter(({ isPassedOver, sinceMs }) => isPassedOver && sinceMs === nowMs);

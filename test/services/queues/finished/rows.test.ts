@@ -32,6 +32,7 @@ function load(texts: Iterable<string> = [], finishedJobs: string | null = "/fini
 function succeed(state: QueueState, offset: number, error: string): void {
   const entry = Object.assign(new Entry(STREAM, offset, 900, 0), { sentAtMs: 900 });
   state.entries.add(entry, "waiting", 1000);
+  state.entries.reserve({ max: 1 });
   state.entries.lease(entry, 5, 1000, 30_000);
   state.details.set(entry, { error, attemptsMax: null, failedStep: "bill" });
   endEntry(state, entry, "succeeded", 2000);

@@ -3,6 +3,7 @@ import { SeededRandom } from "../../../support/seeded-random.ts";
 import { randomClusterSequence } from "./cluster/random-steps.ts";
 import { ClusterSession } from "./cluster/session.ts";
 import { Difference } from "./difference.ts";
+import { InvariantChecker } from "./invariants.ts";
 import { RandomSteps } from "./random-steps.ts";
 import { Session } from "./session.ts";
 import { randomSetUp } from "./set-ups.ts";
@@ -35,6 +36,7 @@ export function runSeed(seed, wanted = undefined) {
 }
 
 async function run(setUp, sourceOf) {
+  using invariants = new InvariantChecker();
   const session = setUp.cluster ? new ClusterSession(setUp) : new Session(setUp);
   const nextStep = sourceOf(session);
   const steps = [];
@@ -43,8 +45,10 @@ async function run(setUp, sourceOf) {
     for (let step = nextStep(); step !== undefined; step = nextStep()) {
       steps.push(step);
       await session.run(step);
+      invariants.throwIfBroken();
     }
     await session.finish();
+    invariants.throwIfBroken();
     return null;
   } catch (error) {
     const isDifference = error instanceof Difference;

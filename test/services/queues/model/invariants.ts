@@ -1,0 +1,131 @@
+/** The invariants of a queue's state that a node does not assert, because they take a pass over all of it. */
+import { offsetsOf } from "../../../../src/services/queues/state/delayed-blocks.ts";
+import { SHOWN_STATES } from "../../../../src/services/queues/state/entry.ts";
+import { endOfRow } from "../../../../src/services/queues/state/finished-rows.ts";
+import { isOut } from "../../../../src/services/queues/state/key-chains.ts";
+import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { patchMethod } from "../../../simulation/variants/patch-method.ts";
+import { fail } from "./difference.ts";
+
+/** Checks the state of every queue whenever it is about to be written, until it is disposed of. */
+export class InvariantChecker {
+  /** It is kept instead of thrown, because the node would turn it into an error of some request. */
+  #failure = null;
+  readonly #uninstall: () => void;
+
+  constructor() {
+    const check = (state: QueueState): void => this.#check(state);
+    this.#uninstall = patchMethod(
+      QueueState.prototype,
+      "takeChange",
+      (takeChange) =>
+        function (this: QueueState, nowMs) {
+          check(this);
+          return takeChange.call(this, nowMs);
+        },
+    );
+  }
+
+  #check(state: QueueState): void {
+    try {
+      checkCursors(state);
+      checkCounts(state);
+      checkEntries(state);
+      checkKeyOrder(state);
+      checkDelayedBlocks(state);
+      checkFinishedJobs(state);
+    } catch (error) {
+      this.#failure ??= error;
+    }
+  }
+
+  throwIfBroken(): void {
+    if (this.#failure !== null) throw this.#failure;
+  }
+
+  [Symbol.dispose](): void {
+    this.#uninstall();
+  }
+}
+
+function check(condition: boolean, law: string, subject: unknown): void {
+  if (!condition) fail(law, Bun.inspect(subject, { depth: 1 }));
+}
+
+function checkCursors({ cursors, marks }: QueueState): void {
+  for (const cursor of cursors.values()) {
+    check(Number.isSafeInteger(cursor.position) && cursor.position >= 0, "a cursor is at an offset", cursor);
+    check(cursor.kind === "source" || cursor.position <= cursor.end, "a redrive does not pass its end", cursor);
+  }
+  for (const row of marks.all()) check(row.offset >= cursors.get(row.streamId)?.position, "a mark is never below its cursor", row);
+}
+
+function checkCounts({ entries, totals }: QueueState): void {
+  const all = [...entries.all()];
+  check(all.length === entries.size, "the size is the number of entries", entries.size);
+  for (const [state, count] of Object.entries(entries.counts)) {
+    check(all.filter((entry) => entry.state === state).length === count, "the counts agree with the entries", { state, count });
+  }
+  check(entries.dead.size === entries.counts.dead, "only dead entries wait for their letters", entries.counts);
+  check(totals.dead >= 0 && totals.lost >= 0, "no total is negative", totals);
+}
+
+function checkEntries({ entries, cursors, marks, totals }: QueueState): void {
+  for (const entry of entries.all()) {
+    const { state, streamId, offset } = entry;
+    check(state !== "settled", "a settled job has no entry", entry);
+    const isPassed = offset < cursors.get(streamId)?.position || marks.of(streamId)?.get(offset) === "skip";
+    check(isPassed || state === "dead", "the cursor will not make a second job of an entry", entry);
+    check(entries.indexes[SHOWN_STATES[state]].firstFrom(streamId, offset) === offset, "a list finds each entry", entry);
+    check(entries.dead.has(entry) === (state === "dead"), "each dead entry waits for its letter", entry);
+    check(entry.batchNumber === 0 || entry.batchNumber === totals.lastBatch, "only the last batch of letters is unfinished", entry);
+    check(state !== "leased" || entry.leaseId > 0, "a lease has an id", entry);
+    check(!entry.isSnoozed || state === "delayed", "a snoozed entry is delayed", entry);
+    check(entry.keyHash === 0 || entry.slotKey === 0, "a key is ordered or limited, and not both", entry);
+
+    const hasTimer = state === "delayed" || (state === "leased" && entry.pauseCount === 0);
+    const waitsForSlot = state === "blocked" && entry.slotKey !== 0;
+    const isInHeap = entry.heapIndex >= 0;
+    check(isInHeap === (hasTimer || waitsForSlot || state === "ready"), "an entry is in a heap exactly while it waits", entry);
+    check(!hasTimer || entries.nextDueAtMs <= entry.dueAtMs, "the timer covers each delay and lease", entry);
+    check(!waitsForSlot || entries.slots.nextOf(entry.slotKey) === undefined, "no entry waits for a slot that is free", entry);
+  }
+}
+
+function checkKeyOrder({ entries }: QueueState): void {
+  const ordered = [...entries.all()].filter(({ keyHash, state }) => keyHash !== 0 && state !== "dead");
+  ordered.sort((left, right) => left.rank - right.rank);
+  for (const [keyHash, ofKey] of Map.groupBy(ordered, (entry) => entry.keyHash)) {
+    const isKeyBusy = ofKey.some(isOut) || entries.holds.has(keyHash);
+    for (const [index, entry] of ofKey.entries()) {
+      const isLinked = entry.previous === (ofKey[index - 1] ?? null) && entry.next === (ofKey[index + 1] ?? null);
+      check(isLinked, "the entries of a key are linked in order", entry);
+      const mayStart = index === 0 && !isKeyBusy;
+      check(entry.state !== "ready" || mayStart, "only the oldest entry of a free key is ready", entry);
+      check(entry.state !== "blocked" || !mayStart, "the oldest entry of a free key is not blocked", entry);
+    }
+  }
+}
+
+function checkDelayedBlocks({ blocks, entries, cursors }: QueueState): void {
+  for (const block of blocks.all()) {
+    const { streamId, base, mask } = block;
+    check(mask !== 0, "an empty block is removed", block);
+    check(blocks.index.firstFrom(streamId, base) === base, "a list finds each block", block);
+    for (const offset of offsetsOf(block)) {
+      check(offset < cursors.get(streamId)?.position, "a delayed job is below its cursor", block);
+      check(entries.find(streamId, offset) === undefined, "a job has an entry or a bit, and not both", block);
+    }
+  }
+}
+
+function checkFinishedJobs({ finished, recordsFinishedJobs }: QueueState): void {
+  const { rows, progress, nextNumber } = finished;
+  check(recordsFinishedJobs || rows.length === 0, "finished jobs wait only if they have a stream", rows);
+  check(progress.from <= progress.to && progress.to <= nextNumber, "a batch has only jobs that have ended", progress);
+  for (const [index, row] of rows.entries()) {
+    check(endOfRow(row) > progress.from, "a row that has been appended is removed", row);
+    check(endOfRow(row) <= (rows[index + 1]?.number ?? nextNumber), "each finished job has its own sequence number", row);
+    check(row.storedCount <= row.count, "a row keeps only its own records", row);
+  }
+}
