@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { toMessageRecord } from "../../../src/client/queue/sending/send-options.ts";
 import { createdAtOf, toDeadLetter } from "../../../src/services/queues/message-format.ts";
-import { digestOf, LATE_MS, MessageIds } from "../../../src/services/queues/state/message-ids.ts";
+import { digestOf, LATE_MS, MessageIds } from "../../../src/services/queues/state/deduplication/message-ids.ts";
 
 const ID = Uint8Array.of(1);
 const POSITION = { segmentId: 0, offset: 0 };

@@ -7,7 +7,7 @@ import { Coordinator } from "../../../src/services/queues/coordinator/coordinato
 import { textHeader } from "../../../src/services/queues/message-format.ts";
 import { RunMark } from "../../../src/services/queues/messages/run-mark.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
-import { MessageIds } from "../../../src/services/queues/state/message-ids.ts";
+import { MessageIds } from "../../../src/services/queues/state/deduplication/message-ids.ts";
 import { MESSAGE_HEADERS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { record } from "../../support/test-node.ts";

@@ -1,9 +1,9 @@
 /** Single jobs and their output, through the client and on a clock that only the test advances. */
 import { describe, expect, test } from "bun:test";
 import { PermanentError, PicoClient, type PicoQueue } from "../../../src/client/index.ts";
-import { Details } from "../../../src/services/queues/state/details.ts";
-import { Entry } from "../../../src/services/queues/state/entry.ts";
-import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
+import { Details } from "../../../src/services/queues/state/entries/details.ts";
+import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
+import { QUEUE_RECORD } from "../../../src/services/queues/state/format/record-format.ts";
 import type { ListedState } from "../../../src/wire/jobs.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../auth/secure-cluster.ts";

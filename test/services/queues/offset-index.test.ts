@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { OffsetIndex } from "../../../src/services/queues/state/offset-index.ts";
+import { OffsetIndex } from "../../../src/services/queues/state/entries/offset-index.ts";
 
 test("the next run with items is found across short and long gaps", () => {
   const index = new OffsetIndex();

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { DUPLICATE_LINKS_MAX, DuplicateLinks } from "../../../src/services/queues/state/duplicate-links.ts";
-import { ORIGINALS_MAX } from "../../../src/services/queues/state/originals.ts";
-import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
+import { DUPLICATE_LINKS_MAX, DuplicateLinks } from "../../../src/services/queues/state/deduplication/duplicate-links.ts";
+import { ORIGINALS_MAX } from "../../../src/services/queues/state/deduplication/originals.ts";
+import { QUEUE_RECORD } from "../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 

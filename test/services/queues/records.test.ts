@@ -4,10 +4,10 @@ import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { endEntry, endUnread } from "../../../src/services/queues/endings/endings.ts";
 import { applySettlement } from "../../../src/services/queues/endings/settlement.ts";
-import { Entry } from "../../../src/services/queues/state/entry.ts";
-import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
-import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../src/services/queues/state/record-format.ts";
-import { REDRIVEN_CHILDREN_MAX } from "../../../src/services/queues/state/redriven-children.ts";
+import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/ended/history.ts";
+import { REDRIVEN_CHILDREN_MAX } from "../../../src/services/queues/state/ended/redriven-children.ts";
+import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 

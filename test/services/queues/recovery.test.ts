@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD } from "../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, entryOf, NodeGroup } from "../ownership/node-group.ts";

@@ -2,7 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { findBusiestKey } from "../../../src/services/queues/coordinator/diagnosis.ts";
 import { Records } from "../../../src/services/queues/messages/records.ts";
-import { Entry } from "../../../src/services/queues/state/entry.ts";
+import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { MESSAGE_HEADERS } from "../../../src/wire/queue-settings.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";

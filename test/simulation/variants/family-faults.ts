@@ -2,7 +2,7 @@
 import { ChildCanceller } from "../../../src/services/queues/children/child-canceller.ts";
 import { ParentScan } from "../../../src/services/queues/children/parent-scan.ts";
 import { FinishedAppender } from "../../../src/services/queues/finished/appender.ts";
-import { FinishedRows } from "../../../src/services/queues/state/finished-rows.ts";
+import { FinishedRows } from "../../../src/services/queues/state/ended/finished-rows.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** Each attempt to append a batch of endings counts as a new one. */

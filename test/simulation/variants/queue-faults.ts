@@ -1,7 +1,7 @@
 /** Variants of the coordinator of a queue. */
 import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
-import { EntryTable } from "../../../src/services/queues/state/entries.ts";
+import { EntryTable } from "../../../src/services/queues/state/entries/entries.ts";
 import { ClusterReaders } from "../../../src/services/readers/cluster-readers.ts";
 import { patchMethod } from "./patch-method.ts";
 

@@ -8,7 +8,7 @@ import { wantsOutput } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { plainEvent, removedEvent } from "../output-streams.ts";
-import type { Position } from "../state/entry.ts";
+import type { Position } from "../state/entries/entry.ts";
 import { toStorableEnd } from "./end-limits.ts";
 
 const READ_BYTES_MAX = 4 * MIB;

@@ -19,7 +19,7 @@ import type { Jobs } from "../jobs/jobs.ts";
 import { adviceForMoreRoom } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { NewStep } from "../queue-service.ts";
-import type { Entry } from "../state/entry.ts";
+import type { Entry } from "../state/entries/entry.ts";
 import { formatCall, parseCall, toEndedStep } from "../steps/call-format.ts";
 import type { Outline } from "../steps/outlines.ts";
 import { parseStepStreamName } from "../steps/step-format.ts";

@@ -7,8 +7,8 @@
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { QueueContext } from "../messages/context.ts";
-import { keyHashOf } from "../state/key-slots.ts";
-import type { RateBucket } from "../state/record.ts";
+import { keyHashOf } from "../state/entries/key-slots.ts";
+import type { RateBucket } from "../state/format/record.ts";
 
 const BUCKETS_PER_PERIOD = 25;
 /**

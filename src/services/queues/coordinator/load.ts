@@ -12,8 +12,8 @@ import { breakSince, isRestoreOrAcceptedLoss, mayHaveLostRecords } from "../../c
 import type { StateLog } from "../../coordination/state-log.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";
 import { queueOfStream } from "../queue-service.ts";
+import type { QueueRecord } from "../state/format/record.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
-import type { QueueRecord } from "../state/record.ts";
 import { QueueState } from "../state/state.ts";
 import { stepStreamName, stepStreamPrefix } from "../steps/step-format.ts";
 import { wakeAll } from "../steps/waits.ts";

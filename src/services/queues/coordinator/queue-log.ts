@@ -1,7 +1,7 @@
 /** Opens a queue's hidden stream in the format of its records. */
 import { StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
-import type { QueueRecord } from "../state/record.ts";
-import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/format/record.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../state/format/record-format.ts";
 
 /** Passes each stored record to `apply`, in order. */
 export function openQueueLog(deps: StateLogDeps, streamName: string, apply: (record: QueueRecord) => void): Promise<StateLog<QueueRecord>> {

@@ -2,8 +2,8 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
-import type { EntryTable } from "../state/entries.ts";
-import type { Entry } from "../state/entry.ts";
+import type { EntryTable } from "../state/entries/entries.ts";
+import type { Entry } from "../state/entries/entry.ts";
 
 /** A worker that stops sends an interrupt to end its waiting receive. That may arrive before the receive, so this many are remembered. */
 const INTERRUPTS_MAX = 1000;

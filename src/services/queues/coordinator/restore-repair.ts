@@ -13,9 +13,9 @@ import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
 import { repairFinishedJobs } from "../finished/repair.ts";
 import { findLostLetters, restoreFailedSteps } from "../letters/lost-letters.ts";
 import { messageIdOf } from "../message-format.ts";
+import { digestOf } from "../state/deduplication/message-ids.ts";
+import type { QueueRecord } from "../state/format/record.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
-import { digestOf } from "../state/message-ids.ts";
-import type { QueueRecord } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
 import { openQueueLog } from "./queue-log.ts";
 
@@ -32,7 +32,7 @@ export async function repairAfterRestore(
   ledger: LetterLedger,
   nowMs: number,
 ): Promise<void> {
-  // For each stream, the offset after the last record that the queue's cursor or its marks (`state/marks.ts`) refer to.
+  // For each stream, the offset after the last record that the queue's cursor or its marks (`state/entries/marks.ts`) refer to.
   const positions = new Map(
     Array.from(state.cursors, ([streamId, cursor]) => [streamId, cursor.kind === "letters" ? cursor.end : cursor.position]),
   );

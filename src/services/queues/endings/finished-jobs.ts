@@ -1,7 +1,7 @@
 /** Turns endings into rows for the stream of finished jobs. Only `endings.ts` calls this, and only if the queue has that stream. Pure. */
 import type { FinishedOutcome } from "../../../wire/jobs.ts";
-import type { Entry } from "../state/entry.ts";
-import type { FinishedRow, RangeRow } from "../state/record.ts";
+import type { Entry } from "../state/entries/entry.ts";
+import type { FinishedRow, RangeRow } from "../state/format/record.ts";
 import type { QueueState } from "../state/state.ts";
 import { type EndingJob, isComplete } from "./ending-job.ts";
 

@@ -1,7 +1,7 @@
 /** Ends the jobs whose records a trim or a delete has removed. `write` stores the changes so far, if they fill a record. */
 import { formatRef } from "../../../wire/jobs.ts";
-import { endOf } from "../state/cursors.ts";
-import { SLEEPERS_PER_RECORD_MAX } from "../state/entries.ts";
+import { SLEEPERS_PER_RECORD_MAX } from "../state/entries/entries.ts";
+import { endOf } from "../state/format/cursors.ts";
 import type { QueueState } from "../state/state.ts";
 import { inParts, takenJobs } from "./ending-job.ts";
 import { endUnread, endWithoutRecords } from "./endings.ts";

@@ -5,8 +5,8 @@ import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/qu
 import { quoteInput } from "../../../wire/quote-input.ts";
 import type { Settlement } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
-import { LEASE_EXPIRED } from "../state/entries.ts";
-import type { Entry } from "../state/entry.ts";
+import { LEASE_EXPIRED } from "../state/entries/entries.ts";
+import type { Entry } from "../state/entries/entry.ts";
 import type { QueueState } from "../state/state.ts";
 import { jobOfEntry } from "./ending-job.ts";
 import { endEntry, endJobs, endWithoutRecords } from "./endings.ts";

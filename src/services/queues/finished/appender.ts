@@ -1,7 +1,7 @@
 /**
  * Appends a record for each ending to the queue's stream of finished jobs, exactly once.
  *
- * A batch's epoch is the number after that of its last ending (`state/finished-rows.ts`). So a stream that knows an epoch has all of its
+ * A batch's epoch is the number after that of its last ending (`state/ended/finished-rows.ts`). So a stream that knows an epoch has all of its
  * endings below that number, which `repair.ts` relies on.
  */
 import type { NewRecord } from "../../../engine/records/record.ts";

@@ -9,9 +9,9 @@ import { messageOfEntry, type QueueContext } from "../messages/context.ts";
 import type { Found } from "../messages/records.ts";
 import { readLastEvent } from "../messages/stored-result.ts";
 import { outputName } from "../output-streams.ts";
-import type { Position } from "../state/entry.ts";
-import { endOfRow, isHole } from "../state/finished-rows.ts";
-import type { FinishedRow } from "../state/record.ts";
+import { endOfRow, isHole } from "../state/ended/finished-rows.ts";
+import type { Position } from "../state/entries/entry.ts";
+import type { FinishedRow } from "../state/format/record.ts";
 import { FinishedFormat, type Result } from "./finished-format.ts";
 
 const BATCH_RECORDS = 4000;

@@ -10,7 +10,7 @@ import { DEPTH_MAX, depthOf, isPortableJson } from "../../../lib/encoding/json-t
 import { formatRef, type JobOrigin, PARENT_HEADER, refPrefixOf, SQS_ID_HEADER } from "../../../wire/jobs.ts";
 import { FINISHED_RECORD_BYTES_MAX } from "../../../wire/queue-settings.ts";
 import { firstOriginOf, headerText, sentIdOf, wantsOutput } from "../message-format.ts";
-import type { FinishedRow } from "../state/record.ts";
+import type { FinishedRow } from "../state/format/record.ts";
 
 const BODY_OMITTED = ',"bodyOmitted":true';
 const RESULT_OMITTED = ',"resultOmitted":true';

@@ -15,7 +15,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import { breakSince, mayHaveLostRecords } from "../../coordination/history-break.ts";
 import { isFutileToAwait, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { type LoadedState, RECENT_MS } from "../letters/lost-letters.ts";
-import type { FinishedRow, QueueRecord } from "../state/record.ts";
+import type { FinishedRow, QueueRecord } from "../state/format/record.ts";
 import { activeStreamsOf, EPOCH_MAX, finishedProducerId } from "./target.ts";
 
 /** Call it before any job ends. The caller must store the change. */

@@ -11,9 +11,9 @@ import { type Located, messageOfEntry, parsePageCursor, type QueueContext } from
 import { delaysOf } from "../messages/delays.ts";
 import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
-import { LEASE_EXPIRED } from "../state/entries.ts";
-import { type Entry, SHOWN_STATES } from "../state/entry.ts";
-import { RUN_OFFSETS } from "../state/offset-index.ts";
+import { LEASE_EXPIRED } from "../state/entries/entries.ts";
+import { type Entry, SHOWN_STATES } from "../state/entries/entry.ts";
+import { RUN_OFFSETS } from "../state/entries/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
 
 const PAGE_BYTES = 4 * MIB;

@@ -12,7 +12,7 @@ import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
 import { type OtherQueues, parsePageCursor, type QueueContext } from "../messages/context.ts";
 import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
-import type { Position } from "../state/entry.ts";
+import type { Position } from "../state/entries/entry.ts";
 import { type DeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { LetterIndex } from "./letter-index.ts";
 

@@ -20,10 +20,10 @@ import type { StateLog } from "../../coordination/state-log.ts";
 import { isKnownLetterStream } from "../directory.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
-import type { Entry } from "../state/entry.ts";
-import { fromEntryRow } from "../state/entry-rows.ts";
+import type { Entry } from "../state/entries/entry.ts";
+import { fromEntryRow } from "../state/entries/entry-rows.ts";
+import type { QueueRecord } from "../state/format/record.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
-import type { QueueRecord } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
 import { deadLetterProducerId } from "./appender.ts";
 

@@ -8,7 +8,7 @@ import { MIB } from "../../../lib/units.ts";
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { firstOriginOf, messageIdOf, uniqueNameOf } from "../message-format.ts";
-import { digestOf } from "../state/message-ids.ts";
+import { digestOf } from "../state/deduplication/message-ids.ts";
 import type { QueueContext } from "./context.ts";
 
 const PAGE_RECORDS = 1000;

@@ -6,8 +6,8 @@
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { dueTimeOf } from "../message-format.ts";
-import type { Entry } from "../state/entry.ts";
-import type { EarlierDelay } from "../state/record.ts";
+import type { Entry } from "../state/entries/entry.ts";
+import type { EarlierDelay } from "../state/format/record.ts";
 import type { QueueState } from "../state/state.ts";
 import type { QueueContext } from "./context.ts";
 

@@ -2,7 +2,7 @@
  * Decides what a record becomes when the queue's cursor passes it:
  *
  * - an *entry*, the object that tracks a job in memory, if it is due now or soon;
- * - one bit in a *block* (`state/delayed-blocks.ts`), which takes far less memory, if it is delayed;
+ * - one bit in a *block* (`state/entries/delayed-blocks.ts`), which takes far less memory, if it is delayed;
  * - a dead letter, if a header is invalid or its delay would outlast the source's retention;
  * - nothing, if it is a duplicate.
  */
@@ -20,8 +20,8 @@ import {
   uniqueNameOf,
   wantsOutput,
 } from "../message-format.ts";
-import { Entry } from "../state/entry.ts";
-import { keyHashOf } from "../state/key-slots.ts";
+import { Entry } from "../state/entries/entry.ts";
+import { keyHashOf } from "../state/entries/key-slots.ts";
 import { messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { dropIfDuplicate } from "./duplicates.ts";

@@ -5,7 +5,7 @@ import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import type { Position } from "../state/entry.ts";
+import type { Position } from "../state/entries/entry.ts";
 
 const CACHE_BYTES = 4 * MIB;
 /** What a cached record costs beyond its bytes. */

@@ -17,7 +17,7 @@ import { type ErrorCode, isPicoError, unavailable } from "../../../lib/errors.ts
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { type EventText, fromEventRecord, outputName } from "../output-streams.ts";
-import type { Entry } from "../state/entry.ts";
+import type { Entry } from "../state/entries/entry.ts";
 import type { QueueContext } from "./context.ts";
 
 const CONCURRENT_READS_MAX = 100;

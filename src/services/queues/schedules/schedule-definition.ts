@@ -4,7 +4,7 @@ import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { textHeader, tickIdOf } from "../message-format.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
-import type { StoredSchedule } from "../state/record.ts";
+import type { StoredSchedule } from "../state/format/record.ts";
 
 /** The part of a schedule that a request sets. */
 export type Definition = Omit<StoredSchedule, "nextAtMs" | "lastAtMs" | "cost">;

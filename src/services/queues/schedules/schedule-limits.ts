@@ -15,7 +15,7 @@ import { type Payer, tokenIdOfAccount } from "../../auth/account.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { mustRun } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
-import type { ScheduleCost } from "../state/record.ts";
+import type { ScheduleCost } from "../state/format/record.ts";
 
 const CONCURRENT_CALLS_MAX = 32;
 

@@ -18,7 +18,7 @@ import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
 import { tickAfter, ticksPerSecond } from "../schedule-timing.ts";
-import type { ScheduleCost, StoredSchedule } from "../state/record.ts";
+import type { ScheduleCost, StoredSchedule } from "../state/format/record.ts";
 import { type Definition, isSameDefinition, toDefinition, toSchedule, toTickRecord } from "./schedule-definition.ts";
 import { checkRoom, findRaised, type Rates, type ScheduleLimits, sumRates } from "./schedule-limits.ts";
 

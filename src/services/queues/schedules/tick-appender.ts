@@ -7,7 +7,7 @@ import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { BatchAppender } from "../messages/batch-appender.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { latestTick, tickAfter } from "../schedule-timing.ts";
-import type { TickBatch } from "../state/record.ts";
+import type { TickBatch } from "../state/format/record.ts";
 import { toTickRecord } from "./schedule-definition.ts";
 import type { ScheduleLimits } from "./schedule-limits.ts";
 

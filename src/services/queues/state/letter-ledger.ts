@@ -6,7 +6,7 @@
  * What a dead-letter queue has done with a letter is known only there, until a redrive or a purge enters it here.
  */
 import { assert } from "../../../lib/assert.ts";
-import { isRedriving, type LetterCursor } from "./cursors.ts";
+import { isRedriving, type LetterCursor } from "./format/cursors.ts";
 import type { QueueState } from "./state.ts";
 
 /** The offsets from `from` to `to`. */

@@ -1,6 +1,6 @@
 /** The stored part of a queue's schedules. Pure. */
 import type { LastRun } from "../queue-service.ts";
-import type { ScheduleChange, StoredSchedule, TickBatch } from "./record.ts";
+import type { ScheduleChange, StoredSchedule, TickBatch } from "./format/record.ts";
 
 const SNAPSHOT_ROWS = 50;
 

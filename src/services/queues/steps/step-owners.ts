@@ -15,7 +15,7 @@ import type { LetterReader } from "../letters/letter-reader.ts";
 import { firstOriginOf, originOf } from "../message-format.ts";
 import { noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import type { Entry, Position } from "../state/entry.ts";
+import type { Entry, Position } from "../state/entries/entry.ts";
 import type { StepStreams } from "./step-streams.ts";
 
 export interface StepOwner {

@@ -8,7 +8,7 @@
 import { encodeKept, type KeptOffsets, mergeRuns, type Run } from "../../../engine/cleaning/offset-runs.ts";
 import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
 import type { Needs, QueueContext, Reach } from "../messages/context.ts";
-import { countOf, offsetsOf } from "../state/delayed-blocks.ts";
+import { countOf, offsetsOf } from "../state/entries/delayed-blocks.ts";
 import type { QueueState } from "../state/state.ts";
 
 /** `waitMs` is how long a job must wait to count as a sleeper. */

@@ -3,7 +3,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { ChildCanceller } from "../../../../src/services/queues/children/child-canceller.ts";
-import { EntryTable } from "../../../../src/services/queues/state/entries.ts";
+import { EntryTable } from "../../../../src/services/queues/state/entries/entries.ts";
 import { refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";

@@ -8,7 +8,7 @@ import { toStorableEnd, withinTotal } from "../../../../src/services/queues/chil
 import { askCalledQueue } from "../../../../src/services/queues/children/messages.ts";
 import { Parents } from "../../../../src/services/queues/children/parents.ts";
 import { Watchers } from "../../../../src/services/queues/children/watchers.ts";
-import { QUEUE_RECORD } from "../../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
 import { formatCall, parseCall, parseEndedStep, toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
 import { CallTable } from "../../../../src/services/queues/steps/call-table.ts";
 import { Outline, Outlines } from "../../../../src/services/queues/steps/outlines.ts";

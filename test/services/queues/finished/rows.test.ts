@@ -4,9 +4,9 @@ import { encodeStateRecord } from "../../../../src/services/coordination/state-l
 import { takenJobs } from "../../../../src/services/queues/endings/ending-job.ts";
 import { endEntry, endJobs, endUnread } from "../../../../src/services/queues/endings/endings.ts";
 import { newSettings } from "../../../../src/services/queues/settings.ts";
-import { Entry } from "../../../../src/services/queues/state/entry.ts";
-import type { QueueRecord } from "../../../../src/services/queues/state/record.ts";
-import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../../src/services/queues/state/record-format.ts";
+import { Entry } from "../../../../src/services/queues/state/entries/entry.ts";
+import type { QueueRecord } from "../../../../src/services/queues/state/format/record.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
 

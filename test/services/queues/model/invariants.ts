@@ -1,8 +1,9 @@
 /** The invariants of a queue's state that a node does not assert, because they take a pass over all of it. */
-import { offsetsOf } from "../../../../src/services/queues/state/delayed-blocks.ts";
-import { SHOWN_STATES } from "../../../../src/services/queues/state/entry.ts";
-import { endOfRow } from "../../../../src/services/queues/state/finished-rows.ts";
-import { isOut } from "../../../../src/services/queues/state/key-chains.ts";
+
+import { endOfRow } from "../../../../src/services/queues/state/ended/finished-rows.ts";
+import { offsetsOf } from "../../../../src/services/queues/state/entries/delayed-blocks.ts";
+import { SHOWN_STATES } from "../../../../src/services/queues/state/entries/entry.ts";
+import { isOut } from "../../../../src/services/queues/state/entries/key-chains.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { fail } from "./difference.ts";

@@ -5,7 +5,7 @@ import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams
 import { messageIdOf, textHeader } from "../../../../src/services/queues/message-format.ts";
 import { BacklogIndex } from "../../../../src/services/queues/messages/backlog-index.ts";
 import { Intake } from "../../../../src/services/queues/messages/intake.ts";
-import { digestOf } from "../../../../src/services/queues/state/message-ids.ts";
+import { digestOf } from "../../../../src/services/queues/state/deduplication/message-ids.ts";
 import { MESSAGE_HEADERS } from "../../../../src/wire/queue-settings.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { propose } from "../../ownership/node-group.ts";

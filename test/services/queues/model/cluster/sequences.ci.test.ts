@@ -1,6 +1,6 @@
 /** Failovers and restores of queues with child jobs and finished jobs. `run.ts` has the whole table of restores, and random sequences. */
 import { expect, test } from "bun:test";
-import { FinishedRows } from "../../../../../src/services/queues/state/finished-rows.ts";
+import { FinishedRows } from "../../../../../src/services/queues/state/ended/finished-rows.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { formatFailure, runSteps } from "../search.ts";
 import { BATCH, CALL, EARLIER_JOB, RECEIVE_CHILD, START } from "./restores.ts";

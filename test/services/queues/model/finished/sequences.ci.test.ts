@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { FinishedAppender } from "../../../../../src/services/queues/finished/appender.ts";
 import { RunMark } from "../../../../../src/services/queues/messages/run-mark.ts";
-import { FinishedRows } from "../../../../../src/services/queues/state/finished-rows.ts";
+import { FinishedRows } from "../../../../../src/services/queues/state/ended/finished-rows.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { formatFailure, runSteps } from "../search.ts";
 import { VERY_LONG_MS } from "../set-ups.ts";

@@ -2,9 +2,9 @@
  * If a job with output is dropped as a duplicate, its sender reads the output of the *original*, which is the earlier job with that id or
  * name. This table finds that original. It holds only jobs with output, whereas `DuplicateLinks` has any duplicate. Pure.
  */
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
+import type { OriginalRow } from "../format/record.ts";
 import { digestOf, type MessageIds } from "./message-ids.ts";
-import type { OriginalRow } from "./record.ts";
 
 /** Beyond this many rows, the oldest tenth is forgotten. */
 export const ORIGINALS_MAX = 50_000;

@@ -11,10 +11,10 @@
  *
  * A lookup scans the rows from the latest one. An index would cost every job two changes of a map, and few jobs are ever looked up.
  */
-import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
-import type { EndedJob } from "../queue-service.ts";
+import type { JobOrigin, JobOutcome } from "../../../../wire/jobs.ts";
+import type { EndedJob } from "../../queue-service.ts";
+import type { EndsRow, HistoryRow, QueueRecord, SpanRow } from "../format/record.ts";
 import { EndRing } from "./end-ring.ts";
-import type { EndsRow, HistoryRow, QueueRecord, SpanRow } from "./record.ts";
 import { covers, cutRows, type EndedSpans, type Span } from "./spans.ts";
 
 export const PURGED_RANGES_MAX = 1000;

@@ -2,7 +2,7 @@
  * Counts entries or blocks in each *run* of 512 consecutive offsets. A list of jobs in one state goes through the offsets in order, and
  * uses this to skip the runs that have no such job. Pure.
  */
-import { assert } from "../../../lib/assert.ts";
+import { assert } from "../../../../lib/assert.ts";
 
 export const RUN_OFFSETS = 512;
 

@@ -6,10 +6,10 @@
  * everything. Other records may come between them, and a snapshot that a crash has cut short is harmless too.
  */
 
-import type { FinishedOutcome, JobOrigin, JobOutcome, JobWait } from "../../../wire/jobs.ts";
-import type { QueueSettings } from "../../../wire/queue-settings.ts";
-import type { LastRun } from "../queue-service.ts";
-import type { Timing } from "../schedule-timing.ts";
+import type { FinishedOutcome, JobOrigin, JobOutcome, JobWait } from "../../../../wire/jobs.ts";
+import type { QueueSettings } from "../../../../wire/queue-settings.ts";
+import type { LastRun } from "../../queue-service.ts";
+import type { Timing } from "../../schedule-timing.ts";
 import type { Cursor } from "./cursors.ts";
 
 /** The queue's delay when the stream's messages below `end` were sent. */

@@ -4,9 +4,9 @@
  * The queue may take a record long after it was sent. So it remembers when each holder was first delivered, until it has taken all
  * records up to that time. A holder that has left the queue without a delivery needs no such care: it no longer waits, so its name is free.
  */
-import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
+import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
+import type { UniqueHolder, UniqueRow } from "../format/record.ts";
 import { digestOf } from "./message-ids.ts";
-import type { UniqueHolder, UniqueRow } from "./record.ts";
 
 /**
  * A job's timestamp and the time of the holder's delivery may come from the clocks of two nodes. If they are this close, the job may really

@@ -1,6 +1,6 @@
 /** Ranges of offsets. The history keeps these instead of single jobs, because one purge may end millions. Pure. */
-import type { JobOrigin } from "../../../wire/jobs.ts";
-import type { HistoryRow } from "./record.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
+import type { HistoryRow } from "../format/record.ts";
 
 /** Consecutive offsets of one segment. */
 export interface Span {

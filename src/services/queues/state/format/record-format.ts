@@ -5,7 +5,7 @@
  * columns have come to hold two things, so that earlier releases could still read them. Only this file knows the columns: each kind of
  * row has a `Codec`, which turns it into named fields and back.
  */
-import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type {
   BlockRow,
   CursorRow,

@@ -2,8 +2,8 @@
  * The parents of the children that have stored a result after a redrive. Such a parent has heard only of the death, and asks for the result
  * when it runs again, which may be days later. By then the child's record, which names the parent, has been trimmed. Pure.
  */
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
-import type { RedrivenChildRow } from "./record.ts";
+import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
+import type { RedrivenChildRow } from "../format/record.ts";
 
 /** Beyond this many rows, the oldest tenth is forgotten. */
 export const REDRIVEN_CHILDREN_MAX = 50_000;

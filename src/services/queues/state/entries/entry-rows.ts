@@ -1,6 +1,7 @@
 /** Converts between entries and the rows that describe them in a record. Pure. */
+
+import type { EntriesRow, RangeRow } from "../format/record.ts";
 import { Entry, type Position } from "./entry.ts";
-import type { EntriesRow, RangeRow } from "./record.ts";
 
 export interface LoadedEntry {
   readonly entry: Entry;

@@ -2,9 +2,9 @@
  * The delayed messages that have no entry yet. A block has one bit for each of 32 consecutive offsets, and the earliest of their due
  * times. The records are read again when that time comes, so a message costs a few bytes however long it waits. Pure.
  */
-import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
+import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
+import type { BlockRow } from "../format/record.ts";
 import { OffsetIndex } from "./offset-index.ts";
-import type { BlockRow } from "./record.ts";
 
 const BLOCK_OFFSETS = 32;
 const EMPTY_BLOCK = { mask: 0, firstBit: 0, dueAtMs: Number.POSITIVE_INFINITY, othersDueAtMs: Number.POSITIVE_INFINITY };

@@ -4,10 +4,10 @@
  *
  * A *row* stands for `count` jobs at consecutive offsets that were sent together and ended together.
  */
-import { assert } from "../../../lib/assert.ts";
-import type { JobOrigin } from "../../../wire/jobs.ts";
-import type { EndedJob } from "../queue-service.ts";
-import type { EndsRow } from "./record.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
+import type { EndedJob } from "../../queue-service.ts";
+import type { EndsRow } from "../format/record.ts";
 import { covers, cutRows, type Span } from "./spans.ts";
 
 export interface NumberedEnd {

@@ -2,8 +2,8 @@
  * Leads from a job that was dropped as a duplicate to its original, for as long as that may run. The history cannot do this, because it
  * forgets a duplicate after a number of other ends, while the original may wait for a month. Pure.
  */
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
-import type { OriginalOfDuplicate } from "./record.ts";
+import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
+import type { OriginalOfDuplicate } from "../format/record.ts";
 
 /** Beyond this, a tenth is forgotten: first the links to jobs that have left the source, and then the oldest. */
 export const DUPLICATE_LINKS_MAX = 50_000;

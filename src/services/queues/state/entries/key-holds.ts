@@ -5,9 +5,9 @@
  * next job waiting as the lease did. `EntryTable` releases the hold when the worker sends any outcome of that delivery, or at `untilMs`.
  * That is when the lease would have expired, but at most `KEY_HOLD_MS_MAX` after the cancel.
  */
-import { assert } from "../../../lib/assert.ts";
-import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
-import type { DeliveryId, KeyHold, KeyHoldRow } from "./record.ts";
+import { assert } from "../../../../lib/assert.ts";
+import { type HeapItem, IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
+import type { DeliveryId, KeyHold, KeyHoldRow } from "../format/record.ts";
 
 export class KeyHolds {
   readonly #byDelivery = new Map<string, KeyHold & HeapItem>();

@@ -14,16 +14,16 @@
  * to a message that did. So it is reserved alone.
  */
 
-import { assert } from "../../../lib/assert.ts";
-import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
-import type { ReceiveRequest } from "../queue-service.ts";
+import { assert } from "../../../../lib/assert.ts";
+import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
+import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
+import type { ReceiveRequest } from "../../queue-service.ts";
+import type { DeliveryId, JobTraits } from "../format/record.ts";
 import { type Entry, type EntryState, SHOWN_STATES } from "./entry.ts";
 import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
 import { KeyHolds } from "./key-holds.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
-import type { DeliveryId, JobTraits } from "./record.ts";
 
 /** Once the lease of a running suspect has been extended by this much, the next suspect may start, because the handler may hang. */
 const ISOLATION_MS_MAX = 600_000;

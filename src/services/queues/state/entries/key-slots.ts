@@ -3,9 +3,9 @@
  * waits for one. So every ready entry can be delivered, and a receive never has to search past a busy key. Pure.
  */
 
-import { hashKey } from "../../../domain/key-hash.ts";
-import { assert } from "../../../lib/assert.ts";
-import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
+import { hashKey } from "../../../../domain/key-hash.ts";
+import { assert } from "../../../../lib/assert.ts";
+import { type HeapItem, IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
 
 /**
  * Combines two hashes into 52 bits, which a number holds exactly. Keys that still collide only wait for each other. Returns 0 for no key.

@@ -3,8 +3,9 @@
  * have none, so they are kept here. A million jobs can fail with one text, so entries with equal details share them, in memory and in a
  * record. Pure.
  */
+
+import type { DetailsRow } from "../format/record.ts";
 import type { Entry } from "./entry.ts";
-import type { DetailsRow } from "./record.ts";
 
 /** Once the distinct errors have this many characters, new ones are shortened. At twice as many, neither they nor their steps are kept. */
 const CHARACTERS_MAX = 1_000_000;

@@ -6,9 +6,9 @@
  * that none is used again after a restore.
  */
 
-import type { Run } from "../../../engine/cleaning/offset-runs.ts";
-import { assert } from "../../../lib/assert.ts";
-import type { FinishedProgress, FinishedRow, QueueRecord } from "./record.ts";
+import type { Run } from "../../../../engine/cleaning/offset-runs.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { FinishedProgress, FinishedRow, QueueRecord } from "../format/record.ts";
 
 const NUMBERS_PER_MS = 1000;
 const BEHIND_MS = 60_000;

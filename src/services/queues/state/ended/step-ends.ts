@@ -6,7 +6,7 @@
  * the queue or among the dead letters, and deletes the steps of the rest. Nothing here is stored, because a new coordinator begins with a
  * sweep.
  */
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 
 /** Beyond this many ends, a sweep is cheaper than remembering them. */
 const ENDED_MAX = 100_000;

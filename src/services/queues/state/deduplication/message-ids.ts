@@ -3,10 +3,10 @@
  * queue's `deduplicationMs`. Only the times of the sends are compared, so it does not matter how long either waited in a backlog. Ids are
  * kept as digests of a fixed size. Pure.
  */
-import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
-import { assert } from "../../../lib/assert.ts";
-import type { JobOrigin } from "../../../wire/jobs.ts";
-import type { IdRow, TakenId } from "./record.ts";
+import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
+import type { IdRow, TakenId } from "../format/record.ts";
 
 const DIGEST_BYTES = 12;
 /** The most freed ids in one record. A purge may free a million, and needs several records for them. */

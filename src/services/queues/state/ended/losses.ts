@@ -4,8 +4,8 @@
  * They are kept as ranges of offsets, because retention may remove millions of jobs that the queue has never read. A range does not know
  * its jobs' timestamps, only their bounds. So ask here last, about a job that is neither in the queue nor in its `History`.
  */
-import type { JobOrigin } from "../../../wire/jobs.ts";
-import type { SpanRow } from "./record.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
+import type { SpanRow } from "../format/record.ts";
 import { covers, type EndedSpans } from "./spans.ts";
 
 export class Losses {

@@ -2,8 +2,8 @@
  * A user can cancel or retry a job that the queue has not read yet, or a single dead letter. Such a record has no entry to change, so it
  * gets a *mark*. The queue obeys the mark when its cursor reaches the record, and then drops the mark. Pure.
  */
-import { PicoError } from "../../../lib/errors.ts";
-import type { Mark, MarkRow } from "./record.ts";
+import { PicoError } from "../../../../lib/errors.ts";
+import type { Mark, MarkRow } from "../format/record.ts";
 
 /** The most marks in one stream. */
 export const MARKS_MAX = 100_000;

@@ -1,5 +1,5 @@
 /** An *entry* is what a queue keeps in memory about one message that it has read and not yet settled. `EntryTable` holds them. Pure. */
-import type { JobTraits } from "./record.ts";
+import type { JobTraits } from "../format/record.ts";
 
 /**
  * - `blocked`: due, but waits for an earlier message of its key.
