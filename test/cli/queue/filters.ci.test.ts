@@ -4,7 +4,7 @@ import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { oldestFirst } from "../../../src/cli/queue/filters/finished-order.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
-import { MARKS_MAX } from "../../../src/services/queues/state/entries/marks.ts";
+import { MARKS_MAX } from "../../../src/services/queues/state/entries/offset-overrides.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import type { Permission, ScopeInput } from "../../../src/domain/auth/scope.ts";
-import { HoldReport } from "../../../src/services/queues/trimming/hold-report.ts";
+import { HoldReport } from "../../../src/services/queues/trimming/slowest-reader.ts";
 import type { ReaderName } from "../../../src/services/readers/reader.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, appendPayload, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";

@@ -5,7 +5,7 @@ import { unavailable } from "../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { textHeader } from "../../../src/services/queues/message-format.ts";
-import { RunMark } from "../../../src/services/queues/messages/run-mark.ts";
+import { RunMark } from "../../../src/services/queues/messages/must-run-flag.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
 import { MessageIds } from "../../../src/services/queues/state/deduplication/message-ids.ts";
 import { MESSAGE_HEADERS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";

@@ -1,7 +1,7 @@
 /** Single jobs and their output, through the client and on a clock that only the test advances. */
 import { describe, expect, test } from "bun:test";
 import { PermanentError, PicoClient, type PicoQueue } from "../../../src/client/index.ts";
-import { Details } from "../../../src/services/queues/state/entries/details.ts";
+import { Details } from "../../../src/services/queues/state/entries/attempt-details.ts";
 import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
 import { QUEUE_RECORD } from "../../../src/services/queues/state/format/record-format.ts";
 import type { ListedState } from "../../../src/wire/jobs.ts";

@@ -7,7 +7,7 @@
 import type { PicoQueue } from "../../../client/queue/queue.ts";
 import { hashKey, partitionOf } from "../../../domain/key-hash.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MARKS_MAX } from "../../../services/queues/state/entries/marks.ts";
+import { MARKS_MAX } from "../../../services/queues/state/entries/offset-overrides.ts";
 import type { ListedState } from "../../../wire/jobs.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { printNote } from "../../framework/print-note.ts";

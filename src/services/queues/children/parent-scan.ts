@@ -8,7 +8,7 @@ import { sleep } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
-import type { FollowedCalls } from "./followed-calls.ts";
+import type { FollowedCalls } from "./tracked-calls.ts";
 
 const LISTED_STREAMS = 2000;
 const SLICE_PARENTS = 32;

@@ -21,19 +21,19 @@ import type { QueueContext } from "../messages/context.ts";
 import type { NewStep } from "../queue-service.ts";
 import type { Entry } from "../state/entries/entry.ts";
 import { formatCall, parseCall, toEndedStep } from "../steps/call-format.ts";
-import type { Outline } from "../steps/outlines.ts";
 import { parseStepStreamName } from "../steps/step-format.ts";
 import type { StepOwners } from "../steps/step-owners.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
+import type { Outline } from "../steps/step-summaries.ts";
 import type { CallKeeper } from "../steps/steps.ts";
 import { wake } from "../steps/waits.ts";
 import { cancelCall, cancelStoredCalls } from "./cancel-calls.ts";
+import type { EndOfCall } from "./child-poller.ts";
 import { withinTotal } from "./end-limits.ts";
-import { type FollowedCall, FollowedCalls } from "./followed-calls.ts";
-import type { EndOfCall } from "./link.ts";
 import type { MessageDeps } from "./messages.ts";
 import { ParentScan } from "./parent-scan.ts";
-import { RightOfWay } from "./right-of-way.ts";
+import { type FollowedCall, FollowedCalls } from "./tracked-calls.ts";
+import { RightOfWay } from "./worker-priority.ts";
 
 const CONCURRENT_PARENTS_MAX = 64;
 /** An append of several ends has at most this size, as that of a step does. */

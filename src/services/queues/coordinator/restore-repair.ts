@@ -32,7 +32,7 @@ export async function repairAfterRestore(
   ledger: LetterLedger,
   nowMs: number,
 ): Promise<void> {
-  // For each stream, the offset after the last record that the queue's cursor or its marks (`state/entries/marks.ts`) refer to.
+  // For each stream, the offset after the last record that the queue's cursor or its marks (`state/entries/offset-overrides.ts`) refer to.
   const positions = new Map(
     Array.from(state.cursors, ([streamId, cursor]) => [streamId, cursor.kind === "letters" ? cursor.end : cursor.position]),
   );

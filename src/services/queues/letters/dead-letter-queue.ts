@@ -11,7 +11,7 @@ import { endJobs } from "../endings/endings.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { MARKS_MAX } from "../state/entries/marks.ts";
+import { MARKS_MAX } from "../state/entries/offset-overrides.ts";
 import type { MessageStatus } from "../state/state.ts";
 
 export interface DeadLetterQueue {

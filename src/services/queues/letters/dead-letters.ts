@@ -5,8 +5,8 @@ import type { OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { LetterAppender } from "./appender.ts";
 import { LetterReader } from "./letter-reader.ts";
+import { SenderMark } from "./letter-stream-options.ts";
 import { LetterTaker } from "./letter-taker.ts";
-import { SenderMark } from "./sender-mark.ts";
 
 export interface DeadLetters {
   readonly appender: LetterAppender;

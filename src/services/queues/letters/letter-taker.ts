@@ -27,7 +27,7 @@ import { isRedriving } from "../state/format/cursors.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { isListed, type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
-import type { SenderMark } from "./sender-mark.ts";
+import type { SenderMark } from "./letter-stream-options.ts";
 
 /** The ending that each action gives to the letter's job. A redrive in place ends no job, and does not use this. */
 const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as const;

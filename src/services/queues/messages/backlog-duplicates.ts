@@ -9,7 +9,7 @@
  * - A lookup, a signal or a read of output names a duplicate in the backlog. Its reference leads to the original only once it is dropped.
  *
  * The *holder* is the job that has an id or name, and its *namesakes* are the records with the same one. A namesake is dropped with a
- * *mark* (`state/entries/marks.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done if the request then
+ * *mark* (`state/entries/offset-overrides.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done if the request then
  * fails.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
@@ -21,7 +21,7 @@ import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, parentOf, wantsOutput } from "../message-format.ts";
 import { digestOf, isWithinWindow, type JobTimes, lateAllowanceMsOf } from "../state/deduplication/message-ids.ts";
-import { MARKS_MAX } from "../state/entries/marks.ts";
+import { MARKS_MAX } from "../state/entries/offset-overrides.ts";
 import { BacklogIndex } from "./backlog-index.ts";
 import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";

@@ -2,8 +2,8 @@
 import { KIB, MIB } from "../../../lib/units.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { StepPage } from "../queue-service.ts";
-import { Outline, Outlines } from "./outlines.ts";
 import { fromStepRecord, type StoredStep } from "./step-format.ts";
+import { Outline, Outlines } from "./step-summaries.ts";
 
 /** A page ends once it has this size. */
 const PAGE_BYTES = 4 * MIB;

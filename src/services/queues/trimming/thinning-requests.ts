@@ -6,7 +6,7 @@
  * source again, so an outdated request only keeps too much.
  *
  * A pass reaches only as far as the last upload, which may come after the queue's last use. So until the owner is done, the queue stays in
- * memory, and has an option on its hidden stream by which `hold-watch.ts` loads it after a restart.
+ * memory, and has an option on its hidden stream by which `reader-lag-monitor.ts` loads it after a restart.
  */
 import type { CleaningLimits } from "../../../engine/cleaning/base-writer.ts";
 import { encodeKept, mergeRuns, runsOf } from "../../../engine/cleaning/offset-runs.ts";

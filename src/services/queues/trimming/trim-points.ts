@@ -4,7 +4,7 @@
  * - A queue that reads the stream. Its *floor* is the lowest offset that it has not durably settled.
  * - A queue that sends its dead letters to the stream, and may still redrive them.
  * - A *reader*, which is a group or a subscription. A *hold* records since when the queue has waited for a reader that is behind. A reader
- *   that makes no progress for too long is *passed over*: the queue stops waiting for it (`hold-rules.ts`).
+ *   that makes no progress for too long is *passed over*: the queue stops waiting for it (`reader-lag-rules.ts`).
  *
  * Behind a sleeper, the source is thinned instead. That keeps the unsettled jobs, so it may go on to the lowest cursor of the queues. It
  * waits for readers just as a trim does.
@@ -24,9 +24,9 @@ import type { ReaderProgress } from "../../readers/reader.ts";
 import { canThin, queuesOf } from "../directory.ts";
 import { findLetterFloors } from "../letters/dead-letter-queue.ts";
 import type { Needs, OtherQueues, QueueContext, Reach } from "../messages/context.ts";
-import { type Hold, readerKeyOf } from "./hold-format.ts";
-import { type HoldTime, nextHold } from "./hold-rules.ts";
 import { purgePointsOf } from "./purge-points.ts";
+import { type Hold, readerKeyOf } from "./reader-lag-format.ts";
+import { type HoldTime, nextHold } from "./reader-lag-rules.ts";
 
 const NO_REACH: Reach = { cursor: 0, unsettledCount: 0, hasSleeper: false };
 

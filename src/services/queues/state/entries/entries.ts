@@ -21,7 +21,7 @@ import type { ReceiveRequest } from "../../queue-service.ts";
 import type { DeliveryId, JobTraits } from "../format/record.ts";
 import { type Entry, type EntryState, SHOWN_STATES } from "./entry.ts";
 import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
-import { KeyHolds } from "./key-holds.ts";
+import { KeyHolds } from "./key-locks.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
 
@@ -35,7 +35,7 @@ const ISOLATION_MS_MAX = 600_000;
  */
 const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
 /**
- * The longest time for which a cancelled job keeps its key busy (`key-holds.ts`). Its lease may have hours left, and without this bound a
+ * The longest time for which a cancelled job keeps its key busy (`key-locks.ts`). Its lease may have hours left, and without this bound a
  * cancel could not free a key whose handler hangs.
  */
 const KEY_HOLD_MS_MAX = 60_000;

@@ -1,7 +1,7 @@
 /** What a queue stores about the groups and subscriptions that it waits for. */
 import { expect, test } from "bun:test";
 import { lossNoticeName } from "../../../src/services/coordination/history-break.ts";
-import { changeOfHolds, holdsOf } from "../../../src/services/queues/trimming/hold-format.ts";
+import { changeOfHolds, holdsOf } from "../../../src/services/queues/trimming/reader-lag-format.ts";
 import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";

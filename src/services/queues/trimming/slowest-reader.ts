@@ -7,7 +7,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { SlowestReader } from "../queue-service.ts";
-import { type Hold, readerKeyOf } from "./hold-format.ts";
+import { type Hold, readerKeyOf } from "./reader-lag-format.ts";
 import { countBehindFloor } from "./unsettled.ts";
 
 /** The records of one stream, partition or segment that the queue has finished and not trimmed. */

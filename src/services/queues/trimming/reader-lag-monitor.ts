@@ -1,5 +1,5 @@
 /**
- * Watches the holds (`hold-format.ts`) of the queues that are not in memory. A queue may wait days for a reader, and leaves memory like any
+ * Watches the holds (`reader-lag-format.ts`) of the queues that are not in memory. A queue may wait days for a reader, and leaves memory like any
  * idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims. A queue that was waiting
  * for its source to be thinned when its node stopped is loaded too.
  *
@@ -15,8 +15,8 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { awaitsThinning } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { activeHoldsOf, type Hold, readerKeyOf } from "./hold-format.ts";
-import { isOverdue } from "./hold-rules.ts";
+import { activeHoldsOf, type Hold, readerKeyOf } from "./reader-lag-format.ts";
+import { isOverdue } from "./reader-lag-rules.ts";
 import type { TrimmerDeps } from "./trimmer.ts";
 
 const INTERVAL_MS = 30_000;

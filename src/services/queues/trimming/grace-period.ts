@@ -1,6 +1,6 @@
 import type { Clock } from "../../../lib/clock.ts";
-import type { Hold } from "./hold-format.ts";
-import { isOverdue } from "./hold-rules.ts";
+import type { Hold } from "./reader-lag-format.ts";
+import { isOverdue } from "./reader-lag-rules.ts";
 
 const LAST_HOUR_MS = 3_600_000;
 

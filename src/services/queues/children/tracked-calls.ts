@@ -2,8 +2,8 @@
 import type { QueueContext } from "../messages/context.ts";
 import type { CalledQueue, StoredCall } from "../steps/call-format.ts";
 import type { CallProgress } from "../steps/call-table.ts";
-import type { Outline } from "../steps/outlines.ts";
-import { type EndOfCall, Link } from "./link.ts";
+import type { Outline } from "../steps/step-summaries.ts";
+import { type EndOfCall, Link } from "./child-poller.ts";
 import type { MessageDeps } from "./messages.ts";
 
 /** A call with fewer children reads its parent's steps again for each end, if the cache has lost their outline. */

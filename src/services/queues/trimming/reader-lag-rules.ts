@@ -9,7 +9,7 @@ import type { View } from "../../../metadata/state/view.ts";
 import { breakSince, isRestoreOrAcceptedLoss } from "../../coordination/history-break.ts";
 import type { ReaderProgress } from "../../readers/reader.ts";
 import { queuesOf } from "../directory.ts";
-import { activeHoldsOf, type Hold } from "./hold-format.ts";
+import { activeHoldsOf, type Hold } from "./reader-lag-format.ts";
 
 /** A reader's position in one partition, in which only readers may still need the records from `from` to `to`. */
 export interface Standing {
@@ -23,7 +23,7 @@ export interface Standing {
 export interface HoldTime {
   /** The cluster's time. */
   readonly nowMs: number;
-  /** The holds that began at or before this time have had their 7 days, and their last hour (`last-hour.ts`). */
+  /** The holds that began at or before this time have had their 7 days, and their last hour (`grace-period.ts`). */
   readonly expiredUpToMs: number;
 }
 
