@@ -248,7 +248,7 @@ const EDGES: readonly { readonly call: RegExp; readonly allowed: readonly string
 const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[] = [
   { call: /\bentries\.(remove|kill)\(|\bblocks\.remove\(/, owner: "endings/endings.ts" },
   { call: /\bids\.free\w*\(/, owner: "endings/endings.ts" },
-  { call: /\.addNotice\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
+  { call: /\.addEndEvent\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
 ];
@@ -407,7 +407,7 @@ describe("the checks detect", () => {
   test.each([
     "state.entries.remove(entry);",
     "ids.freeOne(digest, origin);",
-    "state.addNotice(notice);",
+    "state.addEndEvent(event);",
     "state.setTotals({ lost: 1 });",
     "state.setTotals({ lastBatch, dead: 0 });",
   ])("a change of a queue outside its owner: %s", (text) => {

@@ -19,7 +19,7 @@ export function sourceOfQueue({ settings }: StreamEntry): string {
   return settings.contentType.slice(TYPE_PREFIX.length);
 }
 
-/** The stored name is that of one reason for the mark, and older nodes read it too. */
+/** The stored name of the must-run flag. Schedules are only one of the reasons for setting it. */
 export const MUST_RUN_OPTION = "hasSchedules";
 
 /** Whether the queue of this hidden stream has work that no request starts, such as schedules. Nodes load such a queue by themselves. */

@@ -59,7 +59,7 @@ export interface QueueCounts {
   readonly sleepers: number;
   readonly sleepersMax: number;
   readonly stalled: string | null;
-  readonly held: Held | null;
+  readonly held: RetainedJobs | null;
   /** Absent if no group or subscription keeps finished jobs stored. */
   readonly slowestReader?: SlowestReader | undefined;
   /** Null if no worker has asked for jobs since `coordinatedSinceMs`. */
@@ -99,7 +99,7 @@ export type Schedule = ScheduleInput & {
 };
 
 /** The size of the settled messages that cannot be trimmed yet, and the position of the unsettled message that keeps most of them. */
-export interface Held {
+export interface RetainedJobs {
   readonly bytes: number;
   readonly seq: number;
   readonly segment: number | null;
@@ -151,7 +151,7 @@ export interface ReceiveRequest {
   /** An ordered queue may return several consecutive messages of a key. The key is blocked while any of them is leased. @default false */
   readonly keyRuns?: boolean;
   /**
-   * A *suspect* is a message on its last attempt whose lease has expired, so it may have crashed its worker. With this option, no suspect
+   * A message on its last attempt whose lease has expired is suspected of crashing its worker. With this option, no suspect
    * is delivered while another is leased, so that one cannot crash the other. It does not suit SQS, whose workers fail a message by letting
    * its lease expire. @default false
    */
@@ -177,7 +177,7 @@ export interface Message extends SentMessage {
   readonly firstReceivedAtMs: number;
   /** This is attempt 1, but not the first delivery. The job has been released, snoozed or redriven, and may have a result. */
   readonly isRedelivered?: boolean;
-  /** The message is a suspect, so the worker should run no other next to it. */
+  /** The message may have crashed its last worker, so the worker should run no other next to it. */
   readonly isAlone?: boolean;
   /** The later messages of its key wait for it. */
   readonly isOrdered?: boolean;

@@ -1,4 +1,4 @@
-/** Computes the *ticks* of a schedule: the times at which it sends a job. Pure. */
+/** Computes the times at which a schedule sends a job. Pure. */
 import { invalidBody, messageOf } from "../../lib/errors.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 

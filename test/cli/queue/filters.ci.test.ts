@@ -4,7 +4,7 @@ import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { oldestFirst } from "../../../src/cli/queue/filters/finished-order.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
-import { MARKS_MAX } from "../../../src/services/queues/state/entries/offset-overrides.ts";
+import { OVERRIDES_MAX } from "../../../src/services/queues/state/entries/offset-overrides.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
@@ -158,7 +158,7 @@ test("a cancel with --state leaves a job that has left that state just before th
 
 test("a command changes nothing if more jobs match than a queue can change singly", async () => {
   const { refs } = await createWithLetters("flooded");
-  const messages = Array.from({ length: MARKS_MAX + 1 }, (_, at) => ({ ref: refs[0].replace(/-0-0-/, `-0-${at}-`), state: "done" }));
+  const messages = Array.from({ length: OVERRIDES_MAX + 1 }, (_, at) => ({ ref: refs[0].replace(/-0-0-/, `-0-${at}-`), state: "done" }));
   const page = { kind: "answer", status: 200, body: JSON.stringify({ messages, filtered: true, omissions: [] }) } as const;
   const { errors } = await pico("cancel flooded --state dead --key anna", ({ method }) => (method === "GET" ? page : PASS));
   expect(errors).toMatch(/^cancelled=0\n.*more than 100,000 jobs match/);

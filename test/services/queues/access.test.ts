@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import type { Permission, ScopeInput } from "../../../src/domain/auth/scope.ts";
-import { HoldReport } from "../../../src/services/queues/trimming/slowest-reader.ts";
+import { SlowestReaderReport } from "../../../src/services/queues/trimming/slowest-reader.ts";
 import type { ReaderName } from "../../../src/services/readers/reader.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, appendPayload, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";
@@ -48,7 +48,7 @@ test("a description names its slowest reader only to a token that may list that 
   const offsets = { "/own/jobs": { position: 0 } };
   await ok(ROOT, `${node.pico}/_groups/ours/offsets`, { method: "PUT", body: { offsets } });
   await ok(ROOT, `${node.pico}/_groups/theirs/offsets`, { method: "PUT", body: { offsets: { ...offsets, "/secret": { position: 0 } } } });
-  using report = spyOn(HoldReport.prototype, "findSlowestReader");
+  using report = spyOn(SlowestReaderReport.prototype, "findSlowestReader");
   const namesShown = (reader: ReaderName) => {
     report.mockResolvedValue({ ...reader, stream: "/own/jobs", messages: 1, bytes: 1, idleMs: 0 });
     return Promise.all([ROOT, worker, sender].map(async (token) => (await ok(token, `${queues}/own`)).slowestReader.name));

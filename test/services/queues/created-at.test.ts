@@ -43,7 +43,7 @@ test.each([
   [100, WINDOW_MS + LATE_MS, true],
   [null, WINDOW_MS - 1, false],
   [null, WINDOW_MS, true],
-])("after a holder created at %p, a job that comes %d ms late is new: %p, with or without a reload", (createdAtMs, lateMs, isNew) => {
+])("after an original created at %p, a job that comes %d ms late is new: %p, with or without a reload", (createdAtMs, lateMs, isNew) => {
   const running = new MessageIds();
   running.admit(ID, { timestampMs: 100, createdAtMs }, WINDOW_MS, POSITION);
   const reloaded = new MessageIds();

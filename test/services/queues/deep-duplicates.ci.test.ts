@@ -62,7 +62,7 @@ test.each(["cancel", "purge"])("a %s of a dead letter does not let its duplicate
   expect(await drain(queue)).toEqual(["corrected"]);
 });
 
-test("a cancel drops the duplicates by the times of their creation, and none that follows another holder of the id", async () => {
+test("a cancel drops the duplicates by the times of their creation, and none that follows another original with the id", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { deduplicationMs: 10_000 });
   const post = (body, createdAtMs) => {

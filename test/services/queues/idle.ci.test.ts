@@ -5,7 +5,7 @@ import { unavailable } from "../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { textHeader } from "../../../src/services/queues/message-format.ts";
-import { RunMark } from "../../../src/services/queues/messages/must-run-flag.ts";
+import { MustRunFlag } from "../../../src/services/queues/messages/must-run-flag.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
 import { MessageIds } from "../../../src/services/queues/state/deduplication/message-ids.ts";
 import { MESSAGE_HEADERS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
@@ -82,7 +82,7 @@ describe("an idle queue with a long poll", () => {
     await append(node, "/jobs", "a");
     await nodes.clock.advance(35_000);
     expect(worker.bodies).toEqual(["a"]);
-    using upkeeps = spyOn(RunMark.prototype, "keepUp");
+    using upkeeps = spyOn(MustRunFlag.prototype, "keepUp");
     using reads = spyOn(node.cluster, "read");
     using watches = spyOn(node.cluster, "wait");
     await nodes.clock.advance(120_000);
@@ -191,7 +191,7 @@ describe("the upkeep of a queue that was idle", () => {
     expect(worker.bodies).toEqual(["a"]);
   });
 
-  test("notices a step of the clock that makes a schedule due, and removes the mark after the last schedule", async () => {
+  test("notices a step of the clock that makes a schedule due, and removes the must-run flag after the last schedule", async () => {
     using nodes = new NodeGroup();
     const node = await startQueue(nodes, { trim: false, deduplicationMs: 0 });
     using worker = new Worker(node, 30_000);

@@ -1,7 +1,7 @@
 /** Single jobs and their output, through the client and on a clock that only the test advances. */
 import { describe, expect, test } from "bun:test";
 import { PermanentError, PicoClient, type PicoQueue } from "../../../src/client/index.ts";
-import { Details } from "../../../src/services/queues/state/entries/attempt-details.ts";
+import { AttemptDetails } from "../../../src/services/queues/state/entries/attempt-details.ts";
 import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
 import { QUEUE_RECORD } from "../../../src/services/queues/state/format/record-format.ts";
 import type { ListedState } from "../../../src/wire/jobs.ts";
@@ -228,7 +228,7 @@ test("a cancel of a running job frees its place under concurrencyMax at once, an
 });
 
 test("equal errors are stored once, and distinct ones are bounded", () => {
-  const details = new Details();
+  const details = new AttemptDetails();
   const entries = Array.from({ length: 20_000 }, (_, offset) => new Entry(1, offset, 0, 0));
   for (const entry of entries) details.noteError(entry, "x".repeat(1000));
   expect(details.takeChanged()).toHaveLength(1);

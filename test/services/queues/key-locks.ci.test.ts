@@ -13,7 +13,7 @@ async function withRunningJob(cluster, settings) {
 }
 
 describe.each([{ ordered: true }, { keyConcurrencyMax: 1 }])("with %j", (limit) => {
-  test.each(["ack", "release", "retry", "reject", "snooze"])("a cancelled job holds its key until its worker's %s", async (action) => {
+  test.each(["ack", "release", "retry", "reject", "snooze"])("a cancelled job locks its key until its worker's %s", async (action) => {
     await using cluster = new PayloadCluster();
     const { queue, running } = await withRunningJob(cluster, limit);
     const { ref, receipt } = running;
@@ -32,13 +32,13 @@ describe.each([{ ordered: true }, { keyConcurrencyMax: 1 }])("with %j", (limit) 
   test.each([
     [20_000, 20_000],
     [3_600_000, 60_000],
-  ])("a lease of %d ms leaves a hold of %d ms, which survives a crash", async (leaseMs, holdMs) => {
+  ])("a lease of %d ms leaves a lock of %d ms, which survives a crash", async (leaseMs, lockMs) => {
     await using cluster = new PayloadCluster();
     let { queue, running } = await withRunningJob(cluster, { ...limit, leaseMs });
     const next = await queue.post(KEYED);
     await queue.cancel(running.ref);
     queue = await queue.restart();
-    await cluster.clock.advance(holdMs - 5000);
+    await cluster.clock.advance(lockMs - 5000);
     expect(await queue.describe()).toMatchObject({ leased: 0, blocked: 1 });
     await cluster.clock.advance(5000);
     expect(await queue.refsReceived()).toEqual([next]);
@@ -47,7 +47,7 @@ describe.each([{ ordered: true }, { keyConcurrencyMax: 1 }])("with %j", (limit) 
   test.each([
     ["a purge", (queue) => queue.call("POST", "/purge")],
     ["a delete of the source", (queue) => queue.node.delete("/jobs").then(() => queue.node.create("/jobs"))],
-  ])("%s holds the key too, and the release survives a crash", async (_how, end) => {
+  ])("%s locks the key too, and the release survives a crash", async (_how, end) => {
     await using cluster = new PayloadCluster();
     const { queue, running } = await withRunningJob(cluster, limit);
     await end(queue);
@@ -67,7 +67,7 @@ test.each(["running", "cancelled"])("in a queue that was created through SQS, a 
   expect(await queue.refsReceived()).toEqual([next]);
 });
 
-test("an SQS delete with an old receipt holds the key until the worker that has the job deletes it too", async () => {
+test("an SQS delete with an old receipt locks the key until the worker that has the job deletes it too", async () => {
   await using cluster = new PayloadCluster();
   const { queue, running: first } = await withRunningJob(cluster, { keyConcurrencyMax: 1 });
   const deleteMessage = ({ receipt }) => queue.node.core.queues.settle("jobs", { ack: [receipt], acceptsOldReceipts: true });
@@ -95,7 +95,7 @@ test("a worker frees the key when its cancelled handler ends", async () => {
     await aborted;
     events.push(`${(await queue.describe()).blocked} blocked`);
   };
-  // The node's clock stands still, so the hold cannot expire.
+  // The node's clock stands still, so the lock cannot expire.
   await new PicoClient({ url: queue.node.url }).queue("jobs").work(handler, { concurrency: 2, signal: stop.signal, onError: () => {} });
   expect(events).toEqual([first, "1 blocked", second]);
 });

@@ -186,7 +186,7 @@ test("a group that is always a little behind costs no commands", async () => {
   expect(proposals.mock.calls.filter(([{ type }]) => type === "set_options")).toHaveLength(0);
 });
 
-test.each(["not JSON", '{"version":2}'])("a stored hold that is %s is ignored, and the queue waits again", async (value) => {
+test.each(["not JSON", '{"version":2}'])("a stored lag that is %s is ignored, and the queue waits again", async (value) => {
   await using cluster = new PayloadCluster();
   let queue = await QueueRequests.create(cluster);
   const { core } = queue.node;

@@ -108,13 +108,13 @@ test.each([
   ['{"cursors":[[7,3,null],[8,1,2]]}', { cursors: [{ kind: "source" }, { kind: "letters", position: 1, end: 2 }] }],
   [
     '{"entries":[[7,3,1,2,1,5,44,10,9,6,"bad"]]}',
-    { entries: [{ batchNumber: 44, dueAtMs: 0, keyHash: 6, error: "bad", isSuspect: false }] },
+    { entries: [{ batchNumber: 44, dueAtMs: 0, keyHash: 6, error: "bad", isCrashSuspect: false }] },
   ],
-  ['{"entries":[[7,3,1,0,1,5,44,10,9,-6,"the lease expired"]]}', { entries: [{ slotKey: 6, isSuspect: true, isSnoozed: false }] }],
+  ['{"entries":[[7,3,1,0,1,5,44,10,9,-6,"the lease expired"]]}', { entries: [{ slotKey: 6, isCrashSuspect: true, isSnoozed: false }] }],
   ['{"entries":[[7,3,1,0,0,5,44,10,44,0,null,8,{"sentTo":[1,2]}]]}', { entries: [{ isSnoozed: true, traits: { sentTo: { offset: 2 } } }] }],
   ['{"blocks":[[7,32,5,44]]}', { blocks: [{ streamId: 7, base: 32, mask: 5, dueAtMs: 44 }] }],
-  ['{"ids":[["a",5],["b",0]],"uniques":[["c"]]}', { ids: [{ offset: null }, { isFreed: true }], uniques: [{ holder: null }] }],
-  ['{"marks":[[7,3,"skip"]]}', { marks: [{ streamId: 7, offset: 3, mark: "skip" }] }],
+  ['{"ids":[["a",5],["b",0]],"uniques":[["c"]]}', { ids: [{ offset: null }, { isFreed: true }], uniques: [{ job: null }] }],
+  ['{"marks":[[7,3,"skip"]]}', { marks: [{ streamId: 7, offset: 3, override: "skip" }] }],
   ['{"details":[["bad",2,[[7,3]]]]}', { details: [{ error: "bad", attemptsMax: 2, entries: [{ streamId: 7, offset: 3 }] }] }],
   ['{"originals":[["a",0,1,2],["-0-3-4",0,1,2]]}', { originals: [{ kind: "id" }, { kind: "sharedOutput" }] }],
 ])("%s is decoded into named fields, and encoded as the same text", (text, named) => {
@@ -123,7 +123,7 @@ test.each([
   expect(JSON.stringify(encode(record))).toBe(text);
 });
 
-test("a hold and its release are written as the golden text of version 5, and a snapshot keeps the hold", () => {
+test("a key lock and its release are written as the golden text of version 5, and a snapshot keeps the lock", () => {
   const state = load([configOf(0)]);
   const entry = new Entry(STREAM, 3, 900, 44);
   state.entries.add(entry, "waiting", 1000);
@@ -133,7 +133,7 @@ test("a hold and its release are written as the golden text of version 5, and a 
   expect(textOf(state.takeChange(2000))).toBe('{"version":5,"settled":[[7,3,1]],"atMs":2000,"keyHolds":[[7,3,5,[44,0,31000]]]}');
   const loaded = load(state.snapshot(() => 2000).map(encode));
   loaded.entries.shiftTimers(-500);
-  expect([loaded.entries.holds.has(44), loaded.entries.nextDueAtMs]).toEqual([true, 30_500]);
+  expect([loaded.entries.keyLocks.has(44), loaded.entries.nextDueAtMs]).toEqual([true, 30_500]);
   loaded.entries.releaseKey(entry);
   expect(textOf(loaded.takeChange(2001))).toBe('{"version":5,"atMs":2001,"keyHolds":[[7,3,5,null]]}');
 });

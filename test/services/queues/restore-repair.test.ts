@@ -164,9 +164,9 @@ test("the ends and unique names of messages that the backup lacks are forgotten,
   });
   expect(await stage.ended()).toEqual([0]);
   await stage.restoreAfter();
-  await stage.send("first", "at the offset of the holder");
+  await stage.send("first", "at the offset of the original");
   await stage.sendUnique("new", "sync");
-  expect(await stage.receive("ack")).toEqual(["first", "at the offset of the holder", "new"]);
+  expect(await stage.receive("ack")).toEqual(["first", "at the offset of the original", "new"]);
   await stage.restoreAfter();
   expect(await stage.ended()).toEqual([3, 2, 1, 0]);
 });

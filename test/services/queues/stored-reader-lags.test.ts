@@ -1,30 +1,30 @@
 /** What a queue stores about the groups and subscriptions that it waits for. */
 import { expect, test } from "bun:test";
 import { lossNoticeName } from "../../../src/services/coordination/history-break.ts";
-import { changeOfHolds, holdsOf } from "../../../src/services/queues/trimming/reader-lag-format.ts";
+import { changeOfLags, lagsOf } from "../../../src/services/queues/trimming/reader-lag-format.ts";
 import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { QueueRequests } from "./queue-requests.ts";
 import { commit, finish, trimPoints, waitDays } from "./reader-steps.ts";
 
-test("holds are written and read as the golden text of version 1", () => {
+test("the lags of readers are written and read as the golden text of version 1", () => {
   const group = { readerId: 7, isUnreachable: false, stream: "/jobs" };
   const unreachable = { readerId: 8, isUnreachable: true, stream: "/jobs" };
-  const holds = [
-    { ...group, streamId: 2, position: 30, sinceMs: 1000, skippedTo: 0, isPassedOver: false },
-    { ...group, streamId: 3, position: 40, sinceMs: 2000, skippedTo: 50, isPassedOver: true },
-    { ...unreachable, streamId: 2, position: 0, sinceMs: 3000, skippedTo: 60, isPassedOver: false },
+  const lags = [
+    { ...group, streamId: 2, position: 30, sinceMs: 1000, skippedTo: 0, isTimedOut: false },
+    { ...group, streamId: 3, position: 40, sinceMs: 2000, skippedTo: 50, isTimedOut: true },
+    { ...unreachable, streamId: 2, position: 0, sinceMs: 3000, skippedTo: 60, isTimedOut: false },
   ];
   const options = {
     "hold:7:/jobs": '{"version":1,"readerId":7,"rows":[[2,30,1000,0,0],[3,40,2000,50,1]]}',
     "hold:unreachable:/jobs": '{"version":1,"readerId":8,"rows":[[2,0,3000,60,0]]}',
   };
-  expect(changeOfHolds(null, holds)).toEqual(options);
-  expect(holdsOf({ settings: { options } })).toEqual(holds);
+  expect(changeOfLags(null, lags)).toEqual(options);
+  expect(lagsOf({ settings: { options } })).toEqual(lags);
 });
 
-test("after an accepted loss of data, a queue waits again for a group that it had passed over", async () => {
+test("after an accepted loss of data, a queue waits again for a group that had timed out", async () => {
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster);
   await commit(queue.node.core, 0);

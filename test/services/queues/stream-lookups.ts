@@ -1,4 +1,4 @@
-/** For a `QueueState` without a node: every stream exists, is one segment, and is neither trimmed nor followed. */
+/** For a `QueueState` without a node: every stream exists, is one segment, and is not trimmed. No job has an output stream. */
 import type { StreamLookups } from "../../../src/services/queues/state/state.ts";
 
 export function lookupsOfSegment(segmentId = 0): StreamLookups {
@@ -8,6 +8,6 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     thinnedCountIn: () => 0,
     retentionMsOf: () => null,
     createdAtMsOf: () => 0,
-    followedJobs: () => [],
+    jobsWithOutput: () => [],
   };
 }

@@ -7,7 +7,7 @@
 import type { PicoQueue } from "../../../client/queue/queue.ts";
 import { hashKey, partitionOf } from "../../../domain/key-hash.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MARKS_MAX } from "../../../services/queues/state/entries/offset-overrides.ts";
+import { OVERRIDES_MAX } from "../../../services/queues/state/entries/offset-overrides.ts";
 import type { ListedState } from "../../../wire/jobs.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { printNote } from "../../framework/print-note.ts";
@@ -73,8 +73,8 @@ export class MatchChanger {
       for await (const { ref, message } of this.queue.jobs({ ...options, onSkipped })) {
         if (found.has(ref)) continue;
         // Each change may need a mark. A narrower filter is no remedy, because the marks stay until the queue has passed their jobs.
-        if (found.size === MARKS_MAX) {
-          const problem = `more than ${MARKS_MAX.toLocaleString("en-US")} jobs match, which is too many to change one by one`;
+        if (found.size === OVERRIDES_MAX) {
+          const problem = `more than ${OVERRIDES_MAX.toLocaleString("en-US")} jobs match, which is too many to change one by one`;
           const remedy = "let the handler skip the unwanted jobs, or use pico queue purge or pico queue redrive without a filter";
           throw new PicoError("bad_request", `${problem}; ${remedy}`);
         }

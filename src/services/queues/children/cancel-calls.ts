@@ -15,8 +15,8 @@ export async function cancelCall({ metadata, childMessages }: MessageDeps, paren
 
 /** Cancels each child in a stream of steps that has no result. That includes those that have died, since they may have been redriven. */
 export async function cancelStoredCalls(deps: MessageDeps, parentQueueId: number | null, reader: StepReader, name: string): Promise<void> {
-  const outline = await unlessCorrupt(reader.outlineOf(name));
-  const calls = outline?.calls.all ?? [];
+  const summary = await unlessCorrupt(reader.summaryOf(name));
+  const calls = summary?.calls.all ?? [];
   let failure: PicoError | null = null;
   for (const related of Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name).values()) {
     if (related.every(({ counts, childCount }) => counts.result === childCount)) continue;

@@ -1,6 +1,6 @@
 /**
- * The session of a queue of parents at one queue of children. It names the open children there, and collects their ends. Any doubt, such
- * as an error or a new coordinator on the other side, is resolved by naming them all again.
+ * Polls one queue for the ends of the children that this queue's jobs wait for. The other coordinator remembers the children for the length
+ * of a session, so a request lists only the new ones. After an error or a change of that coordinator, a new session lists them all again.
  */
 import { assert } from "../../../lib/assert.ts";
 import { sleep } from "../../../lib/clock.ts";
@@ -14,16 +14,16 @@ const RETRY_MS = 1000;
 
 export interface EndOfCall<Call> {
   readonly call: Call;
-  readonly ticket: number;
+  readonly childId: number;
   /** The JSON text of a `JobEnd`. */
   readonly end: string;
 }
 
-export class Link<Call> {
-  /** By ticket. */
+export class ChildPoller<Call> {
+  /** By child id. */
   readonly #open = new Map<number, { readonly call: Call; readonly ref: string }>();
-  /** The tickets that the session does not have yet. */
-  readonly #unnamed = new Set<number>();
+  /** The child ids that the session does not have yet. */
+  readonly #unsent = new Set<number>();
   #session: number | null = null;
   /** The number of children that the session may still have, although nothing waits for them. */
   #droppedCount = 0;
@@ -46,19 +46,19 @@ export class Link<Call> {
     return this.#open.size === 0 && !this.#isRunning;
   }
 
-  /** Call `ask` after the last one. */
-  add(ticket: number, ref: string, call: Call): void {
-    assert(!this.#open.has(ticket), "each open child has its own id");
-    this.#open.set(ticket, { call, ref });
-    this.#unnamed.add(ticket);
+  /** Call `poll` after the last one. */
+  add(childId: number, ref: string, call: Call): void {
+    assert(!this.#open.has(childId), "each open child has its own id");
+    this.#open.set(childId, { call, ref });
+    this.#unsent.add(childId);
   }
 
-  drop(ticket: number): void {
-    if (this.#open.delete(ticket) && !this.#unnamed.delete(ticket)) this.#droppedCount += 1;
+  drop(childId: number): void {
+    if (this.#open.delete(childId) && !this.#unsent.delete(childId)) this.#droppedCount += 1;
   }
 
   /** Asks for ends now, or after the request that is in flight. */
-  ask(): void {
+  poll(): void {
     this.#isDue = true;
     if (!this.#isRunning) this.context.inBackground(this.#run());
   }
@@ -66,12 +66,12 @@ export class Link<Call> {
   async #run(): Promise<void> {
     const { clock, ended } = this.context;
     this.#isRunning = true;
-    while ((this.#isDue || this.#unnamed.size > 0) && this.#open.size > 0 && !ended.aborted) {
+    while ((this.#isDue || this.#unsent.size > 0) && this.#open.size > 0 && !ended.aborted) {
       this.#isDue = false;
       try {
         await this.onEnds(this.#take(await this.#collect()));
         // If both queues are on this node, a request may need no I/O, and would give no other a turn.
-        if (this.#isDue || this.#unnamed.size > 0) await new Promise<void>((resolve) => clock.soon(resolve));
+        if (this.#isDue || this.#unsent.size > 0) await new Promise<void>((resolve) => clock.soon(resolve));
       } catch (error) {
         if (!isPicoError(error)) throw error;
         this.#restart();
@@ -85,12 +85,12 @@ export class Link<Call> {
     const { metadata, childMessages } = this.deps;
     // Only a new session frees the other side of dropped children.
     if (this.#droppedCount > this.#open.size + MESSAGE_CHILDREN_MAX) this.#restart();
-    const added = this.#takeUnnamed();
+    const added = this.#takeUnsent();
     const collected = await askCalledQueue(metadata, this.target, childMessages.collectEnds, [this.context.queueId, this.#session, added]);
     if (collected === null) {
       const { text } = removedEvent("deleted");
       this.#isDue = true;
-      return Array.from(this.#open.keys().take(MESSAGE_CHILDREN_MAX), (ticket) => [ticket, text]);
+      return Array.from(this.#open.keys().take(MESSAGE_CHILDREN_MAX), (childId) => [childId, text]);
     }
     this.#session = collected.session;
     this.#isDue ||= collected.more;
@@ -98,28 +98,28 @@ export class Link<Call> {
     return collected.ends;
   }
 
-  #takeUnnamed(): NamedChild[] {
+  #takeUnsent(): NamedChild[] {
     const named: NamedChild[] = [];
-    for (const ticket of this.#unnamed.values().take(MESSAGE_CHILDREN_MAX)) {
-      const child = this.#open.get(ticket);
-      if (child !== undefined) named.push([ticket, child.ref]);
-      this.#unnamed.delete(ticket);
+    for (const childId of this.#unsent.values().take(MESSAGE_CHILDREN_MAX)) {
+      const child = this.#open.get(childId);
+      if (child !== undefined) named.push([childId, child.ref]);
+      this.#unsent.delete(childId);
     }
     return named;
   }
 
   #take(ends: readonly ChildEnd[]): EndOfCall<Call>[] {
-    return ends.flatMap(([ticket, end]) => {
-      const child = this.#open.get(ticket);
-      this.#open.delete(ticket);
-      this.#unnamed.delete(ticket);
-      return child === undefined ? [] : [{ call: child.call, ticket, end }];
+    return ends.flatMap(([childId, end]) => {
+      const child = this.#open.get(childId);
+      this.#open.delete(childId);
+      this.#unsent.delete(childId);
+      return child === undefined ? [] : [{ call: child.call, childId, end }];
     });
   }
 
   #restart(): void {
     this.#session = null;
     this.#droppedCount = 0;
-    for (const ticket of this.#open.keys()) this.#unnamed.add(ticket);
+    for (const childId of this.#open.keys()) this.#unsent.add(childId);
   }
 }

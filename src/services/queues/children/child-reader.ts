@@ -82,7 +82,7 @@ export class ChildReader {
     for (const [position, record] of await records.load(positions, READ_BYTES_MAX)) {
       const child = children.get(position);
       if (record === "missing" || record instanceof PicoError || record.timestampMs !== child?.timestampMs) continue;
-      if (wantsOutput(record) && !this.intake.duplicates.repeatsTakenJob(position.streamId, record)) found.push(child);
+      if (wantsOutput(record) && !this.intake.duplicates.repeatsIngestedJob(position.streamId, record)) found.push(child);
     }
     return found;
   }

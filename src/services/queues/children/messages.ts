@@ -9,16 +9,16 @@ import type { CalledQueue } from "../steps/call-format.ts";
 /** The most children that one request names. */
 export const MESSAGE_CHILDREN_MAX = 500;
 
-/** A *ticket* is a number by which the parent's coordinator knows one child of one call. */
-export type NamedChild = readonly [ticket: number, ref: string];
+/** The parent's coordinator gives each child of each call an id, which is only in memory. */
+export type NamedChild = readonly [childId: number, ref: string];
 /** `end` is the JSON text of a `JobEnd`. */
-export type ChildEnd = readonly [ticket: number, end: string];
+export type ChildEnd = readonly [childId: number, end: string];
 
 export interface CollectedEnds {
   /** For the next request. Null if the request's session is not known, and all children must be named again. */
   readonly session: number | null;
   readonly ends: readonly ChildEnd[];
-  /** Whether to ask again without waiting for a poke. */
+  /** Whether to ask again without waiting for a notification. */
   readonly more: boolean;
 }
 
@@ -28,7 +28,7 @@ export type CancelValues = [parentQueueId: number | null, parent: string, refs: 
 
 export interface ChildMessages {
   readonly collectEnds: OwnerCall<CollectValues, CollectedEnds>;
-  readonly pokeParents: OwnerCall<[childQueueId: number], void>;
+  readonly notifyParents: OwnerCall<[childQueueId: number], void>;
   readonly cancelChildren: OwnerCall<CancelValues, void>;
 }
 

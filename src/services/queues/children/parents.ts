@@ -2,12 +2,12 @@
  * Looks after the jobs of a queue that have called children: it copies the children's ends into their steps, and wakes them.
  *
  * Invariants:
- * - The queue has its mark "must run" and `hasCalls` before a call is stored. So every later coordinator looks for that call.
- * - Each open call is followed, or a scan is pending. A scan skips a parent with any followed call, so a failure drops all its calls.
+ * - The queue has its must-run flag and `hasCalls` before a call is stored. So every later coordinator looks for that call.
+ * - Each open call is tracked, or a scan is pending. A scan skips a parent with any tracked call, so a failure drops all its calls.
  * - An end is stored before its parent is woken. An entry loses its trait `call` only together with a wake, so a crash in between leaves a
  *   parent that the next scan wakes.
- * - Everything about one parent happens in the turn of its steps, except cancels. They take long, and the ends of all parents would wait
- *   behind one that waits for that turn.
+ * - Everything about one parent happens under the lock of its steps, except cancels. They take long, and the ends of all parents would wait
+ *   behind one that waits for that lock.
  */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
@@ -24,7 +24,7 @@ import { formatCall, parseCall, toEndedStep } from "../steps/call-format.ts";
 import { parseStepStreamName } from "../steps/step-format.ts";
 import type { StepOwners } from "../steps/step-owners.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
-import type { Outline } from "../steps/step-summaries.ts";
+import type { StepSummary } from "../steps/step-summaries.ts";
 import type { CallKeeper } from "../steps/steps.ts";
 import { wake } from "../steps/waits.ts";
 import { cancelCall, cancelStoredCalls } from "./cancel-calls.ts";
@@ -32,14 +32,14 @@ import type { EndOfCall } from "./child-poller.ts";
 import { withinTotal } from "./end-limits.ts";
 import type { MessageDeps } from "./messages.ts";
 import { ParentScan } from "./parent-scan.ts";
-import { type FollowedCall, FollowedCalls } from "./tracked-calls.ts";
-import { RightOfWay } from "./worker-priority.ts";
+import { type TrackedCall, TrackedCalls } from "./tracked-calls.ts";
+import { WorkerPriority } from "./worker-priority.ts";
 
 const CONCURRENT_PARENTS_MAX = 64;
 /** An append of several ends has at most this size, as that of a step does. */
 const APPEND_BYTES_MAX = MIB;
-/** The queue keeps its mark for this long after its last call, because each change of the mark costs a command. */
-const MARK_LINGER_MS = 60_000;
+/** The queue keeps its must-run flag for this long after its last call, because each change of the flag costs a command. */
+const FLAG_LINGER_MS = 60_000;
 
 interface ParentsDeps extends MessageDeps {
   readonly jobs: Jobs;
@@ -48,9 +48,9 @@ interface ParentsDeps extends MessageDeps {
 }
 
 export class Parents implements CallKeeper {
-  readonly #followed: FollowedCalls;
+  readonly #tracked: TrackedCalls;
   readonly #scan: ParentScan;
-  readonly #rightOfWay: RightOfWay;
+  readonly #workerPriority: WorkerPriority;
   /** The streams of steps whose children are being cancelled. */
   readonly #cancelling = new Set<string>();
   /** A monotonic time. */
@@ -60,25 +60,25 @@ export class Parents implements CallKeeper {
     private readonly context: QueueContext,
     private readonly deps: ParentsDeps,
   ) {
-    this.#followed = new FollowedCalls(context, deps, (ends) => this.#storeEnds(ends));
+    this.#tracked = new TrackedCalls(context, deps, (ends) => this.#storeEnds(ends));
     this.#scan = new ParentScan(context, {
       streams: deps.streams,
-      followed: this.#followed,
+      tracked: this.#tracked,
       isWanted: (stream) => this.#mayBeLeftOut(stream),
-      follow: (stream) => this.#resume(stream),
+      track: (stream) => this.#resume(stream),
     });
-    this.#rightOfWay = new RightOfWay(context.clock);
-    context.runMark.addReason(() => this.isBusy);
+    this.#workerPriority = new WorkerPriority(context.clock);
+    context.mustRunFlag.addReason(() => this.isBusy);
   }
 
   /** Whether the queue must run even without workers. A child's output expires after its end, so its result cannot wait for one. */
   get isBusy(): boolean {
-    const hasWork = !this.#followed.isEmpty || this.#scan.isPending || this.#cancelling.size > 0;
+    const hasWork = !this.#tracked.isEmpty || this.#scan.isPending || this.#cancelling.size > 0;
     return hasWork || this.context.clock.monotonicMs() < this.#busyUntilMs;
   }
 
   get stall(): string | null {
-    if (!this.#scan.hasLine) return null;
+    if (!this.#scan.hasWaitingList) return null;
     const { state } = this.context;
     const problem = `the queue follows its limit of ${state.sleepersMax} open children, so parents with many children hear of their ends late`;
     return `${problem}; ${adviceForMoreRoom(state)}`;
@@ -87,27 +87,27 @@ export class Parents implements CallKeeper {
   start(): void {
     const { state, view, queueId, inBackground } = this.context;
     if (!state.config.hasCalls) return;
-    // A restore may have lost the mark.
+    // A restore may have lost the flag.
     if (mustRun(view.streamById(queueId)) || state.entries.all().some(({ traits }) => traits?.call !== undefined)) this.#scan.request();
     inBackground(this.#scan.runIfDue());
   }
 
   keepUp(): void {
-    this.#rightOfWay.releaseAll();
-    this.#followed.keepUp();
+    this.#workerPriority.releaseAll();
+    this.#tracked.keepUp();
     this.context.inBackground(this.#scan.runIfDue());
   }
 
-  poke(childQueueId: number): void {
-    this.#followed.poke(childQueueId);
+  notify(childQueueId: number): void {
+    this.#tracked.notify(childQueueId);
   }
 
   async storeCall(first: JobOrigin, step: NewStep, tail: number): Promise<boolean> {
-    const { queue, state, runMark, store } = this.context;
+    const { queue, state, mustRunFlag, store } = this.context;
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
     const call = parseCall(step);
-    const { next, calls } = await streams.outlineOf(stream);
+    const { next, calls } = await streams.summaryOf(stream);
     if (next !== tail) return false;
     const openCount = calls.openCountWith(step.name, call.refs.length);
     if (openCount > OPEN_CHILDREN_MAX) {
@@ -116,7 +116,7 @@ export class Parents implements CallKeeper {
     }
     // The request's own `parent` counts only if the job has ended, because the queue then no longer knows its first reference.
     const value = formatCall({ ...call, parent: formatRef(refPrefixOf(queue), first) });
-    return runMark.setFor(async () => {
+    return mustRunFlag.setFor(async () => {
       this.#noteActivity();
       if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
       await store();
@@ -125,8 +125,8 @@ export class Parents implements CallKeeper {
   }
 
   noteWrite(stream: string, outcome: "stored" | "refused"): void {
-    if (outcome === "stored") this.#rightOfWay.release(stream);
-    else if (this.#followed.of(stream).length > 0) this.#rightOfWay.noteRefusal(stream);
+    if (outcome === "stored") this.#workerPriority.release(stream);
+    else if (this.#tracked.of(stream).length > 0) this.#workerPriority.noteRefusal(stream);
   }
 
   async cancelIfEnded(origin: JobOrigin, step: NewStep): Promise<void> {
@@ -146,7 +146,7 @@ export class Parents implements CallKeeper {
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
     // The children of a partial call stay, because a later delivery does not send them again.
-    const earlier = (await streams.outlineOf(stream)).calls.latestOf(step.name);
+    const earlier = (await streams.summaryOf(stream)).calls.latestOf(step.name);
     const stored = earlier === undefined ? undefined : await streams.readOne(stream, earlier.offset);
     const listed = new Set(stored === undefined ? [] : parseCall(stored).refs);
     const call = parseCall(step);
@@ -156,13 +156,13 @@ export class Parents implements CallKeeper {
 
   /** Cancels the children of a parent whose end is durable. */
   async cancelChildren(stream: string): Promise<void> {
-    if (this.#followed.of(stream).length > 0) this.#noteActivity();
-    // The turn waits for a request that is storing a call.
-    await this.deps.streams.inTurn(stream, async () => this.#followed.dropParent(stream));
+    if (this.#tracked.of(stream).length > 0) this.#noteActivity();
+    // Taking the lock waits for a request that is storing a call.
+    await this.deps.streams.withLock(stream, async () => this.#tracked.dropParent(stream));
     await this.cancelCalls(stream);
     // A scan may have found the parent meanwhile.
-    this.#followed.dropParent(stream);
-    this.#scan.leaveLine(stream);
+    this.#tracked.dropParent(stream);
+    this.#scan.leaveWaitingList(stream);
   }
 
   /** Cancels the children that these steps name. A dead parent goes on collecting their ends. */
@@ -181,38 +181,38 @@ export class Parents implements CallKeeper {
     }
   }
 
-  async noteCalls(stream: string, entry: Entry | undefined, outline: Outline): Promise<void> {
+  async noteCalls(stream: string, entry: Entry | undefined, summary: StepSummary): Promise<void> {
     const { state, nowMs } = this.context;
-    const { calls } = outline;
-    const followed = this.#followed.of(stream);
-    if (calls.all.length === 0 && followed.length === 0 && entry?.traits?.call === undefined) return;
+    const { calls } = summary;
+    const tracked = this.#tracked.of(stream);
+    if (calls.all.length === 0 && tracked.length === 0 && entry?.traits?.call === undefined) return;
     // After a restore, the steps may be newer than the queue's state.
     if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
-    const finished = followed.filter(({ name }) => (calls.find(name)?.openCount ?? 0) === 0);
+    const finished = tracked.filter(({ name }) => (calls.find(name)?.openCount ?? 0) === 0);
     if (entry !== undefined && entry.state !== "settled") {
       const call = calls.shownName;
-      const mayHaveMissedEnd = call === undefined || (followed.length === 0 && calls.hasUnseenEnd);
+      const mayHaveMissedEnd = call === undefined || (tracked.length === 0 && calls.hasUnseenEnd);
       const hasEndedCall = finished.some(({ name }) => calls.find(name) !== undefined);
       if (hasEndedCall || (entry.traits?.call !== undefined && mayHaveMissedEnd)) wake(state, entry, nowMs());
       if (entry.traits?.call !== call) state.entries.changeTraits(entry, { call });
     }
-    await this.#leaveToScanOnFailure(stream, () => this.#followOpenCalls(stream, outline));
-    for (const call of finished) this.#followed.drop(call);
+    await this.#leaveToScanOnFailure(stream, () => this.#trackOpenCalls(stream, summary));
+    for (const call of finished) this.#tracked.drop(call);
   }
 
-  /** A parent is followed entirely or not at all. */
-  async #followOpenCalls(stream: string, outline: Outline): Promise<void> {
-    const known = new Set(this.#followed.of(stream).map(({ name }) => name));
-    for (const progress of outline.calls.open.filter(({ name }) => !known.has(name))) {
+  /** A parent is tracked entirely or not at all. */
+  async #trackOpenCalls(stream: string, summary: StepSummary): Promise<void> {
+    const known = new Set(this.#tracked.of(stream).map(({ name }) => name));
+    for (const progress of summary.calls.open.filter(({ name }) => !known.has(name))) {
       const step = await this.deps.streams.readOne(stream, progress.offset);
       if (step === undefined) return;
-      const wasDropped = this.#followed.of(stream).length < known.size;
-      if (wasDropped || !this.#followed.hasRoomFor(stream, outline)) {
-        this.#followed.dropParent(stream);
-        return this.#scan.joinLine(stream);
+      const wasDropped = this.#tracked.of(stream).length < known.size;
+      if (wasDropped || !this.#tracked.hasRoomFor(stream, summary)) {
+        this.#tracked.dropParent(stream);
+        return this.#scan.joinWaitingList(stream);
       }
-      this.#scan.leaveLine(stream);
-      this.#followed.add(stream, outline, progress, parseCall(step));
+      this.#scan.leaveWaitingList(stream);
+      this.#tracked.add(stream, summary, progress, parseCall(step));
       known.add(progress.name);
     }
   }
@@ -220,27 +220,27 @@ export class Parents implements CallKeeper {
   /** Only the entry of a sleeping job is known to be up to date. A job without an entry in the source may be dead, redriven or moved. */
   #mayBeLeftOut(stream: string): boolean {
     const first = parseStepStreamName(stream)?.first;
-    if (first === undefined || this.#followed.of(stream).length > 0) return false;
+    if (first === undefined || this.#tracked.of(stream).length > 0) return false;
     const entry = this.deps.jobs.entryInSource(first);
     return entry === undefined || !entry.isSnoozed || entry.traits?.call !== undefined;
   }
 
   async #resume(stream: string): Promise<void> {
     const { streams } = this.deps;
-    await streams.inTurn(stream, async () => {
-      const outline = await streams.outlineOf(stream);
-      if (outline.calls.all.length > 0) await this.noteCalls(stream, await this.#findEntry(stream), outline);
+    await streams.withLock(stream, async () => {
+      const summary = await streams.summaryOf(stream);
+      if (summary.calls.all.length > 0) await this.noteCalls(stream, await this.#findEntry(stream), summary);
     });
     this.#publish();
   }
 
-  async #storeEnds(ends: readonly EndOfCall<FollowedCall>[]): Promise<void> {
+  async #storeEnds(ends: readonly EndOfCall<TrackedCall>[]): Promise<void> {
     const { streams } = this.deps;
     this.#noteActivity();
     await mapConcurrently([...Map.groupBy(ends, ({ call }) => call)], CONCURRENT_PARENTS_MAX, async ([call, ofCall]) => {
       try {
-        await this.#rightOfWay.giveWay(call.stream);
-        await streams.inTurn(call.stream, () => this.#leaveToScanOnFailure(call.stream, () => this.#storeEndsOf(call, ofCall)));
+        await this.#workerPriority.waitForWorker(call.stream);
+        await streams.withLock(call.stream, () => this.#leaveToScanOnFailure(call.stream, () => this.#storeEndsOf(call, ofCall)));
       } catch (error) {
         // The scan tries this parent again, and the others need not wait for it.
         if (!isPicoError(error)) throw error;
@@ -249,21 +249,21 @@ export class Parents implements CallKeeper {
     this.#publish();
   }
 
-  async #storeEndsOf(call: FollowedCall, ends: readonly EndOfCall<FollowedCall>[]): Promise<void> {
+  async #storeEndsOf(call: TrackedCall, ends: readonly EndOfCall<TrackedCall>[]): Promise<void> {
     const { streams } = this.deps;
-    const { stream, name, firstTicket } = call;
-    if (this.context.ended.aborted || !this.#followed.of(stream).includes(call)) return;
-    const outline = await streams.outlineOf(stream, call.outline);
-    if (call.outline !== null) call.outline = outline;
-    const progress = outline.calls.find(name);
-    const fresh = ends.filter(({ ticket }) => progress?.isOpen(ticket - firstTicket));
-    const steps = fresh.map(({ ticket, end }) => toEndedStep(name, ticket - firstTicket, end));
-    let tail = outline.next;
-    for (const part of inAppends(withinTotal(steps, outline.calls.resultBytes))) {
-      if (!(await streams.append(stream, part, tail, outline))) throw unavailable("another coordinator has added to the job's steps");
+    const { stream, name, firstChildId } = call;
+    if (this.context.ended.aborted || !this.#tracked.of(stream).includes(call)) return;
+    const summary = await streams.summaryOf(stream, call.summary);
+    if (call.summary !== null) call.summary = summary;
+    const progress = summary.calls.find(name);
+    const fresh = ends.filter(({ childId }) => progress?.isOpen(childId - firstChildId));
+    const steps = fresh.map(({ childId, end }) => toEndedStep(name, childId - firstChildId, end));
+    let tail = summary.next;
+    for (const part of inAppends(withinTotal(steps, summary.calls.resultBytes))) {
+      if (!(await streams.append(stream, part, tail, summary))) throw unavailable("another coordinator has added to the job's steps");
       tail += part.length;
     }
-    if ((progress?.openCount ?? 0) === 0) await this.noteCalls(stream, await this.#findEntry(stream), outline);
+    if ((progress?.openCount ?? 0) === 0) await this.noteCalls(stream, await this.#findEntry(stream), summary);
   }
 
   /** If the parent has certainly ended, this also tells the cleaner, whose sweep would first wait for the backlog to be read. */
@@ -285,7 +285,7 @@ export class Parents implements CallKeeper {
     try {
       return await work();
     } catch (error) {
-      this.#followed.dropParent(stream);
+      this.#tracked.dropParent(stream);
       this.#scan.request();
       throw error;
     }
@@ -298,7 +298,7 @@ export class Parents implements CallKeeper {
   }
 
   #noteActivity(): void {
-    this.#busyUntilMs = this.context.clock.monotonicMs() + MARK_LINGER_MS;
+    this.#busyUntilMs = this.context.clock.monotonicMs() + FLAG_LINGER_MS;
   }
 }
 

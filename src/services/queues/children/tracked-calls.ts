@@ -2,29 +2,29 @@
 import type { QueueContext } from "../messages/context.ts";
 import type { CalledQueue, StoredCall } from "../steps/call-format.ts";
 import type { CallProgress } from "../steps/call-table.ts";
-import type { Outline } from "../steps/step-summaries.ts";
-import { type EndOfCall, Link } from "./child-poller.ts";
+import type { StepSummary } from "../steps/step-summaries.ts";
+import { ChildPoller, type EndOfCall } from "./child-poller.ts";
 import type { MessageDeps } from "./messages.ts";
 
-/** A call with fewer children reads its parent's steps again for each end, if the cache has lost their outline. */
+/** A call with fewer children reads its parent's steps again for each end, if the cache has lost their summary. */
 const HELD_OUTLINE_CHILDREN_MIN = 8;
 /** A parent with more open children is *large*. The others are always followed, and the limit of sleepers bounds their number. */
 const SMALL_PARENT_CHILDREN_MAX = 4;
 
-export interface FollowedCall {
+export interface TrackedCall {
   /** The name of the stream with the parent's steps. */
   readonly stream: string;
   readonly name: string;
-  readonly link: Link<FollowedCall>;
+  readonly link: ChildPoller<TrackedCall>;
   /** A child's ticket is this plus its index. */
-  readonly firstTicket: number;
+  readonly firstChildId: number;
   readonly childCount: number;
-  outline: Outline | null;
+  summary: StepSummary | null;
 }
 
-export class FollowedCalls {
-  readonly #byStream = new Map<string, readonly FollowedCall[]>();
-  readonly #links = new Map<string, Link<FollowedCall>>();
+export class TrackedCalls {
+  readonly #byStream = new Map<string, readonly TrackedCall[]>();
+  readonly #links = new Map<string, ChildPoller<TrackedCall>>();
   /** The streams of the large parents. */
   readonly #large = new Set<string>();
   #nextTicket = 0;
@@ -32,7 +32,7 @@ export class FollowedCalls {
   constructor(
     private readonly context: QueueContext,
     private readonly deps: MessageDeps,
-    private readonly onEnds: (ends: readonly EndOfCall<FollowedCall>[]) => Promise<void>,
+    private readonly onEnds: (ends: readonly EndOfCall<TrackedCall>[]) => Promise<void>,
   ) {}
 
   get isEmpty(): boolean {
@@ -46,28 +46,28 @@ export class FollowedCalls {
   }
 
   /** A large parent that is followed may add calls, up to the limit of one job's open children. */
-  hasRoomFor(stream: string, outline: Outline): boolean {
-    return !isLarge(outline) || this.#large.has(stream) || !this.isFull;
+  hasRoomFor(stream: string, summary: StepSummary): boolean {
+    return !isLarge(summary) || this.#large.has(stream) || !this.isFull;
   }
 
-  of(stream: string): readonly FollowedCall[] {
+  of(stream: string): readonly TrackedCall[] {
     return this.#byStream.get(stream) ?? [];
   }
 
-  add(stream: string, outline: Outline, progress: CallProgress, stored: StoredCall): void {
+  add(stream: string, summary: StepSummary, progress: CallProgress, stored: StoredCall): void {
     const { name, childCount } = progress;
     const link = this.#linkTo(stored);
-    const firstTicket = this.#nextTicket;
-    const call = { stream, name, link, firstTicket, childCount, outline: childCount < HELD_OUTLINE_CHILDREN_MIN ? null : outline };
-    if (isLarge(outline)) this.#large.add(stream);
+    const firstChildId = this.#nextTicket;
+    const call = { stream, name, link, firstChildId, childCount, summary: childCount < HELD_OUTLINE_CHILDREN_MIN ? null : summary };
+    if (isLarge(summary)) this.#large.add(stream);
     this.#nextTicket += childCount;
     this.#byStream.set(stream, [...this.of(stream), call]);
-    for (const [index, ref] of stored.refs.entries()) if (progress.isOpen(index)) link.add(firstTicket + index, ref, call);
-    link.ask();
+    for (const [index, ref] of stored.refs.entries()) if (progress.isOpen(index)) link.add(firstChildId + index, ref, call);
+    link.poll();
   }
 
-  drop(call: FollowedCall): void {
-    for (let index = 0; index < call.childCount; index++) call.link.drop(call.firstTicket + index);
+  drop(call: TrackedCall): void {
+    for (let index = 0; index < call.childCount; index++) call.link.drop(call.firstChildId + index);
     const others = this.of(call.stream).filter((other) => other !== call);
     if (others.length > 0) this.#byStream.set(call.stream, others);
     else {
@@ -81,32 +81,32 @@ export class FollowedCalls {
   }
 
   /** Returns their streams. */
-  dropLargeParents(): string[] {
+  dropParentsWithManyChildren(): string[] {
     const streams = [...this.#large];
     for (const stream of streams) this.dropParent(stream);
     return streams;
   }
 
-  poke(childQueueId: number): void {
-    for (const link of this.#links.values()) if (link.target.queueId === childQueueId) link.ask();
+  notify(childQueueId: number): void {
+    for (const link of this.#links.values()) if (link.target.queueId === childQueueId) link.poll();
   }
 
-  /** Asking makes up for a lost poke, and notices that a queue has been deleted or has another coordinator. */
+  /** Asking makes up for a lost notification, and notices that a queue has been deleted or has another coordinator. */
   keepUp(): void {
     for (const [key, link] of this.#links) {
       if (link.isUnused) this.#links.delete(key);
-      else link.ask();
+      else link.poll();
     }
   }
 
-  #linkTo({ queue, queueId }: CalledQueue): Link<FollowedCall> {
+  #linkTo({ queue, queueId }: CalledQueue): ChildPoller<TrackedCall> {
     const key = `${queueId} ${queue}`;
-    const link = this.#links.get(key) ?? new Link(this.context, this.deps, { queue, queueId }, this.onEnds);
+    const link = this.#links.get(key) ?? new ChildPoller(this.context, this.deps, { queue, queueId }, this.onEnds);
     this.#links.set(key, link);
     return link;
   }
 }
 
-function isLarge({ calls }: Outline): boolean {
+function isLarge({ calls }: StepSummary): boolean {
   return calls.openCount > SMALL_PARENT_CHILDREN_MAX;
 }

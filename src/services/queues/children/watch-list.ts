@@ -1,8 +1,8 @@
-/** The children in this queue that one queue of parents has named. Each either *waits* for an ending, or is *due* to be checked. Pure. */
+/** The children in this queue that one queue of parents has named. Each either waits for an ending, or is due to be checked. Pure. */
 import type { JobOrigin } from "../../../wire/jobs.ts";
 
 export interface WatchedChild extends JobOrigin {
-  readonly ticket: number;
+  readonly childId: number;
   /** Whether the last check found that its job runs again after a redrive. The source then says nothing about its end. */
   isRedriven: boolean;
   /** The job that it duplicates, whose end it shares. */
@@ -18,8 +18,8 @@ export class WatchList {
   /** The offsets of the jobs that have ended since `beginCheck`. Null between checks. */
   #endedDuringCheck: Set<number> | "any" | null = null;
 
-  add(ticket: number, { segmentId, offset, timestampMs }: JobOrigin): void {
-    this.due.add({ ticket, segmentId, offset, timestampMs, isRedriven: false, original: null, next: null });
+  add(childId: number, { segmentId, offset, timestampMs }: JobOrigin): void {
+    this.due.add({ childId, segmentId, offset, timestampMs, isRedriven: false, original: null, next: null });
   }
 
   /** Returns due children. The caller must pass each to `wait` or add it to `due` again, unless it has ended, and then call `endCheck`. */

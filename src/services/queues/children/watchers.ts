@@ -1,6 +1,6 @@
 /**
  * Tells the queues of parents how their children in this queue have ended. Nothing is stored: a queue of parents names all its children
- * again whenever this coordinator does not know its *session*.
+ * again whenever this coordinator does not know its session.
  *
  * Each end is returned once. So each response has a new session, and a caller that has missed a response must start again.
  */
@@ -35,7 +35,7 @@ interface Watcher {
   askedAtMs: number;
   reviewedAtMs: number;
   /** False while the parents' queue is asking, or knows that it should. */
-  needsPoke: boolean;
+  needsNotification: boolean;
 }
 
 interface WatchersDeps {
@@ -61,23 +61,30 @@ export class Watchers {
     if (watcher?.session !== session) return { session: null, ends: [], more: true };
     watcher.session = random.fraction();
     watcher.askedAtMs = this.context.clock.monotonicMs();
-    watcher.needsPoke = false;
+    watcher.needsNotification = false;
     const isReviewDue = watcher.askedAtMs - watcher.reviewedAtMs >= REVIEW_INTERVAL_MS;
     intake.followView();
     // Without workers, nothing else would find the children that are invalid or duplicates.
     if (added.length > 0 || isReviewDue) await intake.lookAhead();
     if (isReviewDue) this.#review(watcher);
     this.react();
-    for (const [ticket, ref] of added) watcher.children.add(ticket, parseRef(ref) ?? TRIMMED_ORIGIN);
+    for (const [childId, ref] of added) watcher.children.add(childId, parseRef(ref) ?? TRIMMED_ORIGIN);
     const ends = await this.#check(watcher).finally(() => watcher.children.endCheck());
     const more = watcher.children.due.size > 0;
-    watcher.needsPoke = !more;
+    watcher.needsNotification = !more;
     return { session: watcher.session, ends, more };
   }
 
   #start(parentQueueId: number): Watcher {
     const nowMs = this.context.clock.monotonicMs();
-    const watcher = { children: new WatchList(), unreadable: [], session: null, askedAtMs: nowMs, reviewedAtMs: nowMs, needsPoke: false };
+    const watcher = {
+      children: new WatchList(),
+      unreadable: [],
+      session: null,
+      askedAtMs: nowMs,
+      reviewedAtMs: nowMs,
+      needsNotification: false,
+    };
     this.#watchers.set(parentQueueId, watcher);
     this.context.state.watchedEnds.setTracking(true);
     return watcher;
@@ -106,7 +113,7 @@ export class Watchers {
         children.wait(child);
       } else if (sizeBytes >= PAGE_BYTES) children.due.add(child);
       else {
-        ends.push([child.ticket, end]);
+        ends.push([child.childId, end]);
         sizeBytes += Buffer.byteLength(end);
       }
     };
@@ -127,7 +134,7 @@ export class Watchers {
     return this.deps.reader.hasLeftSource(child.original ?? child);
   }
 
-  /** Call it after each change of the state. A poke that is lost delays the parents until their queue's next upkeep. */
+  /** Call it after each change of the state. A notification that is lost delays the parents until their queue's next upkeep. */
   react(): void {
     const { state, queueId, inBackground } = this.context;
     if (state.watchedEnds.isEmpty) return;
@@ -135,9 +142,9 @@ export class Watchers {
     for (const [parentQueueId, watcher] of this.#watchers) {
       for (const offset of offsets) watcher.children.noteEnd(offset);
       if (hasUnknown) watcher.children.noteEnds((child) => this.#hasLeftSource(child));
-      if (!watcher.needsPoke || watcher.children.due.size === 0) continue;
-      watcher.needsPoke = false;
-      inBackground(this.deps.childMessages.pokeParents(parentQueueId, [queueId]));
+      if (!watcher.needsNotification || watcher.children.due.size === 0) continue;
+      watcher.needsNotification = false;
+      inBackground(this.deps.childMessages.notifyParents(parentQueueId, [queueId]));
     }
   }
 

@@ -7,7 +7,7 @@ import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 /** The worker may have died, and the ends of other parents wait too. */
 const WAIT_MS_MAX = 1000;
 
-export class RightOfWay {
+export class WorkerPriority {
   /** By the name of the stream of steps. The value is null after the first refusal. */
   readonly #refused = new Map<string, PromiseWithResolvers<void> | null>();
 
@@ -28,7 +28,7 @@ export class RightOfWay {
   }
 
   /** Resolves when ends may be appended. */
-  async giveWay(stream: string): Promise<void> {
+  async waitForWorker(stream: string): Promise<void> {
     const stored = this.#refused.get(stream)?.promise;
     if (stored !== undefined && !(await settlesWithin(this.clock, stored, WAIT_MS_MAX))) this.release(stream);
   }

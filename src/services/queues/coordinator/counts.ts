@@ -5,11 +5,11 @@ import type { DeadLetters } from "../letters/dead-letters.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { QueueDescription, QueueInfo } from "../queue-service.ts";
-import { findBusiestKey, findHeld } from "./diagnosis.ts";
+import { findBusiestKey, findRetainedJobs } from "./diagnosis.ts";
 
 type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId" | "lastReceiveAtMs" | "coordinatedSinceMs">;
 
-/** The records that the queue has not taken count as ready. */
+/** The records that the queue has not ingested count as ready. */
 export async function countMessages(context: QueueContext, intake: Intake, deadLetters: DeadLetters): Promise<Counts> {
   const { state, ledger, cluster, view, nowMs } = context;
   await deadLetters.appender.catchUp();
@@ -21,26 +21,26 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
   const growing = [...state.cursors].filter(([streamId, { kind }]) => kind === "source" && sealedEndOf(streamId) === undefined);
   const [tails, letterCount] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), deadLetters.reader.count()]);
   const dead = Math.min(letterCount, storedMax) + unstored;
-  const held = await findHeld(context);
+  const held = await findRetainedJobs(context);
   const busiestKey = await findBusiestKey(context);
-  let untaken = 0;
+  let unread = 0;
   for (const [streamId, cursor] of state.cursors) {
     const tail = cursor.kind === "letters" ? cursor.end : (sealedEndOf(streamId) ?? tails.get(streamId));
     if (typeof tail !== "number") continue;
     const thinnedCount = thinnedCountIn(view.streamById(streamId), cursor.position, tail);
-    untaken += Math.max(0, state.marks.countLeft(streamId, cursor.position, tail) - thinnedCount);
+    unread += Math.max(0, state.overrides.countLeft(streamId, cursor.position, tail) - thinnedCount);
   }
-  const taken = state.count(nowMs());
+  const ingested = state.count(nowMs());
   const { blocked, delayed: sleepers } = state.entries.counts;
   const deduplication = {
-    deduplicationKeptMs: state.ids.keptMs(state.config.settings.deduplicationMs, intake.horizonMs),
+    deduplicationKeptMs: state.ids.keptMs(state.config.settings.deduplicationMs, intake.ingestedUntilMs),
     forgottenIds: state.ids.forgottenEarly + state.uniques.forgottenEarly,
   };
   return {
-    ...taken,
+    ...ingested,
     ...deduplication,
     ...state.attempts,
-    ready: taken.ready + untaken,
+    ready: ingested.ready + unread,
     blocked,
     sleepers,
     sleepersMax: state.sleepersMax,

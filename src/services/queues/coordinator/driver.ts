@@ -60,7 +60,7 @@ export class Driver {
     const rateDueAtMs = limiter.nextDueAtMs;
     receivers.distribute();
     appender.start();
-    outputs.passOnNotices();
+    outputs.publishEndEvents();
     this.deps.watchers.react();
     this.deps.stepCleaner.react();
     const tickDueAtMs = ticks?.poll() ?? Number.POSITIVE_INFINITY;
@@ -70,7 +70,7 @@ export class Driver {
     if (receivers.size > 0 && !limiter.isReached) {
       const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
       if (intake.hasDueBlocks && !this.#isFilling) this.#fillInBackground();
-      intake.watch(() => this.#fillForWaiters());
+      intake.startLongPolls(() => this.#fillForWaiters());
       dueInMs = Math.min(dueInMs, isBlockDue ? RETRY_MS : state.blocks.nextDueAtMs - nowMs);
     }
     const nextUpkeepAtMs = this.context.clock.monotonicMs() + UPKEEP_MS;

@@ -55,7 +55,7 @@ export class Limiter {
     if (bucket !== undefined) bucket.lastMs = this.context.nowMs();
   }
 
-  /** Reads the keys of the messages that the queue has already taken. Call it before the queue gets a limit for each key. */
+  /** Reads the keys of the messages that the queue has already ingested. Call it before the queue gets a limit for each key. */
   async learnKeys(): Promise<void> {
     const { state, records, store } = this.context;
     state.entries.slots.startTracking();

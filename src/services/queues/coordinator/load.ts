@@ -82,7 +82,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
 
 /**
  * A restore with other tools looks like a crash, but lacks the streams that were created during the backup. A call has no timeout, so a
- * parent whose steps are among them would sleep although nothing follows its children.
+ * parent whose steps are among them would sleep although nothing tracks its children.
  */
 function hasLostCalls(view: View, queueId: number, state: QueueState): boolean {
   if (!state.config.hasCalls) return false;

@@ -51,8 +51,8 @@ export class QueueTime {
     state.entries.shiftTimers(stepMs);
     const rate = state.totals.rate?.map(({ firstMs, lastMs, count }) => ({ firstMs: firstMs + stepMs, lastMs: lastMs + stepMs, count }));
     if (rate !== undefined) state.setTotals({ rate });
-    // A job is a duplicate if it was sent before the holder of its unique name was delivered. After a step back, new jobs would seem to be,
-    // so the delivered holders are forgotten.
+    // A job is a duplicate if it was sent before the original with its unique name was delivered. After a step back, new jobs would seem to
+    // be, so the delivered originals are forgotten.
     if (stepMs < 0) state.uniques.forget(({ leasedAtMs }) => leasedAtMs !== 0);
   }
 }

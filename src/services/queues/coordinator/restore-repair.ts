@@ -8,7 +8,7 @@
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import type { StateLog, StateLogDeps } from "../../coordination/state-log.ts";
-import { originOfEntry, takenJobs } from "../endings/ending-job.ts";
+import { ingestedJobs, originOfEntry } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
 import { repairFinishedJobs } from "../finished/repair.ts";
 import { findLostLetters, restoreFailedSteps } from "../letters/lost-letters.ts";
@@ -32,11 +32,11 @@ export async function repairAfterRestore(
   ledger: LetterLedger,
   nowMs: number,
 ): Promise<void> {
-  // For each stream, the offset after the last record that the queue's cursor or its marks (`state/entries/offset-overrides.ts`) refer to.
+  // For each stream, the offset after the last record that the queue's cursor or its overrides refer to.
   const positions = new Map(
     Array.from(state.cursors, ([streamId, cursor]) => [streamId, cursor.kind === "letters" ? cursor.end : cursor.position]),
   );
-  for (const { streamId, offset } of state.marks.all()) positions.set(streamId, Math.max(positions.get(streamId) ?? 0, offset + 1));
+  for (const { streamId, offset } of state.overrides.all()) positions.set(streamId, Math.max(positions.get(streamId) ?? 0, offset + 1));
   const rewinds: Rewinds = new Map(await findRewinds(deps, log, [...positions]));
   const readRecords = async (): Promise<QueueRecord[]> => {
     const records: QueueRecord[] = [];
@@ -69,12 +69,12 @@ export async function repairAfterRestore(
 /** Ends the jobs from the offset `to` on, and forgets all about them, because new messages get their offsets. */
 function rewind(state: QueueState, ledger: LetterLedger, streamId: number, to: number, nowMs: number): void {
   const cursor = state.cursors.get(streamId);
-  const jobs = takenJobs(state, streamId, (offset) => offset >= to);
+  const jobs = ingestedJobs(state, streamId, (offset) => offset >= to);
   endJobs(state, jobs, "lost", nowMs);
   if (cursor?.kind === "letters") endUnread(state, { streamId, from: Math.max(cursor.position, to), to: cursor.end }, "lost", nowMs);
   state.finished.forgetRecords(streamId, to);
-  state.marks.clear(streamId, to, Number.POSITIVE_INFINITY);
-  state.uniques.forget((holder) => holder.streamId === streamId && holder.offset >= to);
+  state.overrides.clear(streamId, to, Number.POSITIVE_INFINITY);
+  state.uniques.forget((original) => original.streamId === streamId && original.offset >= to);
   if (cursor?.kind !== "source") {
     ledger.rewind(streamId, to);
     return;

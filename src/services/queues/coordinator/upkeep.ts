@@ -52,13 +52,13 @@ export class Upkeep {
     return (
       !state.isEmpty ||
       state.stepEnds.isTracking ||
-      !this.context.runMark.isUnused ||
+      !this.context.mustRunFlag.isUnused ||
       mayNeedTrim(this.context) ||
       this.parts.trimmer.mustStayLoaded
     );
   }
 
-  /** Why the queue cannot take jobs, send ticks, follow children, or store dead letters or finished jobs, or null if it can. */
+  /** Why the queue cannot ingest jobs, send ticks, track children, or store dead letters or finished jobs, or null if it can. */
   get stall(): string | null {
     const { intake, deadLetters, ticks, finished, parents } = this.parts;
     const stall = intake.stall ?? deadLetters.appender.failure ?? ticks.failure ?? parents.stall;
@@ -88,11 +88,11 @@ export class Upkeep {
     if (ended.aborted) return;
     records.clear();
     intake.duplicates.index.prune();
-    inBackground(this.context.runMark.keepUp());
+    inBackground(this.context.mustRunFlag.keepUp());
     inBackground(stepCleaner.keepUp());
     this.parts.parents.keepUp();
     this.parts.watchers.keepUp();
-    deadLetters.mark.setInBackground();
+    deadLetters.streamOptions.setInBackground();
     this.#logForgottenIds();
     this.#forgetOldIds();
     this.#logManySleepers();
@@ -103,9 +103,9 @@ export class Upkeep {
   /** Ids and unique names expire by how far the queue has read, and not by the time, because the backlog may still hold their duplicates. */
   #forgetOldIds(): void {
     const { state } = this.context;
-    const takenUntilMs = this.parts.intake.horizonMs - UPKEEP_MS;
-    state.ids.expireBefore(takenUntilMs - state.config.settings.deduplicationMs);
-    state.uniques.forgetBefore(takenUntilMs);
+    const ingestedUntilMs = this.parts.intake.ingestedUntilMs - UPKEEP_MS;
+    state.ids.expireBefore(ingestedUntilMs - state.config.settings.deduplicationMs);
+    state.uniques.forgetBefore(ingestedUntilMs);
   }
 
   #logForgottenIds(): void {
@@ -114,7 +114,7 @@ export class Upkeep {
     if (this.#hasLoggedForgottenIds || ids.forgottenEarly + uniques.forgottenEarly === 0) return;
     this.#hasLoggedForgottenIds = true;
     const { deduplicationMs } = state.config.settings;
-    const keptMs = ids.keptMs(deduplicationMs, this.parts.intake.horizonMs);
+    const keptMs = ids.keptMs(deduplicationMs, this.parts.intake.ingestedUntilMs);
     const message = "a queue forgot ids or unique names early, so duplicates may run; give the node more memory, or use several queues";
     this.deps.log.warn(message, { queue, ids: ids.forgottenEarly, names: uniques.forgottenEarly, deduplicationMs, keptMs });
   }

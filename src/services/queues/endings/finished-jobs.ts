@@ -16,7 +16,7 @@ export function noteFinished(state: QueueState, job: EndingJob, entry: Entry | u
   }
   const details = entry === undefined ? undefined : state.details.of(entry);
   state.finished.add({
-    number: 0,
+    sequence: 0,
     kind: "taken",
     streamId: position.streamId,
     offset: position.offset,
@@ -47,5 +47,5 @@ export function noteLostCount(state: QueueState, streamId: number, jobCount: num
 }
 
 function withoutDetails(endedAtMs: number): Omit<FinishedRow, keyof RangeRow | "kind" | "outcome" | "storedCount" | "jobCount"> {
-  return { number: 0, holes: 0, endedAtMs, startedAtMs: 0, attempts: 0, error: null, failedStep: null, origin: null, duplicateOf: null };
+  return { sequence: 0, holes: 0, endedAtMs, startedAtMs: 0, attempts: 0, error: null, failedStep: null, origin: null, duplicateOf: null };
 }

@@ -3,7 +3,7 @@ import { formatRef } from "../../../wire/jobs.ts";
 import { SLEEPERS_PER_RECORD_MAX } from "../state/entries/entries.ts";
 import { endOf } from "../state/format/cursors.ts";
 import type { QueueState } from "../state/state.ts";
-import { inParts, takenJobs } from "./ending-job.ts";
+import { ingestedJobs, inParts } from "./ending-job.ts";
 import { endUnread, endWithoutRecords } from "./endings.ts";
 
 /**
@@ -11,7 +11,7 @@ import { endUnread, endWithoutRecords } from "./endings.ts";
  * That job is lost only if its worker does not acknowledge it.
  */
 export function followTrim(state: QueueState, streamId: number, startOffset: number, nowMs: number, write: () => void): void {
-  const jobs = takenJobs(state, streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased");
+  const jobs = ingestedJobs(state, streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased");
   for (const part of inParts(state, jobs, write)) endWithoutRecords(state, part, "lost", nowMs);
   const cursor = state.cursors.get(streamId);
   if (cursor === undefined || cursor.position >= startOffset) return;
@@ -26,8 +26,8 @@ export function followTrim(state: QueueState, streamId: number, startOffset: num
 export function followDelete(state: QueueState, streamId: number, nowMs: number, write: () => void): void {
   const cursor = state.cursors.get(streamId);
   if (cursor?.kind === "source") locateOutputs(state, streamId, write);
-  for (const entry of state.entries.of(streamId)) state.entries.holdKey(entry, nowMs);
-  const jobs = takenJobs(state, streamId, () => true);
+  for (const entry of state.entries.of(streamId)) state.entries.lockKey(entry, nowMs);
+  const jobs = ingestedJobs(state, streamId, () => true);
   for (const part of inParts(state, jobs, write)) endWithoutRecords(state, part, "lost", nowMs);
   if (cursor !== undefined) endUnread(state, { streamId, from: cursor.position, to: endOf(cursor) }, "lost", nowMs);
   state.drop(streamId);
@@ -43,7 +43,7 @@ function locateOutputs(state: QueueState, streamId: number, write: () => void): 
   // If the stream was deleted before the queue was loaded, the view no longer has its segment. A topic numbers its segments in the order
   // of their creation, so the stream's place is right unless older segments had been removed. The job's timestamp confirms it below.
   const segmentId = state.segmentIdOf(streamId) ?? state.loadedSourceIds.indexOf(streamId);
-  const withOutput = new Set(state.lookups.followedJobs().map((origin) => formatRef("", origin)));
+  const withOutput = new Set(state.lookups.jobsWithOutput().map((origin) => formatRef("", origin)));
   for (const entry of entries) {
     const sentTo = { segmentId, offset: entry.offset };
     if (withOutput.has(formatRef("", { ...sentTo, timestampMs: entry.sentAtMs }))) state.entries.changeTraits(entry, { sentTo });

@@ -26,7 +26,7 @@ export interface SettledQueue {
 }
 
 /**
- * Applies the outcomes and extensions of one request, and returns the *stale* receipts, which name no current lease. All receipts are
+ * Applies the outcomes and extensions of one request, and returns the receipts that name no current lease. All receipts are
  * parsed before the first change, so nothing has changed if it throws. `fraction` returns a random number in [0, 1).
  */
 export function applySettlement(
@@ -66,7 +66,7 @@ export function applySettlement(
         // Like a FIFO queue of SQS, an ordered queue rejects an old receipt while another worker has the message.
         if (isAnothers && entry.keyHash !== 0) stale.push(receipt);
         else {
-          if (isAnothers) entries.holdKey(entry, nowMs);
+          if (isAnothers) entries.lockKey(entry, nowMs);
           endEntry(state, entry, "succeeded", nowMs);
         }
       },
@@ -105,7 +105,7 @@ export function applySettlement(
   }
   for (const receipt of check) plan(receipt, isLeased, () => {});
   for (const step of steps) step();
-  if (entries.holds.size > 0) {
+  if (entries.keyLocks.size > 0) {
     releaseKeys(state, queueId, [...ack, ...release, ...[...retry, ...reject, ...snooze].map(({ receipt }) => receipt)]);
   }
   return stale;
@@ -169,7 +169,7 @@ function fail(state: QueueState, entry: Entry, error: string, nowMs: number, del
   assert(entry.state === "leased", "only a leased job fails");
   const { entries, config, details } = state;
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
-  entry.isSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
+  entry.isCrashSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
   state.countAttempt("failed");
   if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, error, nowMs, failedStep);
   else if (putBack(state, entry, nowMs, delayMs, error, failedStep)) details.noteError(entry, cut(error), failedStep);

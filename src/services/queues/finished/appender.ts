@@ -1,8 +1,8 @@
 /**
  * Appends a record for each ending to the queue's stream of finished jobs, exactly once.
  *
- * A batch's epoch is the number after that of its last ending (`state/ended/finished-rows.ts`). So a stream that knows an epoch has all of its
- * endings below that number, which `repair.ts` relies on.
+ * A batch's epoch is the sequence number of the first finished job after it (`state/ended/finished-rows.ts`). So a stream that knows an
+ * epoch has all of its endings below that number, which `repair.ts` relies on.
  */
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
@@ -19,9 +19,9 @@ import { activeStreamsOf, EPOCH_MAX, ensureTarget, finishedProducerId, streamsOf
 const LINGER_MS = 200;
 const RETRY_MS = 2000;
 const FLUSH_WAIT_MS = 5000;
-/** The queue keeps its mark "must run" for this long after its last work, because each change of the mark costs a command. */
-const MARK_KEPT_MS = 60_000;
-const MARK_WAIT_MS = 1000;
+/** The queue keeps its must-run flag for this long after its last work, because each change of the flag costs a command. */
+const FLAG_KEPT_MS = 60_000;
+const FLAG_WAIT_MS = 1000;
 /** A delete of the queue that takes longer than this has probably failed. */
 const DELETE_WAIT_MS = 60_000;
 
@@ -40,24 +40,24 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   #dueBelow = 0;
   /** When the later ones have, or null if there are none. */
   #lingersUntilMs: number | null = null;
-  #markedUntilMs = Number.NEGATIVE_INFINITY;
-  #marking: Promise<unknown> | null = null;
+  #flaggedUntilMs = Number.NEGATIVE_INFINITY;
+  #settingFlag: Promise<unknown> | null = null;
   #deleteExpectedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: QueueContext) {
     super(context, { producerId: finishedProducerId(context.queueId), retryMs: RETRY_MS });
-    context.runMark.addReason(() => this.mustRun);
+    context.mustRunFlag.addReason(() => this.mustRun);
   }
 
   /** Whether endings wait, or may soon. The queue must then stay in memory, and be loaded after a crash even if it has no workers. */
   get mustRun(): boolean {
     const { state, clock } = this.context;
-    return state.finished.size > 0 || clock.monotonicMs() < this.#markedUntilMs;
+    return state.finished.size > 0 || clock.monotonicMs() < this.#flaggedUntilMs;
   }
 
-  /** Resolves once the mark is set, or after a short wait, since jobs must end without the database too. Null unless it is being set. */
-  get marking(): Promise<unknown> | null {
-    return this.#marking;
+  /** Resolves once the flag is set, or after a short wait, since jobs must end without the database too. Null unless it is being set. */
+  get settingFlag(): Promise<unknown> | null {
+    return this.#settingFlag;
   }
 
   override get failure(): string | null {
@@ -78,9 +78,9 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     if (!state.recordsFinishedJobs) return Number.POSITIVE_INFINITY;
     const { finished, entries } = state;
     const nowMs = clock.monotonicMs();
-    // A lease sets the mark too, so that its acknowledgement need not wait for that.
-    if (finished.size + entries.counts.leased + entries.counts.dead > 0) this.#keepMark(nowMs);
-    if (finished.size > 0 && finished.nextNumber > this.#dueBelow) this.#lingersUntilMs ??= nowMs + LINGER_MS;
+    // A lease sets the flag too, so that its acknowledgement need not wait for that.
+    if (finished.size + entries.counts.leased + entries.counts.dead > 0) this.#keepFlag(nowMs);
+    if (finished.size > 0 && finished.nextSequence > this.#dueBelow) this.#lingersUntilMs ??= nowMs + LINGER_MS;
     if (this.#lingersUntilMs !== null && this.#lingersUntilMs <= nowMs) this.#endLinger();
     this.start();
     return (this.#lingersUntilMs ?? Number.POSITIVE_INFINITY) - nowMs;
@@ -89,10 +89,10 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   /** Waits for the endings so far to be appended, unless that fails or takes long. */
   async flush(): Promise<void> {
     const { state, clock, ended } = this.context;
-    const { nextNumber } = state.finished;
+    const { nextSequence } = state.finished;
     const untilMs = clock.monotonicMs() + FLUSH_WAIT_MS;
     this.#endLinger();
-    while (this.isDue && state.finished.firstNumber < nextNumber && this.failure === null && !ended.aborted) {
+    while (this.isDue && state.finished.firstSequence < nextSequence && this.failure === null && !ended.aborted) {
       this.start();
       const leftMs = untilMs - clock.monotonicMs();
       if (leftMs <= 0 || !(await settlesWithin(clock, this.attempt, leftMs))) return;
@@ -107,7 +107,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   dropAll(): void {
     const { finished } = this.context.state;
     this.#warnOfDrop();
-    finished.removeBelow(finished.nextNumber);
+    finished.removeBelow(finished.nextSequence);
     this.#draft = null;
   }
 
@@ -121,26 +121,26 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   }
 
   #endLinger(): void {
-    this.#dueBelow = this.context.state.finished.nextNumber;
+    this.#dueBelow = this.context.state.finished.nextSequence;
     this.#lingersUntilMs = null;
   }
 
-  #keepMark(nowMs: number): void {
-    const { clock, runMark, inBackground } = this.context;
-    const isMarked = nowMs < this.#markedUntilMs;
-    this.#markedUntilMs = nowMs + MARK_KEPT_MS;
-    if (isMarked) return;
-    // If this fails, the upkeep sets the mark.
-    const setting = runMark.setFor(() => {});
+  #keepFlag(nowMs: number): void {
+    const { clock, mustRunFlag, inBackground } = this.context;
+    const isFlagged = nowMs < this.#flaggedUntilMs;
+    this.#flaggedUntilMs = nowMs + FLAG_KEPT_MS;
+    if (isFlagged) return;
+    // If this fails, the upkeep sets the flag.
+    const setting = mustRunFlag.setFor(() => {});
     inBackground(setting);
-    this.#marking = settlesWithin(clock, Promise.allSettled([setting]), MARK_WAIT_MS).finally(() => {
-      this.#marking = null;
+    this.#settingFlag = settlesWithin(clock, Promise.allSettled([setting]), FLAG_WAIT_MS).finally(() => {
+      this.#settingFlag = null;
     });
   }
 
   protected get isDue(): boolean {
     const { state, clock, cluster } = this.context;
-    if (state.finished.size === 0 || state.finished.firstNumber >= this.#dueBelow) return false;
+    if (state.finished.size === 0 || state.finished.firstSequence >= this.#dueBelow) return false;
     return clock.monotonicMs() >= this.#deleteExpectedUntilMs || cluster.exists(state.config.settings.source);
   }
 
@@ -151,7 +151,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     write();
     const { progress } = finished;
     const isRepeat = progress.to > progress.from;
-    const draft = this.#draft ?? new Draft(progress.from, isRepeat ? progress.to : finished.nextStop, isRepeat);
+    const draft = this.#draft ?? new Draft(progress.from, isRepeat ? progress.to : finished.nextBatchBoundary, isRepeat);
     this.#reader ??= new BatchReader(this.context);
     if (draft !== this.#draft) await this.#reader.fill(draft);
     const target = state.config.settings.finishedJobs;
@@ -184,7 +184,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     const streams = streamsOfBatch(view, target, records, producer);
     const epochs = await Promise.all(streams.map(async (entry) => (await cluster.epochOf(entry, producer.id)) ?? 0));
     if (epochs.some((epoch) => epoch < producer.epoch || epoch > EPOCH_MAX)) return false;
-    state.finished.addStops(epochs);
+    state.finished.addBatchBoundaries(epochs);
     return true;
   }
 

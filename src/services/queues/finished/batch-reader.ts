@@ -9,7 +9,7 @@ import { messageOfEntry, type QueueContext } from "../messages/context.ts";
 import type { Found } from "../messages/records.ts";
 import { readLastEvent } from "../messages/stored-result.ts";
 import { outputName } from "../output-streams.ts";
-import { endOfRow, isHole } from "../state/ended/finished-rows.ts";
+import { endSequenceOf, isHole } from "../state/ended/finished-rows.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { FinishedRow } from "../state/format/record.ts";
 import { FinishedFormat, type Result } from "./finished-format.ts";
@@ -72,10 +72,10 @@ export class BatchReader {
   async fill(draft: Draft): Promise<void> {
     const { state, clock } = this.context;
     while (!draft.isComplete) {
-      const row = state.finished.rows.find((each) => endOfRow(each) > draft.next);
-      if (row === undefined || row.number >= draft.to) return;
-      draft.next = Math.max(draft.next, row.number);
-      if (row.kind === "counted") draft.add(this.#format.ofCount(row, row.jobCount), endOfRow(row));
+      const row = state.finished.rows.find((each) => endSequenceOf(each) > draft.next);
+      if (row === undefined || row.sequence >= draft.to) return;
+      draft.next = Math.max(draft.next, row.sequence);
+      if (row.kind === "counted") draft.add(this.#format.ofCount(row, row.jobCount), endSequenceOf(row));
       else if (row.kind === "unread") await this.#addUnread(draft, row);
       else await this.#addTaken(draft);
       // Reads from the cache never wait for I/O, so nothing else would give other requests a turn.
@@ -87,13 +87,13 @@ export class BatchReader {
   async #addUnread(draft: Draft, row: FinishedRow): Promise<void> {
     const { state, cluster } = this.context;
     const { streamId } = row;
-    const numberOf = (offset: number): number => row.number + (offset - row.offset);
-    const from = row.offset + (draft.next - row.number);
-    const to = row.offset + Math.min(row.count, draft.to - row.number);
+    const sequenceOf = (offset: number): number => row.sequence + (offset - row.offset);
+    const from = row.offset + (draft.next - row.sequence);
+    const to = row.offset + Math.min(row.count, draft.to - row.sequence);
     const storedTo = Math.min(to, row.offset + row.storedCount);
     const goneTo = from >= storedTo ? to : Math.min(to, state.lookups.startOffsetOf(streamId));
     if (from < goneTo) {
-      draft.add(this.#format.ofCount(row, goneTo - from), numberOf(goneTo));
+      draft.add(this.#format.ofCount(row, goneTo - from), sequenceOf(goneTo));
       return;
     }
     const page = await cluster.readRange(streamId, from, Math.min(storedTo, from + SLICE_JOBS));
@@ -101,10 +101,10 @@ export class BatchReader {
     if (state.isRemoved({ streamId, offset: from })) return;
     for (const record of page.records.filter(({ offset }) => offset < storedTo)) {
       const origin = originOf(messageOfEntry(this.context, row, record));
-      draft.add(this.#format.ofJob(row, origin, record, undefined), numberOf(record.offset + 1));
+      draft.add(this.#format.ofJob(row, origin, record, undefined), sequenceOf(record.offset + 1));
       if (draft.isComplete) return;
     }
-    draft.next = numberOf(Math.min(page.next, storedTo));
+    draft.next = sequenceOf(Math.min(page.next, storedTo));
   }
 
   async #addTaken(draft: Draft): Promise<void> {
@@ -118,7 +118,7 @@ export class BatchReader {
       if (mayHaveResult(job) && !results.has(job)) results = await this.#readResults(jobs.slice(at));
       const { row, index } = job.item;
       const record = job.origin === null ? this.#format.ofCount(row, 1) : this.#format.ofJob(row, job.origin, job.sent, results.get(job));
-      draft.add(record, row.number + index + 1);
+      draft.add(record, row.sequence + index + 1);
     }
   }
 
@@ -173,10 +173,10 @@ export class BatchReader {
 function nextItems(rows: readonly FinishedRow[], { next, to }: Draft, countMax: number): Item[] {
   const items: Item[] = [];
   for (const row of rows) {
-    if (endOfRow(row) <= next) continue;
-    if (row.kind !== "taken" || row.number >= to || items.length === countMax) break;
-    const end = Math.min(row.count, to - row.number);
-    for (let index = Math.max(0, next - row.number); index < end && items.length < countMax; index++) {
+    if (endSequenceOf(row) <= next) continue;
+    if (row.kind !== "taken" || row.sequence >= to || items.length === countMax) break;
+    const end = Math.min(row.count, to - row.sequence);
+    for (let index = Math.max(0, next - row.sequence); index < end && items.length < countMax; index++) {
       if (!isHole(row, index)) items.push({ row, index, streamId: row.streamId, offset: row.offset + index });
     }
   }

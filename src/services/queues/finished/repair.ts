@@ -3,7 +3,7 @@
  *
  * Each partition's epoch says which endings it has. The queue goes back to the lowest, with the rows that its hidden stream still has. A
  * partition rejects a batch that ends at or below its epoch, so it gets nothing twice as long as no batch reaches across that number. The
- * epochs therefore become *stops*, at which a batch must end. So do the ends of the earlier batches, because the partition of a record
+ * epochs therefore become batch boundaries. So do the ends of the earlier batches, because the partition of a record
  * without a key depends on its batch.
  */
 import { PRODUCER_IDLE_MS } from "../../../domain/limits.ts";
@@ -37,15 +37,15 @@ export async function repairFinishedJobs(deps: RestoreCheckDeps, { log, state, r
     const sinceMs = Math.max(createdAtMs, log.lastWrittenAtMs - RECENT_MS);
     // A partition with a low epoch may just have had no records lately, and a stream without one may be a new one.
     const isLossCertain = lowest > 0 && activeStreamsOf(view, target).length === 1;
-    const firstNumber = isLossCertain ? lowest : Math.max(lowest, firstRepeatable(view, rows, sinceMs));
-    const from = bounds.find((bound) => bound >= firstNumber);
+    const firstSequence = isLossCertain ? lowest : Math.max(lowest, firstRepeatable(view, rows, sinceMs));
+    const from = bounds.find((bound) => bound >= firstSequence);
     if (from !== undefined && from < finished.progress.from) {
       finished.rewind(from, rows);
-      finished.addStops(bounds);
+      finished.addBatchBoundaries(bounds);
       deps.log.warn("a queue repeats the finished jobs that their stream may have lost", { reader: log.name, stream: target });
     }
   }
-  finished.addStops(epochs);
+  finished.addBatchBoundaries(epochs);
 }
 
 /** Returns the queue's epoch in each of the target's streams that can tell. A missing target counts as an empty stream. */
@@ -92,7 +92,7 @@ function firstRepeatable(view: View, rows: readonly FinishedRow[], sinceMs: numb
     const stream = liveEntry(view, row.streamId);
     const removedCount = stream === null ? row.storedCount : Math.min(row.storedCount, intactFromOf(stream) - row.offset);
     const passedCount = row.endedAtMs < sinceMs ? row.count : removedCount;
-    if (passedCount > 0) first = Math.max(first, row.number + passedCount);
+    if (passedCount > 0) first = Math.max(first, row.sequence + passedCount);
   }
   return first;
 }

@@ -1,4 +1,4 @@
-/** The *target* is the stream or topic that a queue's setting `finishedJobs` names. */
+/** Creates and checks the target stream or topic that a queue's setting `finishedJobs` names. */
 
 import { hashKey, hashKeyless, partitionOf } from "../../../domain/key-hash.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";

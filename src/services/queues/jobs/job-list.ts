@@ -13,15 +13,15 @@ import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
 import { LEASE_EXPIRED } from "../state/entries/entries.ts";
 import { type Entry, SHOWN_STATES } from "../state/entries/entry.ts";
-import { RUN_OFFSETS } from "../state/entries/offset-index.ts";
+import { BUCKET_OFFSETS } from "../state/entries/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
 
 const PAGE_BYTES = 4 * MIB;
 /**
- * A page ends early after this many *misses*: records that were read, but whose jobs are not in the wanted state. Only its record shows
+ * A page ends early after this many records whose jobs are not in the wanted state. Only its record shows
  * whether a job of the backlog is delayed, so without a limit, one request for the delayed jobs would read the whole backlog.
  */
-const MISSES_MAX = 2000;
+const MISMATCHES_MAX = 2000;
 
 /** What the queue knows about a job without its record. */
 export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "failedStep" | "dueAtMs" | "receipt" | "isSnoozed" | "wait" | "call">;
@@ -29,7 +29,7 @@ export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "failedStep"
 export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSummary {
   const { streamId, offset, leaseId, attempts } = entry;
   const shown = SHOWN_STATES[entry.state] ?? "dead";
-  const error = entry.error ?? (entry.isSuspect ? LEASE_EXPIRED : (state.details.of(entry)?.error ?? null));
+  const error = entry.error ?? (entry.isCrashSuspect ? LEASE_EXPIRED : (state.details.of(entry)?.error ?? null));
   const failedStep = state.details.of(entry)?.failedStep;
   const failure = { error, ...(failedStep !== undefined && { failedStep }) };
   const receipt = formatReceipt({ queueId, streamId, offset, leaseId });
@@ -52,7 +52,7 @@ export function jobAt(context: QueueContext, { streamId, offset, record }: Locat
     if (!isDeadLetterOf(context.queueId, record)) return null;
     return ledger.hasTaken(streamId, offset) ? { ...fresh, state: "ready" } : { ...fromDeadLetter(record), state: "dead" };
   }
-  const isRunNow = state.marks.of(streamId)?.get(offset) === "now";
+  const isRunNow = state.overrides.of(streamId)?.get(offset) === "now";
   const dueAtMs = isRunNow ? 0 : Number(dueTimeOf(record, delaysOf(state, streamId)(offset)));
   const isDelayed = state.blocks.find(streamId, offset) !== undefined || dueAtMs > context.nowMs();
   return isDelayed ? { ...fresh, state: "delayed", dueAtMs } : { ...fresh, state: "ready" };
@@ -75,30 +75,32 @@ export async function listJobs(context: QueueContext, wanted: ListedState, pageC
   const tails = wanted === "leased" ? null : await cluster.requireTails(state.config.settings.source);
   const messages: Job[] = [];
   let sizeBytes = 0;
-  let misses = 0;
+  let mismatches = 0;
   for (const streamId of [...state.cursors.keys()].filter((each) => each >= firstId).sort((left, right) => left - right)) {
     for (let from = streamId === firstId ? firstOffset : 0; ; ) {
       const cursor = state.cursors.get(streamId);
       const tail = wanted === "ready" && cursor?.kind === "letters" ? cursor.end : (tails?.get(streamId) ?? 0);
-      const count = Math.max(1, limit - messages.length, misses);
+      const count = Math.max(1, limit - messages.length, mismatches);
       const start = Math.max(from, cursor?.position ?? 0);
       // The candidates are the offsets that the queue holds in memory, followed by the backlog from `start` on. A letter that was redriven
       // by itself has an entry in the middle of that backlog. It is filtered out here, or `from` would skip the records before it.
-      const offsets = Array.from(takenOffsets(state, wanted, streamId, from).take(count)).filter((each) => each < start || start >= tail);
+      const offsets = Array.from(ingestedOffsets(state, wanted, streamId, from).take(count)).filter(
+        (each) => each < start || start >= tail,
+      );
       // Most offsets of a base may have no record, so only a read can name the candidates there.
       const isSparse = start < Math.min(tail, context.view.streamById(streamId)?.base?.endOffset ?? 0);
       if (!isSparse) {
         for (let offset = start; offset < tail && offsets.length < count; offset++) offsets.push(offset);
         if (offsets.length === 0) break;
       }
-      const isFull = (): boolean => messages.length >= limit || sizeBytes >= PAGE_BYTES || misses >= MISSES_MAX;
+      const isFull = (): boolean => messages.length >= limit || sizeBytes >= PAGE_BYTES || mismatches >= MISMATCHES_MAX;
       if (isFull()) return { messages, next: `${streamId}-${from}` };
       const reading = offsets.length > 0 ? readRecords(context, streamId, offsets) : readAcrossGaps(context, streamId, start, tail, count);
       for (const [offset, record] of await reading) {
         if (isFull()) break;
         const job = jobAt(context, { streamId, offset, record });
         if (job?.state === wanted && !context.isUnlisted(streamId, job.record)) messages.push(job);
-        else misses += 1;
+        else mismatches += 1;
         sizeBytes += record === null ? 0 : sizeOf(record);
         from = offset + 1;
       }
@@ -146,8 +148,8 @@ async function readAcrossGaps(
   return read;
 }
 
-/** Yields the offsets, from `from` on and in order, of the jobs in the wanted state that the queue has *taken* (read into memory). */
-function* takenOffsets({ entries, blocks }: QueueState, wanted: ListedState, streamId: number, from: number): Generator<number> {
+/** Yields the offsets, from `from` on and in order, of the jobs in the wanted state that the queue has ingested. */
+function* ingestedOffsets({ entries, blocks }: QueueState, wanted: ListedState, streamId: number, from: number): Generator<number> {
   let nextOfEntries = -1;
   let nextOfBlocks = wanted === "delayed" ? -1 : Number.POSITIVE_INFINITY;
   for (let offset = from; ; ) {
@@ -155,7 +157,7 @@ function* takenOffsets({ entries, blocks }: QueueState, wanted: ListedState, str
     if (nextOfBlocks < offset) nextOfBlocks = blocks.index.firstFrom(streamId, offset);
     offset = Math.min(nextOfEntries, nextOfBlocks);
     if (offset === Number.POSITIVE_INFINITY) return;
-    for (const runEnd = offset - (offset % RUN_OFFSETS) + RUN_OFFSETS; offset < runEnd; offset++) {
+    for (const runEnd = offset - (offset % BUCKET_OFFSETS) + BUCKET_OFFSETS; offset < runEnd; offset++) {
       const entry = entries.find(streamId, offset);
       if (entry !== undefined) {
         if (SHOWN_STATES[entry.state] === wanted) yield offset;

@@ -1,5 +1,5 @@
 /**
- * Finds the *followed* jobs: those that have an output stream, whose readers must be told if the job ends without a result.
+ * Finds the jobs that have an output stream, whose readers must be told if the job ends without a result.
  *
  * A purge or a delete also ends the jobs of the backlog, which the queue has not read. Such a job has an output stream only if a reader has
  * opened it. So the search lists the output streams, instead of reading the backlog.
@@ -9,7 +9,7 @@ import { originOfEntry } from "../endings/ending-job.ts";
 import type { QueueState } from "../state/state.ts";
 
 /** Returns the unsettled jobs that have an output stream, and the redriven ones that may have one. */
-export function unsettledFollowedJobs(state: QueueState): JobOrigin[] {
+export function unsettledJobsWithOutput(state: QueueState): JobOrigin[] {
   const redriven: JobOrigin[] = [];
   for (const [streamId, { kind }] of state.cursors) {
     if (kind === "source") continue;
@@ -19,13 +19,16 @@ export function unsettledFollowedJobs(state: QueueState): JobOrigin[] {
     }
   }
   const isSettled = settledInSource(state);
-  return redriven.concat(state.lookups.followedJobs().filter((origin) => isSettled(origin) !== true));
+  return redriven.concat(state.lookups.jobsWithOutput().filter((origin) => isSettled(origin) !== true));
 }
 
-/** Returns the followed jobs whose record in the source is settled, latest first. Each has ended, is a dead letter, or was redriven. */
-export function settledFollowedJobs(state: QueueState): JobOrigin[] {
+/**
+ * Returns the jobs with an output stream whose record in the source is settled, latest first. Each has ended, is a dead letter, or was
+ * redriven.
+ */
+export function settledJobsWithOutput(state: QueueState): JobOrigin[] {
   const isSettled = settledInSource(state);
-  const settled = state.lookups.followedJobs().filter((origin) => isSettled(origin) !== false);
+  const settled = state.lookups.jobsWithOutput().filter((origin) => isSettled(origin) !== false);
   return settled.sort((left, right) => right.timestampMs - left.timestampMs);
 }
 

@@ -1,4 +1,4 @@
-/** A redrive out of a dead-letter queue *moves* a job, by appending a *copy* to the source. This finds the copies by the first reference. */
+/** A redrive out of a dead-letter queue moves a job, by appending a copy to the source. This finds the copies by the first reference. */
 import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
 import { queuesOf } from "../directory.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
@@ -25,8 +25,8 @@ export async function* copiesOf(
   // Reading the backlog is costly, so a queue without a dead-letter queue is spared that.
   if (queuesOf(view, state.config.settings.deadLetters).length > 0) yield* unreadCopiesOf(context, backlog, first);
   const entry = state.entries.findCopy(first);
-  const taken = entry === undefined ? null : originOfEntry(state, entry);
-  if (taken !== null) yield taken;
+  const ingested = entry === undefined ? null : originOfEntry(state, entry);
+  if (ingested !== null) yield ingested;
   const dead = await findDeadCopy(letters, first);
   if (dead !== null) yield dead;
 }

@@ -8,10 +8,10 @@ import { streamsOf } from "../../cluster/units.ts";
 import { letterSendersOf, queuesOf } from "../directory.ts";
 import { type EndingJob, jobAtPosition } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
+import type { OtherQueues, QueueContext, StreamOffsets } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { MARKS_MAX } from "../state/entries/offset-overrides.ts";
+import { OVERRIDES_MAX } from "../state/entries/offset-overrides.ts";
 import type { MessageStatus } from "../state/state.ts";
 
 export interface DeadLetterQueue {
@@ -69,7 +69,7 @@ export async function statusesOf(context: QueueContext, streamId: number, offset
 
 /**
  * Ends messages of a dead-letter queue, because the queue whose letters they are has redriven or dropped them. The queue first
- * reads its source that far, unless they lie deep in its backlog. Those get the mark `skip`, as long as there is room for marks.
+ * reads its source that far, unless they lie deep in its backlog. Those get the override `skip`, as long as there is room for overrides.
  *
  * A leased message ends only with its lease. Its worker may have asked for the redrive, and the handler must not be interrupted.
  */
@@ -80,15 +80,15 @@ export async function withdrawMessages(
   offsets: readonly number[],
 ): Promise<void> {
   const isUnread = (offset: number) => offset >= (state.cursors.get(streamId)?.position ?? 0);
-  const canMark = () => state.cursors.has(streamId) && (state.marks.of(streamId)?.size ?? 0) + offsets.length <= MARKS_MAX;
-  const hasReadEnough = () => !offsets.some(isUnread) || (state.entries.size >= QUEUE_LOOKAHEAD && canMark());
+  const canOverride = () => state.cursors.has(streamId) && (state.overrides.of(streamId)?.size ?? 0) + offsets.length <= OVERRIDES_MAX;
+  const hasReadEnough = () => !offsets.some(isUnread) || (state.entries.size >= QUEUE_LOOKAHEAD && canOverride());
   if (!hasReadEnough()) await intake.fill(hasReadEnough);
-  if (offsets.some(isUnread) && !canMark()) {
+  if (offsets.some(isUnread) && !canOverride()) {
     const reason = intake.stall ?? intake.failure ?? "its source has changed";
     throw unavailable(`messages cannot be removed from the queue ${JSON.stringify(queue)}: ${reason}`);
   }
   const unsettled = offsets.filter((offset) => state.statusOf(streamId, offset) !== "settled");
-  for (const offset of unsettled.filter(isUnread)) state.marks.put({ streamId, offset, mark: "skip" });
+  for (const offset of unsettled.filter(isUnread)) state.overrides.put({ streamId, offset, override: "skip" });
   const jobs: EndingJob[] = [];
   for (const offset of unsettled) {
     const entry = state.entries.find(streamId, offset);
@@ -99,13 +99,13 @@ export async function withdrawMessages(
 }
 
 /** Asks the other queues that have appended dead letters to a stream or topic what they still need of it. */
-export async function findLetterFloors(context: QueueContext, queues: OtherQueues, name: string): Promise<Floors> {
+export async function findNeededLetters(context: QueueContext, queues: OtherQueues, name: string): Promise<StreamOffsets> {
   const { view, state, queueId } = context;
   const streams = streamsOf(view, name);
   const senderIds = streams[0] === undefined ? [] : letterSendersOf(streams[0]).filter((senderId) => senderId !== queueId);
   if (senderIds.length === 0) return [];
   const ownStarts = name === state.config.settings.source ? await findStarts(context) : null;
-  const starts: Floors = streams.map(({ streamId }) => [streamId, ownStarts?.get(streamId) ?? 0]);
-  const responses = await Promise.all(senderIds.map((senderId) => queues.letterFloors(senderId, [starts])));
+  const starts: StreamOffsets = streams.map(({ streamId }) => [streamId, ownStarts?.get(streamId) ?? 0]);
+  const responses = await Promise.all(senderIds.map((senderId) => queues.neededLetters(senderId, [starts])));
   return responses.flatMap((response) => response?.result ?? []);
 }

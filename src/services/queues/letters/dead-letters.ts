@@ -5,14 +5,14 @@ import type { OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { LetterAppender } from "./appender.ts";
 import { LetterReader } from "./letter-reader.ts";
-import { SenderMark } from "./letter-stream-options.ts";
+import { LetterStreamOptions } from "./letter-stream-options.ts";
 import { LetterTaker } from "./letter-taker.ts";
 
 export interface DeadLetters {
   readonly appender: LetterAppender;
   readonly reader: LetterReader;
   readonly taker: LetterTaker;
-  readonly mark: SenderMark;
+  readonly streamOptions: LetterStreamOptions;
 }
 
 interface DeadLettersDeps {
@@ -22,8 +22,8 @@ interface DeadLettersDeps {
 }
 
 export function openDeadLetters(context: QueueContext, { metadata, queues, log }: DeadLettersDeps, intake: Intake): DeadLetters {
-  const mark = new SenderMark(context, metadata);
-  const appender = new LetterAppender(context, mark, log);
+  const streamOptions = new LetterStreamOptions(context, metadata);
+  const appender = new LetterAppender(context, streamOptions, log);
   const reader = new LetterReader(context, queues);
-  return { appender, reader, mark, taker: new LetterTaker(context, { queues, intake, appender, reader, mark }) };
+  return { appender, reader, streamOptions, taker: new LetterTaker(context, { queues, intake, appender, reader, streamOptions }) };
 }

@@ -36,7 +36,7 @@ export class LetterIndex {
   }
 
   /**
-   * The returned function tells whether the job that was first sent there is a dead letter, or has been redriven and not taken yet. It
+   * The returned function tells whether the job that was first sent there is a dead letter, or has been redriven and not ingested yet. It
    * compares only hashes, so it says yes for about one in four billion other jobs for each letter.
    */
   async remainingJobs(): Promise<(first: JobOrigin) => boolean> {
@@ -116,7 +116,7 @@ export class LetterIndex {
     const start = state.lookups.startOffsetOf(streamId);
     const pages = this.#pages.get(streamId)?.filter(({ next }) => next > start) ?? [];
     this.#pages.set(streamId, pages);
-    for (let from = pages.at(-1)?.next ?? Math.max(start, state.floorOf(streamId)); from < end; ) {
+    for (let from = pages.at(-1)?.next ?? Math.max(start, state.firstUnsettledOffset(streamId)); from < end; ) {
       const page = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
       const hashes = new Uint32Array(Math.min(page.next - from, PAGE_RECORDS));
       const firstHashes = new Uint32Array(hashes.length);

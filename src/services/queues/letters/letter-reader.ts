@@ -77,10 +77,10 @@ export class LetterReader {
     return status;
   }
 
-  async #statusesOf(holder: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<LetterStatus[]> {
-    if (holder === null || offsets.length === 0) return offsets.map(() => "listed");
-    const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result;
-    if (statuses === undefined) return offsets.map(() => (holder.allowsMoves ? "unknown" : "listed"));
+  async #statusesOf(deadLetterQueue: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<LetterStatus[]> {
+    if (deadLetterQueue === null || offsets.length === 0) return offsets.map(() => "listed");
+    const statuses = (await this.queues.statuses(deadLetterQueue.id, [streamId, offsets]))?.result;
+    if (statuses === undefined) return offsets.map(() => (deadLetterQueue.allowsMoves ? "unknown" : "listed"));
     return statuses.map((status) => {
       if (status === "settled") return "finished";
       return status === "leased" ? "leased" : "listed";
@@ -88,14 +88,14 @@ export class LetterReader {
   }
 
   /** Reads the letters below `tails`. With `sinceMs`, it skips those from well before that time. */
-  async *pages(holder: DeadLetterQueue | null, tails: Tails, sinceMs: number | null = null): AsyncGenerator<Letters> {
+  async *pages(deadLetterQueue: DeadLetterQueue | null, tails: Tails, sinceMs: number | null = null): AsyncGenerator<Letters> {
     const { cluster, clock, ledger } = this.context;
     const streamIds = [...tails.keys()].sort((left, right) => left - right);
     const firstRecent = sinceMs === null ? null : await cluster.knownTails(streamIds, { sinceMs: Math.max(0, sinceMs - CLOCK_MARGIN_MS) });
     for (const streamId of streamIds) {
       const tail = tails.get(streamId) ?? 0;
       for (let from = Math.max(ledger.firstOffset(streamId), firstRecent?.get(streamId) ?? 0); from < tail; ) {
-        const page = await this.#read(holder, streamId, from, Math.min(tail, from + PAGE_RECORDS));
+        const page = await this.#read(deadLetterQueue, streamId, from, Math.min(tail, from + PAGE_RECORDS));
         yield page;
         from = page.next;
         // Reads from the cache never wait for I/O, so the loop would block other requests.
@@ -104,7 +104,7 @@ export class LetterReader {
     }
   }
 
-  async #read(holder: DeadLetterQueue | null, streamId: number, from: number, to: number): Promise<Letters> {
+  async #read(deadLetterQueue: DeadLetterQueue | null, streamId: number, from: number, to: number): Promise<Letters> {
     const { cluster, ledger, queueId } = this.context;
     const page = await cluster.readRange(streamId, from, to);
     const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
@@ -112,7 +112,7 @@ export class LetterReader {
       (record) => record.offset < to && ledger.has(streamId, record.offset) && isDeadLetterOf(queueId, record),
     );
     const offsets = own.map(({ offset }) => offset);
-    const statuses = await this.#statusesOf(holder, streamId, offsets);
+    const statuses = await this.#statusesOf(deadLetterQueue, streamId, offsets);
     return {
       streamId,
       from,
@@ -142,7 +142,7 @@ export class LetterReader {
   async #listPage(cursor: string | null, limit: number): Promise<DeadLetterPage> {
     const { cluster, ledger } = this.context;
     const { firstId, firstOffset, firstEnd } = parseListCursor(cursor);
-    const holder = await this.findDeadLetterQueue();
+    const deadLetterQueue = await this.findDeadLetterQueue();
     const messages: DeadLetter[] = [];
     let sizeBytes = 0;
     let readCount = 0;
@@ -153,7 +153,7 @@ export class LetterReader {
         if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX) {
           return { messages, next: `${streamId}-${from}-${tail}` };
         }
-        const page = await this.#read(holder, streamId, from, Math.min(tail, from + limit - messages.length));
+        const page = await this.#read(deadLetterQueue, streamId, from, Math.min(tail, from + limit - messages.length));
         for (const record of page.listed) {
           messages.push(fromDeadLetter(record));
           sizeBytes += sizeOf(record);
@@ -189,12 +189,12 @@ export class LetterReader {
   /** Counts exactly within the first `QUEUE_LOOKAHEAD` offsets. To bound the cost, each later offset is assumed to be a letter. */
   async #countListed(tails: Tails): Promise<number> {
     const { state, ledger } = this.context;
-    const holder = await this.findDeadLetterQueue();
+    const deadLetterQueue = await this.findDeadLetterQueue();
     const streamIds = [...tails.keys()];
     const isShared = tails.values().reduce((sum, tail) => sum + tail, 0) > ledger.appendedTo(streamIds[0] ?? 0);
     // If other writers share the stream, the ledger cannot tell how many of the trimmed records were this queue's letters.
     const mayHaveLostOwn = isShared && streamIds.some((streamId) => state.lookups.startOffsetOf(streamId) > 0);
-    if (holder === null && !mayHaveLostOwn) return this.#estimate(tails);
+    if (deadLetterQueue === null && !mayHaveLostOwn) return this.#estimate(tails);
     let count = 0;
     let offsetsLeft = QUEUE_LOOKAHEAD;
     for (const [streamId, tail] of tails) {
@@ -203,7 +203,7 @@ export class LetterReader {
       offsetsLeft -= to - from;
       const own = isShared ? await this.index.offsetsIn(streamId, { from, to }) : Array.from({ length: to - from }, (_, at) => from + at);
       const offsets = own.filter((offset) => ledger.has(streamId, offset));
-      const statuses = await this.#statusesOf(holder, streamId, offsets);
+      const statuses = await this.#statusesOf(deadLetterQueue, streamId, offsets);
       count += statuses.filter(isListed).length + ledger.countOffsets(streamId, { from: to, to: tail });
     }
     return Math.min(ledger.count, count);

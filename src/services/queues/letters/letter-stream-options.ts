@@ -1,11 +1,11 @@
 /**
  * Records in the view where this queue sends its dead letters, by setting an option on each of two streams:
  *
- * - The *mark* is on the stream of dead letters, and names this queue. A redriven job may be delivered from its letter. So another queue
- *   that reads that stream finds this one by the mark, and asks it before a trim or a delete.
- * - The *note* is on this queue's hidden stream, and has the id of the stream of dead letters. It matters if that stream is missing after a
- *   restore. With the note, the stream was deleted on purpose. Without it, the backup may predate the stream, so `lost-letters.ts` looks
- *   for letters to append again.
+ * - `deadLettersOf:{queue id}` on the stream of dead letters. A redriven job may be delivered from its letter. So another queue that reads
+ *   that stream finds this one by the option, and asks it before a trim or a delete.
+ * - `deadLetterStream` on this queue's hidden stream, with the id of the stream of dead letters. It matters if that stream is missing after
+ *   a restore. With the option, the stream was deleted on purpose. Without it, the backup may predate the stream, so `lost-letters.ts`
+ *   looks for letters to append again.
  */
 import { unavailable } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
@@ -16,7 +16,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import { isKnownLetterStream, LETTER_STREAM_OPTION, letterOptionOf, letterSendersOf, queuesOf } from "../directory.ts";
 import type { QueueContext } from "../messages/context.ts";
 
-export class SenderMark {
+export class LetterStreamOptions {
   #isBeingSet = false;
 
   constructor(
@@ -25,17 +25,17 @@ export class SenderMark {
   ) {}
 
   /**
-   * Starts to set the mark and the note, if they are missing. That needs the database, and dead letters must be stored even while it is
+   * Starts to set both options, if they are missing. That needs the database, and dead letters must be stored even while it is
    * down, so nothing waits for this. The queue's periodic upkeep calls it again.
    */
   setInBackground(): void {
-    const stream = this.#unmarkedStream();
-    const unnotedId = this.#unnotedStreamId();
-    if ((stream === null && unnotedId === null) || this.#isBeingSet) return;
+    const stream = this.#streamLackingOption();
+    const unrecordedId = this.#unrecordedStreamId();
+    if ((stream === null && unrecordedId === null) || this.#isBeingSet) return;
     this.#isBeingSet = true;
     const changes: Promise<void>[] = [];
     if (stream !== null) changes.push(this.#set(stream));
-    if (unnotedId !== null) changes.push(this.#setOptions(this.context.queueId, { [LETTER_STREAM_OPTION]: unnotedId }));
+    if (unrecordedId !== null) changes.push(this.#setOptions(this.context.queueId, { [LETTER_STREAM_OPTION]: unrecordedId }));
     const setting = Promise.all(changes).finally(() => {
       this.#isBeingSet = false;
     });
@@ -43,31 +43,31 @@ export class SenderMark {
   }
 
   /**
-   * Call it before a redrive, so that no other queue trims the letters from which the jobs will be delivered. It waits only if the mark is
-   * missing and another queue reads the stream.
+   * Call it before a redrive, so that no other queue trims the letters from which the jobs will be delivered. It waits only if
+   * `deadLettersOf` is missing and another queue reads the stream.
    */
   async ensure(): Promise<void> {
     const { state, view } = this.context;
-    const stream = this.#unmarkedStream();
+    const stream = this.#streamLackingOption();
     if (stream !== null && queuesOf(view, state.config.settings.deadLetters).length > 0) await this.#set(stream);
     else this.setInBackground();
   }
 
-  #unmarkedStream(): StreamEntry | null {
+  #streamLackingOption(): StreamEntry | null {
     const { state, view, ledger, queueId } = this.context;
     const streams = streamsOf(view, state.config.settings.deadLetters);
     const [first] = streams;
     if (first === undefined || letterSendersOf(first).includes(queueId)) return null;
-    return ledger.count > 0 || streams.some(({ streamId }) => ledger.redrivenFloor(streamId) !== null) ? first : null;
+    return ledger.count > 0 || streams.some(({ streamId }) => ledger.firstRedrivenOffset(streamId) !== null) ? first : null;
   }
 
-  #unnotedStreamId(): number | null {
+  #unrecordedStreamId(): number | null {
     const { state, view, ledger, queueId } = this.context;
     const streamId = state.totals.appended?.streamId;
     return streamId === undefined || ledger.count === 0 || isKnownLetterStream(view, queueId, streamId) ? null : streamId;
   }
 
-  /** Also removes the marks of queues that have been deleted. */
+  /** Also removes the options of queues that have been deleted. */
   async #set(stream: StreamEntry): Promise<void> {
     const { view, queueId } = this.context;
     const deleted = letterSendersOf(stream).filter((senderId) => liveEntry(view, senderId) === null);

@@ -20,14 +20,14 @@ import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, parentOf, toRedriven, wantsOutput } from "../message-format.ts";
-import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
+import type { OtherQueues, QueueContext, StreamOffsets } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { LATE_MS } from "../state/deduplication/message-ids.ts";
 import { isRedriving } from "../state/format/cursors.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { isListed, type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
-import type { SenderMark } from "./letter-stream-options.ts";
+import type { LetterStreamOptions } from "./letter-stream-options.ts";
 
 /** The ending that each action gives to the letter's job. A redrive in place ends no job, and does not use this. */
 const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as const;
@@ -49,7 +49,7 @@ interface TakerDeps {
   readonly intake: Intake;
   readonly appender: LetterAppender;
   readonly reader: LetterReader;
-  readonly mark: SenderMark;
+  readonly streamOptions: LetterStreamOptions;
 }
 
 export class LetterTaker {
@@ -98,35 +98,37 @@ export class LetterTaker {
    * Returns the lowest offset that this queue needs in each stream, for a queue that is about to trim or delete it. That queue has settled
    * its own messages, which begin at the offsets in `starts`. The letters before them were never its messages.
    */
-  async floors(starts: Floors): Promise<Floors> {
+  async neededOffsets(starts: StreamOffsets): Promise<StreamOffsets> {
     const { ledger, store } = this.context;
     const firstLetters = await Promise.all(starts.map(([streamId, start]) => this.deps.reader.firstBelow(streamId, start)));
-    const floors = starts.flatMap(([streamId], at): Floors => {
+    const neededOffsets = starts.flatMap(([streamId], at): StreamOffsets => {
       // A redrive in progress may be about to make a job of a letter that the other queue has just settled, so nothing may be trimmed now.
-      const needed = this.isBusy ? [0] : [firstLetters[at] ?? null, ledger.redrivenFloor(streamId)].filter((offset) => offset !== null);
+      const needed = this.isBusy
+        ? [0]
+        : [firstLetters[at] ?? null, ledger.firstRedrivenOffset(streamId)].filter((offset) => offset !== null);
       return needed.length === 0 ? [] : [[streamId, Math.min(...needed)]];
     });
     await store();
-    return floors;
+    return neededOffsets;
   }
 
   async #takeOne(action: Action, streamId: number, letter: StoredRecord): Promise<boolean> {
     const { state, ledger } = this.context;
-    const { reader, mark } = this.deps;
+    const { reader, streamOptions } = this.deps;
     const { offset } = letter;
-    const holder = await reader.findDeadLetterQueue();
-    if (action === "redrive") await mark.ensure();
+    const deadLetterQueue = await reader.findDeadLetterQueue();
+    if (action === "redrive") await streamOptions.ensure();
     if (!isListed(await reader.statusOf({ streamId, offset })) || !ledger.has(streamId, offset)) return false;
-    const isInPlace = action === "redrive" && (holder?.allowsMoves !== true || isChild(letter));
-    if (isInPlace || holder?.allowsMoves !== true) state.marks.requireRoom(streamId);
+    const isInPlace = action === "redrive" && (deadLetterQueue?.allowsMoves !== true || isChild(letter));
+    if (isInPlace || deadLetterQueue?.allowsMoves !== true) state.overrides.requireRoom(streamId);
     if (isInPlace) {
       ledger.remove(streamId, [offset]);
-      this.deps.intake.takeNow(streamId, letter);
+      this.deps.intake.ingestNow(streamId, letter);
       ledger.noteTaken(1);
-      if (holder !== null) await this.#withdrawRetried(holder, streamId, offset, WITHDRAW_ATTEMPTS_MAX);
+      if (deadLetterQueue !== null) await this.#withdrawRetried(deadLetterQueue, streamId, offset, WITHDRAW_ATTEMPTS_MAX);
     } else {
       const page: Letters = { streamId, from: offset, next: offset, listed: [letter], unknown: [], finished: [] };
-      if (holder !== null) await this.#moveOrDrop(action, holder, page);
+      if (deadLetterQueue !== null) await this.#moveOrDrop(action, deadLetterQueue, page);
       if (this.#endLetters(action, page) > 0) ledger.noteTaken(1);
     }
     return true;
@@ -134,15 +136,17 @@ export class LetterTaker {
 
   async #takeAll(action: "redrive" | "purge"): Promise<number> {
     const { cluster, ledger, store } = this.context;
-    const { appender, reader, mark } = this.deps;
+    const { appender, reader, streamOptions } = this.deps;
     const unstored = await appender.flush();
     const reason = appender.failure ?? `an append to ${this.#name} is taking too long`;
-    const holder = await reader.findDeadLetterQueue();
-    if (action === "redrive") await mark.ensure();
+    const deadLetterQueue = await reader.findDeadLetterQueue();
+    if (action === "redrive") await streamOptions.ensure();
     const name = this.#name;
     const counted = ledger.count;
     const tails = await cluster.requireTails(name);
-    const { taken, left } = await (holder === null ? this.#passAll(action, tails) : this.#takePages(action, holder, tails));
+    const { taken, left } = await (deadLetterQueue === null
+      ? this.#passAll(action, tails)
+      : this.#takePages(action, deadLetterQueue, tails));
     if (name === this.#name) ledger.noteTaken(counted - left);
     if (unstored === 0) return taken;
     await store();
@@ -150,46 +154,46 @@ export class LetterTaker {
   }
 
   /** Takes the letters page by page, because the dead-letter queue must be asked about each, and must give each up. */
-  async #takePages(action: Action, holder: DeadLetterQueue, tails: Tails): Promise<TakenCounts> {
+  async #takePages(action: Action, deadLetterQueue: DeadLetterQueue, tails: Tails): Promise<TakenCounts> {
     let taken = 0;
     let left = 0;
     let hasMetChild = false;
-    if (action === "redrive") for (const streamId of tails.keys()) await this.#withdrawRedriven(holder, streamId);
-    for await (const page of this.deps.reader.pages(holder, tails)) {
+    if (action === "redrive") for (const streamId of tails.keys()) await this.#withdrawRedriven(deadLetterQueue, streamId);
+    for await (const page of this.deps.reader.pages(deadLetterQueue, tails)) {
       left += page.unknown.length;
       hasMetChild ||= page.listed.some(isChild);
-      // The cursor takes all letters that it passes, so none may be left. Moves after that would each need one of the limited marks.
-      if (action === "redrive" && (!holder.allowsMoves || (hasMetChild && left === 0))) {
-        await this.#redriveInPlace(holder, page);
+      // The cursor ingests all letters that it passes, so none may be left. Moves after that would each need one of the limited overrides.
+      if (action === "redrive" && (!deadLetterQueue.allowsMoves || (hasMetChild && left === 0))) {
+        await this.#redriveInPlace(deadLetterQueue, page);
         taken += page.listed.length;
       } else {
-        if (action === "purge") await this.deps.intake.duplicates.dropOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
-        await this.#moveOrDrop(action, holder, page);
+        if (action === "purge") await this.deps.intake.duplicates.dropDuplicatesOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
+        await this.#moveOrDrop(action, deadLetterQueue, page);
         taken += this.#endLetters(action, page);
       }
     }
-    // The caller lowers the count of letters. That must not share a record with new marks, or `lost-letters.ts` would conclude after a
+    // The caller lowers the count of letters. That must not share a record with new overrides, or `lost-letters.ts` would conclude after a
     // restore that only a single letter was taken.
     await this.context.store();
     return { taken, left };
   }
 
-  async #redriveInPlace(holder: DeadLetterQueue, { streamId, from, next, listed, finished }: Letters): Promise<void> {
+  async #redriveInPlace(deadLetterQueue: DeadLetterQueue, { streamId, from, next, listed, finished }: Letters): Promise<void> {
     const { ledger, nowMs } = this.context;
     // The cursor makes a job of each letter that it passes, so the finished ones must be removed first.
     ledger.remove(streamId, finished, { from, to: listed[0]?.offset ?? next });
     ledger.redriveBelow(streamId, next, nowMs());
     this.deps.intake.noteMove();
-    await this.#withdraw(holder, streamId, offsetsOf(listed));
+    await this.#withdraw(deadLetterQueue, streamId, offsetsOf(listed));
   }
 
   /** Withdraws the letters of the unfinished jobs that earlier redrives have made, in case one of them was interrupted before it did so. */
-  async #withdrawRedriven(holder: DeadLetterQueue, streamId: number): Promise<void> {
+  async #withdrawRedriven(deadLetterQueue: DeadLetterQueue, streamId: number): Promise<void> {
     const { state } = this.context;
     const cursor = state.cursors.get(streamId);
     const taken = offsetsOf(state.entries.of(streamId));
-    const untaken = isRedriving(cursor) ? await this.deps.reader.index.offsetsIn(streamId, { from: cursor.position, to: cursor.end }) : [];
-    await this.#withdraw(holder, streamId, [...taken, ...untaken]);
+    const unread = isRedriving(cursor) ? await this.deps.reader.index.offsetsIn(streamId, { from: cursor.position, to: cursor.end }) : [];
+    await this.#withdraw(deadLetterQueue, streamId, [...taken, ...unread]);
   }
 
   /** Takes the letters by moving the cursor over them, which costs the same for any number. */
@@ -202,7 +206,7 @@ export class LetterTaker {
       return { taken, left: 0 };
     }
     const jobs = await this.#jobsWithIdsOrOutput(tails);
-    await this.deps.intake.duplicates.dropOfLetters(jobs);
+    await this.deps.intake.duplicates.dropDuplicatesOfLetters(jobs);
     if (tails.entries().some(([streamId, tail]) => !ledger.canPurgeBelow(streamId, tail))) {
       throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
     }
@@ -215,7 +219,7 @@ export class LetterTaker {
   async #jobsWithIdsOrOutput(tails: Tails): Promise<EndingJob[]> {
     const { state, nowMs } = this.context;
     let sinceMs = state.ids.size === 0 ? Number.POSITIVE_INFINITY : nowMs() - state.config.settings.deduplicationMs - LATE_MS;
-    for (const { timestampMs } of state.lookups.followedJobs()) sinceMs = Math.min(sinceMs, timestampMs);
+    for (const { timestampMs } of state.lookups.jobsWithOutput()) sinceMs = Math.min(sinceMs, timestampMs);
     const jobs: EndingJob[] = [];
     if (sinceMs === Number.POSITIVE_INFINITY) return jobs;
     for await (const { listed } of this.deps.reader.pages(null, tails, sinceMs)) {
@@ -229,41 +233,41 @@ export class LetterTaker {
    * Withdraws the letter of a job that was retried singly. If the dead-letter queue fails, the retry still succeeds, and this goes on in the
    * background. An error would not help: the job is ready by now, so the client would find nothing to retry.
    */
-  async #withdrawRetried(holder: DeadLetterQueue, streamId: number, offset: number, attemptsLeft: number): Promise<void> {
+  async #withdrawRetried(deadLetterQueue: DeadLetterQueue, streamId: number, offset: number, attemptsLeft: number): Promise<void> {
     const { clock, ended, store, inBackground, warnings } = this.context;
     // A failure to store the job must reach the caller.
     await store();
     try {
-      await this.#withdraw(holder, streamId, [offset]);
+      await this.#withdraw(deadLetterQueue, streamId, [offset]);
     } catch (error) {
       if (!isPicoError(error)) throw error;
-      const tryAgain = () => this.#withdrawRetried(holder, streamId, offset, attemptsLeft - 1);
+      const tryAgain = () => this.#withdrawRetried(deadLetterQueue, streamId, offset, attemptsLeft - 1);
       if (attemptsLeft > 1) inBackground(sleep(clock, WITHDRAW_PAUSE_MS, ended).then(tryAgain));
       else warnings.logOnce("letterNotWithdrawn");
     }
   }
 
   /** Stores the queue's state, and then takes the letters from the dead-letter queue. */
-  async #withdraw(holder: DeadLetterQueue, streamId: number, offsets: readonly number[]): Promise<void> {
+  async #withdraw(deadLetterQueue: DeadLetterQueue, streamId: number, offsets: readonly number[]): Promise<void> {
     await this.context.store();
     for (let at = 0; at < offsets.length; at += PAGE_RECORDS) {
-      await this.#withdrawPage(holder, streamId, offsets.slice(at, at + PAGE_RECORDS));
+      await this.#withdrawPage(deadLetterQueue, streamId, offsets.slice(at, at + PAGE_RECORDS));
     }
   }
 
-  async #withdrawPage(holder: DeadLetterQueue, streamId: number, offsets: number[]): Promise<void> {
+  async #withdrawPage(deadLetterQueue: DeadLetterQueue, streamId: number, offsets: number[]): Promise<void> {
     const { queues } = this.deps;
-    const statuses = await queues.statuses(holder.id, [streamId, offsets]);
+    const statuses = await queues.statuses(deadLetterQueue.id, [streamId, offsets]);
     const withdrawn = offsets.filter((_, index) => {
       const status = statuses?.result[index];
       return status === "waiting" || status === "leased";
     });
-    if (withdrawn.length > 0) await queues.discard(holder.id, [streamId, withdrawn]);
+    if (withdrawn.length > 0) await queues.discard(deadLetterQueue.id, [streamId, withdrawn]);
   }
 
   /** Withdraws the page's listed letters from the dead-letter queue. A redrive first copies them to the source. */
-  async #moveOrDrop(action: Action, holder: DeadLetterQueue, { streamId, listed: letters }: Letters): Promise<void> {
-    if (!holder.allowsMoves) return this.#withdraw(holder, streamId, offsetsOf(letters));
+  async #moveOrDrop(action: Action, deadLetterQueue: DeadLetterQueue, { streamId, listed: letters }: Letters): Promise<void> {
+    if (!deadLetterQueue.allowsMoves) return this.#withdraw(deadLetterQueue, streamId, offsetsOf(letters));
     const { state, cluster, store } = this.context;
     // This throws if the coordinator has been replaced or its queue deleted, so that it does not go on changing other streams.
     await store();
@@ -272,7 +276,7 @@ export class LetterTaker {
       const batch = letters.slice(at, at + step);
       const copies = action === "redrive" ? batch.map((letter) => toRedriven(streamId, letter)) : [];
       if (copies.length > 0) await cluster.appendCopies(state.config.settings.source, this.#name, copies, null);
-      await this.#withdrawPage(holder, streamId, offsetsOf(batch));
+      await this.#withdrawPage(deadLetterQueue, streamId, offsetsOf(batch));
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * Finds the jobs whose dead letters the queue has appended, but that the stream of dead letters no longer has after a *break*, such as a
+ * Finds the jobs whose dead letters the queue has appended, but that the stream of dead letters no longer has after a crash, a
  * restore or an accepted loss of data (`coordination/history-break.ts`). The queue's hidden stream still records that these jobs died.
  *
  * The queue appends letters in numbered batches, and uses each batch's number as its producer epoch. A loss shows in one of two ways:
@@ -162,11 +162,12 @@ function deathsIn(records: readonly QueueRecord[]): Entry[] {
   const deaths = new Map<string, Entry>();
   let deadCount = 0;
   let stream: string | null = null;
-  for (const { config, totals, entries = [], marks = [] } of records) {
+  for (const { config, totals, entries = [], marks: overrides = [] } of records) {
     if (config !== undefined && config.settings.deadLetters !== stream) deaths.clear();
     stream = config?.settings.deadLetters ?? stream;
-    // A lower count means that all letters were redriven or purged, unless the record also adds a mark, as it does for a single letter.
-    if (totals !== undefined && totals.dead < deadCount && marks.every(({ mark }) => mark === null)) deaths.clear();
+    // A lower count means that all letters were redriven or purged, unless the record also adds an override, as it does for a single
+    // letter.
+    if (totals !== undefined && totals.dead < deadCount && overrides.every(({ override }) => override === null)) deaths.clear();
     deadCount = totals?.dead ?? deadCount;
     for (const row of entries) {
       if (row.kind !== "dead" || row.batchNumber === 0) continue;

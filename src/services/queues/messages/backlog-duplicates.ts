@@ -9,8 +9,8 @@
  * - A lookup, a signal or a read of output names a duplicate in the backlog. Its reference leads to the original only once it is dropped.
  *
  * The *holder* is the job that has an id or name, and its *namesakes* are the records with the same one. A namesake is dropped with a
- * *mark* (`state/entries/offset-overrides.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done if the request then
- * fails.
+ * *mark* (`state/entries/offset-overrides.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done
+ * if the request then fails.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -21,14 +21,14 @@ import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, parentOf, wantsOutput } from "../message-format.ts";
 import { digestOf, isWithinWindow, type JobTimes, lateAllowanceMsOf } from "../state/deduplication/message-ids.ts";
-import { MARKS_MAX } from "../state/entries/offset-overrides.ts";
+import { OVERRIDES_MAX } from "../state/entries/offset-overrides.ts";
 import { BacklogIndex } from "./backlog-index.ts";
 import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { deduplicationKeysOf, sentTimeForName, timesOf } from "./duplicates.ts";
 
-/** A stream has room for `MARKS_MAX` marks. Duplicates may use half, so that users can still cancel or retry jobs in the backlog. */
-const DUPLICATES_MAX = MARKS_MAX / 2;
+/** A stream has room for `OVERRIDES_MAX` marks. Duplicates may use half, so that users can still cancel or retry jobs in the backlog. */
+const DUPLICATES_MAX = OVERRIDES_MAX / 2;
 const PAGE_BYTES_MAX = 4 * MIB;
 
 /** A job with the digests of its id and of its unique name. */
@@ -50,7 +50,7 @@ export class BacklogDuplicates {
   }
 
   /** Drops the duplicates of dead jobs before a purge frees their ids. Only ids matter, because a dead job holds no unique name. */
-  async dropOfLetters(jobs: readonly EndingJob[]): Promise<void> {
+  async dropDuplicatesOfLetters(jobs: readonly EndingJob[]): Promise<void> {
     const holders = jobs.flatMap(({ origin, hasOutput, ids: own }): KeyedJob[] => {
       const id = own?.digest ?? null;
       if (id === null || !isComplete(origin)) return [];
@@ -64,7 +64,7 @@ export class BacklogDuplicates {
   }
 
   /** Drops the duplicates of one job, which may itself be in the backlog. `record` is the job as it was sent, and not its dead letter. */
-  async dropOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
+  async dropDuplicatesOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
     const { uniques } = this.context.state;
     const streamId = this.context.state.sourceIdOf(origin.segmentId);
     if (streamId === undefined) return;
@@ -99,17 +99,17 @@ export class BacklogDuplicates {
     const first = earlier.find((other) => this.#isUnread(streamId, other.origin.offset) && this.#repeats(job, other));
     if (first === undefined) return;
     const firstRecord = await this.#readRecord(streamId, first.origin);
-    if (firstRecord !== null) await this.dropOf(first.origin, firstRecord);
+    if (firstRecord !== null) await this.dropDuplicatesOf(first.origin, firstRecord);
   }
 
   /** Whether the record is in the backlog, and within the window of an id that a taken job holds. */
-  repeatsTakenJob(streamId: number, record: StoredRecord): boolean {
+  repeatsIngestedJob(streamId: number, record: StoredRecord): boolean {
     const { state } = this.context;
     const { offset, timestampMs } = record;
     if (!state.isSource(streamId) || !this.#isUnread(streamId, offset)) return false;
     const origin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset, timestampMs };
     const job = this.#describe(streamId, origin, record);
-    return job.id !== null && !state.ids.isHeldBy(job.id, origin) && this.#isWithinWindow(job, state.ids.timesOf(job.id));
+    return job.id !== null && !state.ids.belongsTo(job.id, origin) && this.#isWithinWindow(job, state.ids.timesOf(job.id));
   }
 
   /** Returns the jobs that the queue has taken, and that hold this job's id or unique name. */
@@ -122,7 +122,7 @@ export class BacklogDuplicates {
       const times = ids.timesOf(id);
       if (origin !== null && times !== null) holders.push({ origin, times, hasOutput: originals.hasOutput(id), id, name: null });
     }
-    const holderOfName = name === null ? null : uniques.holderAt(name, sentTimeForName(record));
+    const holderOfName = name === null ? null : uniques.originalAt(name, sentTimeForName(record));
     if (holderOfName !== null) {
       const { segmentId, offset, timestampMs, hasOutput } = holderOfName;
       holders.push({ origin: { segmentId, offset, timestampMs }, times: { timestampMs, createdAtMs: null }, hasOutput, id: null, name });
@@ -147,7 +147,7 @@ export class BacklogDuplicates {
    */
   #timesIfHeld(id: string, origin: JobOrigin): JobTimes | null {
     const { ids } = this.context.state;
-    return ids.isHeldBy(id, origin) ? ids.timesOf(id) : null;
+    return ids.belongsTo(id, origin) ? ids.timesOf(id) : null;
   }
 
   /** Whether a job that the queue has not taken is certain to be neither invalid nor itself a duplicate. */
@@ -158,7 +158,7 @@ export class BacklogDuplicates {
     if (typeof checkRetention(record, due, state.lookups.retentionMsOf(streamId), nowMs()) === "string") return false;
     if (typeof attemptsMaxOf(record) === "string") return false;
     if (job.id !== null && this.#isWithinWindow(job, state.ids.timesOf(job.id))) return false;
-    if (job.name !== null && state.uniques.holderAt(job.name, job.origin.timestampMs) !== null) return false;
+    if (job.name !== null && state.uniques.originalAt(job.name, job.origin.timestampMs) !== null) return false;
     return !namesakes.some((other) => other.origin.offset < job.origin.offset && this.#repeats(job, other));
   }
 
@@ -176,8 +176,8 @@ export class BacklogDuplicates {
       if (holderOfId === undefined && ofId.some(precedes)) byId.delete(id);
       const holder = holderOfId ?? named.find((each) => precedes(each) && each.name === name);
       if (holder === undefined) continue;
-      if ((state.marks.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
-      state.marks.put({ streamId, offset: origin.offset, mark: "skip" });
+      if ((state.overrides.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
+      state.overrides.put({ streamId, offset: origin.offset, override: "skip" });
       if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
       const ids = { digest: null, firstOrigin: null };
       const recordAt = { streamId, offset: origin.offset };
@@ -196,8 +196,8 @@ export class BacklogDuplicates {
   }
 
   #isUnread(streamId: number, offset: number): boolean {
-    const { cursors, marks } = this.context.state;
-    return offset >= (cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY) && marks.of(streamId)?.get(offset) !== "skip";
+    const { cursors, overrides } = this.context.state;
+    return offset >= (cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY) && overrides.of(streamId)?.get(offset) !== "skip";
   }
 
   /** Returns the jobs in the backlog that may share an id or name with a holder, by offset. Reads no record if the backlog is empty. */

@@ -1,6 +1,6 @@
 /**
  * Finds the records beyond a cursor that have a given id or unique name. The index is not stored: the first search reads the backlog, and
- * later ones read only what is new. It keeps eight bytes for each id and each name, until the queue has taken the record.
+ * later ones read only what is new. It keeps eight bytes for each id and each name, until the queue has ingested the record.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { type HashOfItem, SortedHashes } from "../../../lib/collections/sorted-hashes.ts";
@@ -59,7 +59,7 @@ export class BacklogIndex {
     return this.find(streamId, tail, [formatRef("", first)], Number.POSITIVE_INFINITY);
   }
 
-  /** Forgets the records that the queue has taken. */
+  /** Forgets the records that the queue has ingested. */
   prune(): void {
     for (const [streamId, pages] of this.#pages) {
       const position = this.context.state.cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY;

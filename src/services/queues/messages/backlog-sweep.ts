@@ -3,7 +3,7 @@
  *
  * A few records from each of many streams would fetch a whole block from each, again for every page. So a page takes much from few
  * streams, as in a topic's sweep (`topics/read/sweep.ts`). But here every turn is the same share of its stream's backlog. That keeps the
- * streams about level in time, so a duplicate in another stream is taken while the queue still remembers its original.
+ * streams about level in time, so a duplicate in another stream is ingested while the queue still remembers its original.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { type Backlog, countOffsets, sampleOf, TURN_BYTES } from "../../topics/read/sweep.ts";

@@ -2,10 +2,10 @@
  * Decides whether a queue has room in memory for more jobs. Pure.
  *
  * A *sleeper* is a delayed entry: a job that sleeps, waits for a signal, or waits for a retry. Sleepers and the other entries have separate
- * budgets, and the queue takes no new jobs while either is used up. A row that waits for the stream of finished jobs takes the place
+ * budgets, and the queue ingests no new jobs while either is used up. A row that waits for the stream of finished jobs takes the place
  * of an entry, and is smaller.
  *
- * The budgets limit only what is taken. A job may always fall asleep or wake, because it keeps its entry and so needs no more memory.
+ * The budgets limit only what is ingested. A job may always fall asleep or wake, because it keeps its entry and so needs no more memory.
  * Either count can therefore exceed its own budget, while the total stays within the sum of both, apart from the pages that were being read.
  */
 import { QUEUE_BLOCKS_MAX } from "../../../wire/queue-settings.ts";

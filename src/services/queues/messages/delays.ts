@@ -25,9 +25,9 @@ export function delaysOf({ config }: QueueState, streamId: number): (offset: num
 /** Remembers that the messages below `tails` were sent with the current delay. Call it just before the setting changes. */
 export function keepDelay(state: QueueState, tails: ReadonlyMap<number, number>): void {
   const { earlierDelays = [], ...config } = state.config;
-  const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
+  const neededOffsets = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.firstUnsettledOffset(streamId)]));
   const added = Array.from(tails, ([streamId, tail]): EarlierDelay => ({ streamId, end: tail, delayMs: config.settings.delayMs }));
-  const needed = [...earlierDelays, ...added].filter(({ streamId, end }) => end > (floors.get(streamId) ?? end));
+  const needed = [...earlierDelays, ...added].filter(({ streamId, end }) => end > (neededOffsets.get(streamId) ?? end));
   state.configure(needed.length === 0 ? config : { ...config, earlierDelays: needed.slice(-EARLIER_DELAYS_MAX) });
 }
 

@@ -1,7 +1,7 @@
 /**
- * Keeps the view's mark that a queue must run even if no client uses it. Nodes load the marked queues without a request, and keep loading
- * them. So with a missing mark, as after a restore, the queue's work would stop at the next restart. With a mark that has outlived its
- * reasons, an idle queue would never leave memory.
+ * Maintains the flag in the view which says that a queue must run even if no client uses it. Nodes load the flagged queues without a
+ * request, and keep loading them. So with a missing flag, as after a restore, the queue's work would stop at the next restart. With a flag
+ * that has outlived its reasons, an idle queue would never leave memory.
  */
 import type { Clock } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
@@ -9,7 +9,7 @@ import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { MUST_RUN_OPTION, mustRun } from "../directory.ts";
 
-interface RunMarkDeps {
+interface MustRunFlagDeps {
   readonly clock: Clock;
   readonly metadata: Metadata;
   readonly queue: string;
@@ -18,54 +18,54 @@ interface RunMarkDeps {
   store(): Promise<void>;
 }
 
-export class RunMark {
+export class MustRunFlag {
   readonly #reasons: (() => boolean)[] = [];
   /** The number of `setFor` calls whose work has not ended. */
-  #holdCount = 0;
+  #pendingCount = 0;
   /**
-   * This coordinator's command that sets the mark, unless a removal has followed. The view does not prove the mark, because a command that
+   * This coordinator's command that sets the flag, unless a removal has followed. The view does not prove the flag, because a command that
    * removes it may be in flight.
    */
   #setting: Promise<void> | null = null;
   #isRemoving = false;
 
-  constructor(private readonly deps: RunMarkDeps) {}
+  constructor(private readonly deps: MustRunFlagDeps) {}
 
-  /** The queue keeps its mark for as long as `applies` returns true. */
+  /** The queue keeps its flag for as long as `applies` returns true. */
   addReason(applies: () => boolean): void {
     this.#reasons.push(applies);
   }
 
-  /** Sets the mark, and then runs the work that gives the queue a reason for it. Only the first of many calls costs a command. */
+  /** Sets the flag, and then runs the work that gives the queue a reason for it. Only the first of many calls costs a command. */
   async setFor<Result>(work: () => Result | Promise<Result>): Promise<Result> {
-    this.#holdCount += 1;
+    this.#pendingCount += 1;
     try {
       await this.#set();
       return await work();
     } finally {
-      this.#holdCount -= 1;
+      this.#pendingCount -= 1;
     }
   }
 
-  /** Makes the view's mark agree with the reasons. */
+  /** Makes the view's flag agree with the reasons. */
   async keepUp(): Promise<void> {
     const wasNeeded = this.#isNeeded;
     if (wasNeeded === this.#isShown) return;
-    // The mark may go only once the end of its last reason is durable.
+    // The flag may go only once the end of its last reason is durable.
     await this.deps.store();
-    if (this.#holdCount > 0 || this.#isRemoving || this.#isNeeded !== wasNeeded) return;
+    if (this.#pendingCount > 0 || this.#isRemoving || this.#isNeeded !== wasNeeded) return;
     this.#setting = null;
     if (this.#isNeeded) await this.setFor(() => {});
     else await this.#remove();
   }
 
-  /** Whether the queue has neither a reason nor the mark. */
+  /** Whether the queue has neither a reason nor the flag. */
   get isUnused(): boolean {
     return !this.#isNeeded && !this.#isShown;
   }
 
   get #isNeeded(): boolean {
-    return this.#holdCount > 0 || this.#reasons.some((applies) => applies());
+    return this.#pendingCount > 0 || this.#reasons.some((applies) => applies());
   }
 
   get #isShown(): boolean {

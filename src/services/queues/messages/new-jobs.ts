@@ -1,8 +1,8 @@
 /**
  * Decides what a record becomes when the queue's cursor passes it:
  *
- * - an *entry*, the object that tracks a job in memory, if it is due now or soon;
- * - one bit in a *block* (`state/entries/delayed-blocks.ts`), which takes far less memory, if it is delayed;
+ * - an `Entry`, if it is due now or soon;
+ * - one bit in `DelayedBlocks`, which takes far less memory, if it is delayed;
  * - a dead letter, if a header is invalid or its delay would outlast the source's retention;
  * - nothing, if it is a duplicate.
  */
@@ -29,14 +29,14 @@ import { dropIfDuplicate } from "./duplicates.ts";
 /** A message that is due this soon gets an entry, so that a block is not read once for each of its messages. */
 export const SOON_MS = 1000;
 
-/** Takes records of the source. The caller must move the cursor past them. */
-export function takeSent(context: QueueContext, streamId: number, records: readonly StoredRecord[]): void {
+/** Ingests records of the source. The caller must move the cursor past them. */
+export function ingestSent(context: QueueContext, streamId: number, records: readonly StoredRecord[]): void {
   const { state, view } = context;
   const delayAt = delaysOf(state, streamId);
   const settings = view.streamById(streamId)?.settings;
   const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
   const retentionMs = state.lookups.retentionMsOf(streamId);
-  const marks = state.marks.of(streamId);
+  const overrides = state.overrides.of(streamId);
   const nowMs = context.nowMs();
   for (const record of records) {
     if (record.headers.length > 0) {
@@ -44,7 +44,7 @@ export function takeSent(context: QueueContext, streamId: number, records: reado
       if (dropIfDuplicate(state, stream, record, nowMs)) continue;
       endIfMovedHere(context, record, nowMs);
     }
-    const isRunNow = marks?.get(record.offset) === "now";
+    const isRunNow = overrides?.get(record.offset) === "now";
     const due = isRunNow ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
     const attemptsMax = attemptsMaxOf(record);
     if (typeof due === "string") addInvalid(context, streamId, record, due, nowMs);
@@ -55,10 +55,10 @@ export function takeSent(context: QueueContext, streamId: number, records: reado
 }
 
 /**
- * Takes redriven jobs, which are the dead letters below `end`. It skips the letters of other queues that share the stream. Neither the
+ * Ingests redriven jobs, which are the dead letters below `end`. It skips the letters of other queues that share the stream. Neither the
  * queue's delay nor deduplication applies to a redriven job.
  */
-export function takeRedriven(context: QueueContext, streamId: number, letters: readonly StoredRecord[], end: number): void {
+export function ingestRedriven(context: QueueContext, streamId: number, letters: readonly StoredRecord[], end: number): void {
   const nowMs = context.nowMs();
   const dueAtMs = Math.min(nowMs, context.ledger.redrivenAtMs ?? nowMs);
   for (const letter of letters) {
@@ -88,8 +88,9 @@ export function addEntry(context: QueueContext, streamId: number, record: Stored
 }
 
 /**
- * A *move* brings a dead job back by appending a copy to the source. If the record is such a copy, this ends the original as `moved`. The
- * queue may have no other news of the move: SQS's move task may have made it, or a coordinator that crashed before it stored that ending.
+ * A redrive can move a dead job back by appending a copy to the source. If the record is such a copy, this ends the original as `moved`.
+ * The queue may have no other news of the move: SQS's move task may have made it, or a coordinator that crashed before it stored that
+ * ending.
  */
 function endIfMovedHere({ state, queue }: QueueContext, copy: StoredRecord, nowMs: number): void {
   const origin = previousOriginOf(queue, copy);

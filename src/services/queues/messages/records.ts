@@ -1,4 +1,4 @@
-/** Finds the records of a queue's entries. Those that have just been taken are still in memory, and the others are read again. */
+/** Finds the records of a queue's entries. Those that have just been ingested are still in memory, and the others are read again. */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
@@ -11,7 +11,7 @@ const CACHE_BYTES = 4 * MIB;
 /** What a cached record costs beyond its bytes. */
 const RECORD_OVERHEAD_BYTES = 256;
 /** Records that are at most this far apart are read together. */
-const SPAN_GAP = 32;
+const GROUP_GAP = 32;
 const CONCURRENT_READS_MAX = 8;
 
 /** `missing` means that the record no longer exists. */
@@ -53,9 +53,9 @@ export class Records {
         found.set(position, record);
       }
     }
-    const readSpan = async (span: readonly Wanted[]): Promise<void> => {
-      const end = (span.at(-1)?.offset ?? 0) + 1;
-      for (let rest = span; rest[0] !== undefined && sizeBytes < bytesMax; rest = rest.filter((position) => !found.has(position))) {
+    const readGroup = async (group: readonly Wanted[]): Promise<void> => {
+      const end = (group.at(-1)?.offset ?? 0) + 1;
+      for (let rest = group; rest[0] !== undefined && sizeBytes < bytesMax; rest = rest.filter((position) => !found.has(position))) {
         try {
           const { records, next } = await this.cluster.readRange(rest[0].streamId, rest[0].offset, end);
           const byOffset = new Map(records.map((record) => [record.offset, record]));
@@ -70,27 +70,27 @@ export class Records {
         }
       }
     };
-    if (missing.length > 0) await mapConcurrently(spansOf(missing), CONCURRENT_READS_MAX, readSpan);
+    if (missing.length > 0) await mapConcurrently(groupNearby(missing), CONCURRENT_READS_MAX, readGroup);
     return found;
   }
 }
 
 /**
- * Groups nearby positions of a stream into *spans*, each of which is read as one range. The spans keep the order of the positions, so that
+ * Groups nearby positions of a stream so that each group is read as one range. The groups keep the order of the positions, so that
  * a limit on bytes leaves out the last ones.
  */
-function spansOf<Wanted extends Position>(positions: readonly Wanted[]): Wanted[][] {
-  const spans: Wanted[][] = [];
+function groupNearby<Wanted extends Position>(positions: readonly Wanted[]): Wanted[][] {
+  const groups: Wanted[][] = [];
   const latest = new Map<number, Wanted[]>();
   for (const position of positions) {
-    const span = latest.get(position.streamId);
-    const distance = position.offset - (span?.at(-1)?.offset ?? 0);
-    if (span !== undefined && distance > 0 && distance <= SPAN_GAP) span.push(position);
+    const group = latest.get(position.streamId);
+    const distance = position.offset - (group?.at(-1)?.offset ?? 0);
+    if (group !== undefined && distance > 0 && distance <= GROUP_GAP) group.push(position);
     else {
       const started = [position];
       latest.set(position.streamId, started);
-      spans.push(started);
+      groups.push(started);
     }
   }
-  return spans;
+  return groups;
 }

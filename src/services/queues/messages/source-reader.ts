@@ -74,7 +74,7 @@ export class SourceReader {
       this.#sweeps.set(streamId, sweep);
       this.#upToDateIds.delete(streamId);
     }
-    // These have no backlog, or cannot be reached. Only a read moves their horizons, or reports their failures.
+    // These have no backlog, or cannot be reached. Only a read moves their `ingestedUntilMs`, or reports their failures.
     const others = parts.filter(({ streamId }) => !sweep.hasTurn(streamId));
     return this.#readTurns(sweep, withRetries([...sweep.nextTurns(parts), ...others], failed));
   }

@@ -3,7 +3,7 @@
  * coordinator that stored the result knows that from `Entry.result`. A later coordinator must read the job's output stream before it ends
  * the job in another way.
  *
- * A worker's *report* of a result may also race with another ending, such as a cancel. Each output stream has a lock (`outputTurns`), and
+ * A worker's report of a result may also race with another ending, such as a cancel. Each output stream has a lock (`outputLocks`), and
  * three rules give the job exactly one ending:
  * - A report appends while it holds the lock, and only if the job had not ended when it got the lock. From then on, the entry's result is
  *   `unknown` until the append has succeeded.
@@ -29,13 +29,13 @@ const TRANSIENT_CODES: readonly ErrorCode[] = ["storage_failed", "database_faile
  * report may have made its result unknown again by the time that this returns.
  */
 export async function learnResults(context: QueueContext, entries: Iterable<Entry>): Promise<void> {
-  const { state, cluster, queueId, outputTurns } = context;
+  const { state, cluster, queueId, outputLocks } = context;
   const unknown = Array.from(entries).filter(({ result }) => result === "unknown");
   await mapConcurrently(unknown, CONCURRENT_READS_MAX, async (entry) => {
     const origin = originOfEntry(state, entry);
     if (origin === null) return;
     const name = outputName(state.config.settings.source, queueId, origin);
-    await outputTurns.run(name, async () => {
+    await outputLocks.run(name, async () => {
       if (entry.result === "unknown") entry.result = cluster.exists(name) && (await endsWithResult(context, name)) ? "stored" : "none";
     });
   });

@@ -2,7 +2,7 @@
  * Sets, removes and lists a queue's schedules. `tick-appender.ts` sends their jobs.
  *
  * Invariants:
- * - The view marks a queue before it has a schedule, so that some node loads it without a request.
+ * - A queue gets its must-run flag before it has a schedule, so that some node loads it without a request.
  * - A change that raises what a token's schedules append stays within that token's limit (`schedule-limits.ts`).
  */
 
@@ -32,7 +32,7 @@ export class Scheduler {
     private readonly context: QueueContext,
     private readonly limits: ScheduleLimits,
   ) {
-    context.runMark.addReason(() => context.state.schedules.byName.size > 0);
+    context.mustRunFlag.addReason(() => context.state.schedules.byName.size > 0);
   }
 
   /** `payers` are the accounts of the caller's token. */
@@ -44,11 +44,11 @@ export class Scheduler {
   }
 
   async #set({ name, timing, record }: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
-    const { state, runMark } = this.context;
+    const { state, mustRunFlag } = this.context;
     const definition = toDefinition({ name, timing, record });
     const cost = await this.#admit(definition, payers);
     const isFirst = state.schedules.byName.size === 0;
-    return isFirst ? runMark.setFor(() => this.#change(definition, cost)) : this.#change(definition, cost);
+    return isFirst ? mustRunFlag.setFor(() => this.#change(definition, cost)) : this.#change(definition, cost);
   }
 
   #change(definition: Definition, cost: ScheduleCost | undefined): Schedule & { readonly isNew: boolean } {

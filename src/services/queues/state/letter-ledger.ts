@@ -2,7 +2,7 @@
  * The queue's own account of its dead letters: how many it has, and which records of a stream still are letters. No other file changes
  * that count or the cursor of such a stream, which `test/source-rules.test.ts` enforces. Pure.
  *
- * A record of this queue is a letter unless the stream is trimmed past it, it lies below the cursor's `end`, or it has the mark `skip`.
+ * A record of this queue is a letter unless the stream is trimmed past it, it lies below the cursor's `end`, or it has the override `skip`.
  * What a dead-letter queue has done with a letter is known only there, until a redrive or a purge enters it here.
  */
 import { assert } from "../../../lib/assert.ts";
@@ -52,21 +52,21 @@ export class LetterLedger {
 
   /** Whether the queue has redriven or dropped the letter. */
   hasTaken(streamId: number, offset: number): boolean {
-    return offset < (this.#cursorOf(streamId)?.end ?? 0) || this.state.marks.of(streamId)?.has(offset) === true;
+    return offset < (this.#cursorOf(streamId)?.end ?? 0) || this.state.overrides.of(streamId)?.has(offset) === true;
   }
 
   /** Counts the offsets in the range that may be letters. The records of other queues are among them. */
   countOffsets(streamId: number, { from, to }: Range): number {
-    return this.state.marks.countLeft(streamId, Math.max(from, this.firstOffset(streamId)), to);
+    return this.state.overrides.countLeft(streamId, Math.max(from, this.firstOffset(streamId)), to);
   }
 
   /** Returns the lowest offset of a redriven job that is not settled or waits for the stream of finished jobs, or null if there is none. */
-  redrivenFloor(streamId: number): number | null {
+  firstRedrivenOffset(streamId: number): number | null {
     const cursor = this.#cursorOf(streamId);
-    let floor = isRedriving(cursor) ? cursor.position : null;
-    for (const { offset } of this.state.entries.of(streamId)) floor = Math.min(floor ?? offset, offset);
-    for (const { from } of this.state.finished.neededRuns(streamId)) floor = Math.min(floor ?? from, from);
-    return floor;
+    let firstNeeded = isRedriving(cursor) ? cursor.position : null;
+    for (const { offset } of this.state.entries.of(streamId)) firstNeeded = Math.min(firstNeeded ?? offset, offset);
+    for (const { from } of this.state.finished.neededRuns(streamId)) firstNeeded = Math.min(firstNeeded ?? from, from);
+    return firstNeeded;
   }
 
   /**
@@ -112,7 +112,8 @@ export class LetterLedger {
 
   /**
    * Notes that the records at `offsets` are no longer letters. `cleared` is a range in which no letter is left, so the cursor can pass it
-   * if no letter comes before it. Each offset beyond the cursor gets the mark `skip`, unless the stream has reached its limit of marks.
+   * if no letter comes before it. Each offset beyond the cursor gets the override `skip`, unless the stream has reached its limit of
+   * overrides.
    */
   remove(streamId: number, offsets: readonly number[], cleared: Range | null = null): void {
     const { state } = this;
@@ -122,15 +123,15 @@ export class LetterLedger {
     const mayMove = !isRedriving(this.#cursorOf(streamId));
     let next = mayMove && cleared !== null && cleared.from <= first ? Math.max(first, cleared.to) : first;
     for (const offset of offsets) {
-      if (offset >= next && !state.marks.isFull(streamId)) state.marks.put({ streamId, offset, mark: "skip" });
+      if (offset >= next && !state.overrides.isFull(streamId)) state.overrides.put({ streamId, offset, override: "skip" });
     }
     if (!mayMove) return;
-    // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.
-    while (state.marks.of(streamId)?.has(next) === true) next += 1;
+    // The cursor follows if the oldest letters are gone, so that their overrides are freed and their records can be trimmed.
+    while (state.overrides.of(streamId)?.has(next) === true) next += 1;
     state.moveLetterCursor(streamId, next, next);
   }
 
-  /** Makes jobs of all letters below `tail`. The queue takes them as it takes the records of its source. */
+  /** Makes jobs of all letters below `tail`. The queue ingests them as it ingests the records of its source. */
   redriveBelow(streamId: number, tail: number, nowMs: number): void {
     const cursor = this.#cursorOf(streamId);
     const first = this.firstOffset(streamId);

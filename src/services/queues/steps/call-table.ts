@@ -56,7 +56,7 @@ export class CallTable {
   #replacedBytes = 0;
   /** Whether a call has ended since a worker last stored a record. */
   hasUnseenEnd = false;
-  /** For the cache of outlines. */
+  /** For the cache of summaries. */
   weight = 0;
   /** A partial call is under the name of its whole call, until that or a later partial call replaces it. */
   readonly #byName = new Map<string, CallProgress>();

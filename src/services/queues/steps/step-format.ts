@@ -12,7 +12,7 @@
  *
  * `call-format.ts` has the two types of record about child jobs.
  *
- * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"` (see `StepMarks`).
+ * A worker's record may end with the members `"seen":3` and `"outer":"<name>"` (see `StepMarks`).
  *
  * If a name has several values, several starts or several ends, only the first of each counts.
  * Values stay JSON text, because parsing them would round their numbers.
@@ -52,19 +52,26 @@ export function toStepRecord(step: NewStep): NewRecord {
 export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep {
   const members = membersOf(utf8Decoder.decode(body ?? undefined));
   const parse = (name: string) => JSON.parse(members.get(name) ?? "null");
-  const marks = {
+  const replayHints = {
     ...(members.has("seen") && { seen: parse("seen") }),
     ...(members.has("outer") && { outer: parse("outer") }),
   };
-  return { type: parse("type"), name: parse("name"), value: members.get("value") ?? null, ms: parse("ms"), ...marks, atMs: timestampMs };
+  return {
+    type: parse("type"),
+    name: parse("name"),
+    value: members.get("value") ?? null,
+    ms: parse("ms"),
+    ...replayHints,
+    atMs: timestampMs,
+  };
 }
 
-/** Returns the JSON text of a `JobStep` with its marks, as a worker gets it. */
+/** Returns the JSON text of a `JobStep` with `seen` and `outer`, as a worker gets it. */
 export function formatStep(step: StoredStep): string {
   return `{${formatMembers(step)},"atMs":${step.atMs}}`;
 }
 
-export function formatStepWithoutMarks({ type, name, value, ms, atMs }: StoredStep): string {
+export function formatListedStep({ type, name, value, ms, atMs }: StoredStep): string {
   return formatStep({ type, name, value, ms, atMs });
 }
 

@@ -4,7 +4,7 @@
  * A reference can outlive its record, because senders and child jobs keep it to send signals later. So two indirections are followed:
  *
  * - The reference of a job that was dropped as a duplicate leads to the original job.
- * - A redrive out of a dead-letter queue *moves* a job, by appending a *copy* to the source. The job's first reference leads to that copy.
+ * - A redrive out of a dead-letter queue moves a job, by appending a copy to the source. The job's first reference leads to that copy.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
@@ -105,13 +105,13 @@ export class StepOwners {
     const { intake, streams } = this.deps;
     const hasHadDeadLetters = state.totals.lastBatch !== 0;
     if (!hasHadDeadLetters) return null;
-    const found = this.#findTakenCopy(first) ?? (await this.#findDeadCopy(first));
+    const found = this.#findIngestedCopy(first) ?? (await this.#findDeadCopy(first));
     if (found !== null || !streams.exists(streams.nameOf(first))) return found;
-    const hasBacklog = !intake.hasTaken(await cluster.requireTails(state.config.settings.source));
-    return this.#findTakenCopy(first) ?? (hasBacklog ? { first, position: null } : null);
+    const hasBacklog = !intake.hasIngested(await cluster.requireTails(state.config.settings.source));
+    return this.#findIngestedCopy(first) ?? (hasBacklog ? { first, position: null } : null);
   }
 
-  #findTakenCopy(first: JobOrigin): StepOwner | null {
+  #findIngestedCopy(first: JobOrigin): StepOwner | null {
     const entry = this.context.state.entries.findCopy(first);
     return entry === undefined ? null : this.ofEntry(entry);
   }

@@ -1,9 +1,9 @@
-/** Reads the streams that hold the steps of jobs, and caches their outlines. It works on any node, and also after their queue is gone. */
+/** Reads the streams that hold the steps of jobs, and caches their summaries. It works on any node, and also after their queue is gone. */
 import { KIB, MIB } from "../../../lib/units.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { StepPage } from "../queue-service.ts";
 import { fromStepRecord, type StoredStep } from "./step-format.ts";
-import { Outline, Outlines } from "./step-summaries.ts";
+import { StepSummaries, StepSummary } from "./step-summaries.ts";
 
 /** A page ends once it has this size. */
 const PAGE_BYTES = 4 * MIB;
@@ -17,7 +17,7 @@ interface ReadSteps {
 }
 
 export class StepReader {
-  protected readonly outlines = new Outlines();
+  protected readonly summaries = new StepSummaries();
 
   constructor(private readonly deps: Pick<QueueContext, "view" | "cluster">) {}
 
@@ -36,7 +36,7 @@ export class StepReader {
     for (let next = from; next < tail; ) {
       if (sizeBytes >= pageBytes) return { steps, next, more: true };
       const read = await this.#read(name, next, tail, Math.min(READ_BYTES, pageBytes - sizeBytes));
-      this.note(name, this.knownOutline(name), next, read);
+      this.note(name, this.knownSummary(name), next, read);
       for (const text of read.steps.values().map(format)) {
         steps.push(text);
         sizeBytes += text.length;
@@ -51,20 +51,20 @@ export class StepReader {
   }
 
   /**
-   * Returns the job's current outline. It reads the records that the cache lacks in small parts, since a job may have a gigabyte of steps.
-   * `held` is an earlier result, which saves those reads if the cache has lost it.
+   * Returns the job's current summary. It reads the records that the cache lacks in small parts, since a job may have a gigabyte of steps.
+   * `earlier` is the result of a previous call, which saves those reads if the cache has lost it.
    */
-  async outlineOf(name: string, held: Outline | null = null): Promise<Outline> {
+  async summaryOf(name: string, earlier: StepSummary | null = null): Promise<StepSummary> {
     const tail = await this.tailOf(name);
-    const cached = this.knownOutline(name);
-    const known = held !== null && held.next > cached.next ? held : cached;
-    // An outline that goes beyond the tail describes records that a restore has lost, so it is built again.
-    const outline = known.next <= tail ? known : new Outline();
-    while (outline.next < tail) {
-      const from = outline.next;
-      this.note(name, outline, from, await this.#read(name, from, tail, READ_BYTES));
+    const cached = this.knownSummary(name);
+    const known = earlier !== null && earlier.next > cached.next ? earlier : cached;
+    // A summary that goes beyond the tail describes records that a restore has lost, so it is built again.
+    const summary = known.next <= tail ? known : new StepSummary();
+    while (summary.next < tail) {
+      const from = summary.next;
+      this.note(name, summary, from, await this.#read(name, from, tail, READ_BYTES));
     }
-    return outline;
+    return summary;
   }
 
   async #read(name: string, from: number, to: number, bytesMax: number): Promise<ReadSteps> {
@@ -75,15 +75,15 @@ export class StepReader {
     return { steps: new Map(wanted.map((record) => [record.offset, fromStepRecord(record)])), next: Math.min(next, to) };
   }
 
-  protected knownOutline(name: string): Outline {
+  protected knownSummary(name: string): StepSummary {
     const streamId = this.idOf(name);
-    return streamId === undefined ? new Outline() : this.outlines.of(streamId);
+    return streamId === undefined ? new StepSummary() : this.summaries.of(streamId);
   }
 
-  protected note(name: string, outline: Outline, from: number, { steps, next }: ReadSteps): void {
+  protected note(name: string, summary: StepSummary, from: number, { steps, next }: ReadSteps): void {
     const streamId = this.idOf(name);
-    outline.extend(from, next, steps);
-    if (streamId !== undefined) this.outlines.keep(streamId, outline);
+    summary.extend(from, next, steps);
+    if (streamId !== undefined) this.summaries.keep(streamId, summary);
   }
 
   protected idOf(name: string): number | undefined {

@@ -1,6 +1,6 @@
 /**
- * Caches the *outlines* of recently used jobs. An outline says which waits and calls of a job have started and ended. Without it, each
- * signal or lookup would read all of the job's steps. Records never change, so an outline is only ever extended. Pure.
+ * Caches a summary of the steps of each recently used job: which of its waits and calls have started and ended. Without it, each
+ * signal or lookup would read all of the job's steps. Records never change, so a summary is only ever extended. Pure.
  */
 
 import { LruMap } from "../../../lib/collections/lru-map.ts";
@@ -8,11 +8,11 @@ import { CallTable } from "./call-table.ts";
 import type { StoredStep } from "./step-format.ts";
 import { Waits } from "./waits.ts";
 
-/** The capacity of one queue's cache. An outline weighs 1, plus 1 for each start and each end of a wait, plus its calls. */
+/** The capacity of one queue's cache. A summary weighs 1, plus 1 for each start and each end of a wait, plus its calls. */
 const WEIGHT_MAX = 10_000;
 
 /** The waits and calls in a job's step records before the offset `next`. */
-export class Outline {
+export class StepSummary {
   readonly waits = new Waits();
   readonly calls = new CallTable();
   next = 0;
@@ -29,19 +29,19 @@ export class Outline {
   }
 }
 
-export class Outlines {
-  readonly #byStream = new LruMap<number, { readonly outline: Outline; readonly weight: number }>(Number.POSITIVE_INFINITY);
+export class StepSummaries {
+  readonly #byStream = new LruMap<number, { readonly summary: StepSummary; readonly weight: number }>(Number.POSITIVE_INFINITY);
   #weight = 0;
 
-  /** Returns an empty outline if the stream has none. Call `keep` after extending it. */
-  of(streamId: number): Outline {
-    return this.#byStream.get(streamId)?.outline ?? new Outline();
+  /** Returns an empty summary if the stream has none. Call `keep` after extending it. */
+  of(streamId: number): StepSummary {
+    return this.#byStream.get(streamId)?.summary ?? new StepSummary();
   }
 
-  keep(streamId: number, outline: Outline): void {
+  keep(streamId: number, summary: StepSummary): void {
     this.forget(streamId);
-    const weight = Math.min(1 + outline.waits.size + outline.calls.weight, WEIGHT_MAX);
-    this.#byStream.set(streamId, { outline, weight });
+    const weight = Math.min(1 + summary.waits.size + summary.calls.weight, WEIGHT_MAX);
+    this.#byStream.set(streamId, { summary, weight });
     this.#weight += weight;
     while (this.#weight > WEIGHT_MAX) this.forget(this.#byStream.oldestKey ?? streamId);
   }

@@ -1,13 +1,13 @@
 /**
- * A *purge point* is the offset up to which a purge has discarded a stream's records. Up to there, the queue trims without waiting for
- * groups and subscriptions. The points are stored because the trim comes later, perhaps after a restart.
+ * Remembers the offset up to which a purge has discarded each stream's records. Up to there, the queue trims without waiting for
+ * groups and subscriptions. The offsets are stored because the trim comes later, perhaps after a restart.
  */
 import { streamsOf } from "../../cluster/units.ts";
-import type { Floors, QueueContext } from "../messages/context.ts";
+import type { QueueContext, StreamOffsets } from "../messages/context.ts";
 import type { QueueState } from "../state/state.ts";
 
 /** The caller must store the change. */
-export function notePurgePoints({ state, view }: QueueContext, points: Floors): void {
+export function notePurgePoints({ state, view }: QueueContext, points: StreamOffsets): void {
   const { config } = state;
   if (!config.settings.trim) return;
   const latest = new Map([...purgePointsOf(state), ...points]);
@@ -23,7 +23,7 @@ export function purgePointsOf(state: QueueState): Map<number, number> {
 /** Call it after a purge of the dead letters. The caller must store the change. */
 export function notePurgedLetters(context: QueueContext): void {
   const { state, view } = context;
-  const points = streamsOf(view, state.config.settings.deadLetters).flatMap(({ streamId }): Floors => {
+  const points = streamsOf(view, state.config.settings.deadLetters).flatMap(({ streamId }): StreamOffsets => {
     const cursor = state.cursors.get(streamId);
     return cursor?.kind === "letters" ? [[streamId, cursor.end]] : [];
   });

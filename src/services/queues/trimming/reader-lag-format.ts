@@ -1,69 +1,69 @@
 /**
- * A *hold* records that a group or subscription has not read records that a queue would otherwise trim, and since when. A reader has one
+ * Stores where a group or subscription lags, and since when, if that keeps a queue from trimming. A reader has one `ReaderLag`
  * for each stream, partition or segment in which it is behind.
  *
- * The holds that last are stored as options of the queue's hidden stream. They are therefore in the view, where they survive restarts, and
+ * The lags that last are stored as options of the queue's hidden stream. They are therefore in the view, where they survive restarts, and
  * where a node can watch them while the queue is not in memory.
  *
  * - The name is `hold:{readerId}:{stream}`, or `hold:unreachable:{stream}`.
- * - The value is a JSON object with `version`, `readerId` and `rows`. Each row is `[streamId, position, sinceMs, skippedTo, isPassedOver]`.
+ * - The value is a JSON object with `version`, `readerId` and `rows`. Each row is `[streamId, position, sinceMs, skippedTo, isTimedOut]`.
  *
  * A value that this node cannot read counts as absent. That loses no record, because the queue then starts to wait again.
  */
 import type { OptionsChange } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 
-const HOLD_VERSION = 1;
+const LAG_VERSION = 1;
 const OPTION_NAME = /^hold:(\d+|unreachable):(.+)$/s;
 /** Keeps a command small if thousands of readers change at once. The next trims store the rest. */
 const CHANGE_LENGTH_MAX = 64_000;
 
-export interface Hold {
+export interface ReaderLag {
   /** The id of the reader's hidden stream. */
   readonly readerId: number;
-  /** The hold is for all readers that cannot be asked, and `readerId` is one of them. */
+  /** The lag is for all readers that cannot be asked, and `readerId` is one of them. */
   readonly isUnreachable: boolean;
   /** The name of the queue's source, or of its stream of dead letters. */
   readonly stream: string;
   /** The id of that stream, or of one of its partitions or segments. */
   readonly streamId: number;
   readonly position: number;
-  /** The cluster's time at which the queue began to wait at this position, or at which it passed the reader over. */
+  /** The cluster's time at which the queue began to wait at this position, or at which the reader timed out. */
   readonly sinceMs: number;
   /** The queue has already waited its full time for the records below this offset. */
   readonly skippedTo: number;
-  /** The queue has given up waiting. The hold is kept so that the next jobs do not wait for the same reader all over again. */
-  readonly isPassedOver: boolean;
+  /** The queue has given up waiting. The lag is kept so that the next jobs do not wait for the same reader all over again. */
+  readonly isTimedOut: boolean;
 }
 
-type Row = readonly [streamId: number, position: number, sinceMs: number, skippedTo: number, isPassedOver: 0 | 1];
+type Row = readonly [streamId: number, position: number, sinceMs: number, skippedTo: number, isTimedOut: 0 | 1];
 
 /** Tells readers apart. Those that cannot be asked share a key, so their time goes on whichever of them is named. */
-export function readerKeyOf({ readerId, isUnreachable }: Pick<Hold, "readerId" | "isUnreachable">): string {
+export function readerKeyOf({ readerId, isUnreachable }: Pick<ReaderLag, "readerId" | "isUnreachable">): string {
   return isUnreachable ? "unreachable" : String(readerId);
 }
 
-export function holdsOf(queue: StreamEntry | null): Hold[] {
+export function lagsOf(queue: StreamEntry | null): ReaderLag[] {
   return storedOptions(queue).flatMap(([name, text]) => {
     const [, key, stream = ""] = OPTION_NAME.exec(name) ?? [];
     const value = parseValue(text);
     if (value === null) return [];
     const reader = { readerId: value.readerId, isUnreachable: key === "unreachable", stream };
-    return value.rows.map(([streamId, position, sinceMs, skippedTo, isPassedOver]) => {
-      return { ...reader, streamId, position, sinceMs, skippedTo, isPassedOver: isPassedOver === 1 };
+    return value.rows.map(([streamId, position, sinceMs, skippedTo, isTimedOut]) => {
+      return { ...reader, streamId, position, sinceMs, skippedTo, isTimedOut: isTimedOut === 1 };
     });
   });
 }
 
-/** Returns the stored holds of the readers that the queue is still waiting for. */
-export function activeHoldsOf(queue: StreamEntry | null): Hold[] {
-  return holdsOf(queue).filter(({ isPassedOver }) => !isPassedOver);
+/** Returns the stored lags of the readers that the queue is still waiting for. */
+export function activeLagsOf(queue: StreamEntry | null): ReaderLag[] {
+  return lagsOf(queue).filter(({ isTimedOut }) => !isTimedOut);
 }
 
-/** Returns the change of options that replaces the queue's stored holds with these, or null if they are the same. */
-export function changeOfHolds(queue: StreamEntry | null, holds: readonly Hold[]): OptionsChange | null {
+/** Returns the change of options that replaces the queue's stored lags with these, or null if they are the same. */
+export function changeOfLags(queue: StreamEntry | null, lags: readonly ReaderLag[]): OptionsChange | null {
   const stored = new Map(storedOptions(queue));
-  const wanted = Map.groupBy(holds, (hold) => `hold:${readerKeyOf(hold)}:${hold.stream}`);
+  const wanted = Map.groupBy(lags, (lag) => `hold:${readerKeyOf(lag)}:${lag.stream}`);
   const change: Record<string, string | null> = {};
   let length = 0;
   for (const name of new Set([...wanted.keys(), ...stored.keys()])) {
@@ -81,17 +81,17 @@ function storedOptions(queue: StreamEntry | null): [name: string, value: string]
   return options.filter(([name]) => OPTION_NAME.test(name)).map(([name, value]) => [name, String(value)]);
 }
 
-function formatValue(holds: readonly Hold[]): string | null {
-  const [first] = holds;
+function formatValue(lags: readonly ReaderLag[]): string | null {
+  const [first] = lags;
   if (first === undefined) return null;
-  const rows = holds.map((hold): Row => [hold.streamId, hold.position, hold.sinceMs, hold.skippedTo, hold.isPassedOver ? 1 : 0]);
-  return JSON.stringify({ version: HOLD_VERSION, readerId: first.readerId, rows });
+  const rows = lags.map((lag): Row => [lag.streamId, lag.position, lag.sinceMs, lag.skippedTo, lag.isTimedOut ? 1 : 0]);
+  return JSON.stringify({ version: LAG_VERSION, readerId: first.readerId, rows });
 }
 
 function parseValue(text: string): { readonly readerId: number; readonly rows: readonly Row[] } | null {
   try {
     const { version, readerId, rows } = JSON.parse(text) ?? {};
-    const isValid = version === HOLD_VERSION && Number.isInteger(readerId) && Array.isArray(rows) && rows.every(isRow);
+    const isValid = version === LAG_VERSION && Number.isInteger(readerId) && Array.isArray(rows) && rows.every(isRow);
     return isValid ? { readerId, rows } : null;
   } catch (error) {
     if (error instanceof SyntaxError) return null;

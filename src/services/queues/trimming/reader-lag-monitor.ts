@@ -1,7 +1,7 @@
 /**
- * Watches the holds (`reader-lag-format.ts`) of the queues that are not in memory. A queue may wait days for a reader, and leaves memory like any
- * idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims. A queue that was waiting
- * for its source to be thinned when its node stopped is loaded too.
+ * Watches the lagging readers of the queues that are not in memory. A queue may wait days for a reader, and leaves memory
+ * like any idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims. A queue that was
+ * waiting for its source to be thinned when its node stopped is loaded too.
  *
  * Each node watches the queues that it owns. The node that holds the cluster's lease also watches those without an owner.
  */
@@ -15,7 +15,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { awaitsThinning } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { activeHoldsOf, type Hold, readerKeyOf } from "./reader-lag-format.ts";
+import { activeLagsOf, type ReaderLag, readerKeyOf } from "./reader-lag-format.ts";
 import { isOverdue } from "./reader-lag-rules.ts";
 import type { TrimmerDeps } from "./trimmer.ts";
 
@@ -23,30 +23,30 @@ const INTERVAL_MS = 30_000;
 const PAGE_QUEUES = 1000;
 const CONCURRENT_LOADS_MAX = 16;
 
-export interface HoldWatchDeps extends Pick<TrimmerDeps, "log" | "metadata" | "queues" | "readers"> {
+export interface LagMonitorDeps extends Pick<TrimmerDeps, "log" | "metadata" | "queues" | "readers"> {
   readonly clock: Clock;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly isLoaded: (queueId: number) => boolean;
   readonly onFatal: (error: unknown) => void;
 }
 
-export function watchHolds(deps: HoldWatchDeps): BackgroundLoop {
+export function monitorReaderLags(deps: LagMonitorDeps): BackgroundLoop {
   const { clock, log: logger, onFatal } = deps;
   const round = (): Promise<void> => loadReleasedQueues(deps);
   const task = "checking the readers of idle queues";
   return new BackgroundLoop({ name: "queue_holds", task, intervalMs: INTERVAL_MS, clock, logger, round, onFatal });
 }
 
-async function loadReleasedQueues(deps: HoldWatchDeps): Promise<void> {
+async function loadReleasedQueues(deps: LagMonitorDeps): Promise<void> {
   const { metadata, queues, log } = deps;
   if (metadata.isRetentionPaused) return;
   const releasedIds = new Set<number>();
-  // All holds are checked at once, so that they share one survey of the readers.
+  // All lags are checked at once, so that they share one survey of the readers.
   const checks = (await findWaitingQueues(deps)).flatMap((queue) => {
     if (awaitsThinning(queue)) releasedIds.add(queue.streamId);
-    const byReader = Map.groupBy(activeHoldsOf(queue), (hold) => `${readerKeyOf(hold)} ${hold.stream}`);
-    return Array.from(byReader.values(), async (holds) => {
-      if (await areOutdated(deps, holds)) releasedIds.add(queue.streamId);
+    const byReader = Map.groupBy(activeLagsOf(queue), (lag) => `${readerKeyOf(lag)} ${lag.stream}`);
+    return Array.from(byReader.values(), async (lags) => {
+      if (await areOutdated(deps, lags)) releasedIds.add(queue.streamId);
     });
   });
   await Promise.all(checks);
@@ -61,7 +61,7 @@ async function loadReleasedQueues(deps: HoldWatchDeps): Promise<void> {
   });
 }
 
-async function findWaitingQueues({ clock, metadata, isOwn, isLoaded }: HoldWatchDeps): Promise<StreamEntry[]> {
+async function findWaitingQueues({ clock, metadata, isOwn, isLoaded }: LagMonitorDeps): Promise<StreamEntry[]> {
   const { view } = metadata;
   const isWatchedHere = (queue: StreamEntry): boolean => {
     const ownership = view.ownerOf(queue);
@@ -72,16 +72,16 @@ async function findWaitingQueues({ clock, metadata, isOwn, isLoaded }: HoldWatch
   let after: string | null = null;
   for (;;) {
     const page = view.listStreams(queueStreamName(""), after, PAGE_QUEUES);
-    waiting.push(...page.filter((queue) => (activeHoldsOf(queue).length > 0 || awaitsThinning(queue)) && isWatchedHere(queue)));
+    waiting.push(...page.filter((queue) => (activeLagsOf(queue).length > 0 || awaitsThinning(queue)) && isWatchedHere(queue)));
     if (page.length < PAGE_QUEUES) return waiting;
     after = page.at(-1)?.name ?? null;
     await slices.step(Number.POSITIVE_INFINITY);
   }
 }
 
-/** The holds are those of one reader in one stream or topic. */
-async function areOutdated(deps: HoldWatchDeps, holds: readonly Hold[]): Promise<boolean> {
-  const [first] = holds;
+/** The lags are those of one reader in one stream or topic. */
+async function areOutdated(deps: LagMonitorDeps, lags: readonly ReaderLag[]): Promise<boolean> {
+  const [first] = lags;
   if (first === undefined) return false;
   const { readers, unreachableIds } = await deps.readers.progressIn(first.stream);
   if (!first.isUnreachable && unreachableIds.has(first.readerId)) return false;
@@ -89,5 +89,5 @@ async function areOutdated(deps: HoldWatchDeps, holds: readonly Hold[]): Promise
   if (reader === undefined) return true;
   const positions = new Map(reader.positions);
   const nowMs = deps.metadata.databaseNowMs();
-  return holds.some((hold) => (positions.get(hold.streamId) ?? 0) !== hold.position || isOverdue(hold, nowMs));
+  return lags.some((lag) => (positions.get(lag.streamId) ?? 0) !== lag.position || isOverdue(lag, nowMs));
 }

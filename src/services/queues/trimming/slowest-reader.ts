@@ -7,8 +7,8 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { SlowestReader } from "../queue-service.ts";
-import { type Hold, readerKeyOf } from "./reader-lag-format.ts";
-import { countBehindFloor } from "./unsettled.ts";
+import { type ReaderLag, readerKeyOf } from "./reader-lag-format.ts";
+import { countUntrimmable } from "./unsettled.ts";
 
 /** The records of one stream, partition or segment that the queue has finished and not trimmed. */
 interface Kept {
@@ -16,37 +16,37 @@ interface Kept {
   readonly count: number;
 }
 
-export class HoldReport {
+export class SlowestReaderReport {
   /** The average size of a record, and what was kept when it was measured. */
   #measured: (Kept & { readonly recordBytes: number }) | null = null;
 
   constructor(
     private readonly context: QueueContext,
     private readonly readers: Pick<ClusterReaders, "nameOf">,
-    /** Whether the queue would thin the stream, so that readers also hold back the finished jobs behind its floor. */
+    /** Whether the queue would thin the stream, so that readers also keep the finished jobs after the first unsettled one stored. */
     private readonly wouldThin: (streamId: number) => boolean,
   ) {}
 
-  /** If readers hold both the source and the dead letters, this reports the stream with more kept records. */
-  async findSlowestReader(activeHolds: readonly Hold[]): Promise<SlowestReader | undefined> {
+  /** If readers lag in both the source and the dead letters, this reports the stream with more kept records. */
+  async findSlowestReader(activeLags: readonly ReaderLag[]): Promise<SlowestReader | undefined> {
     const { state, nowMs } = this.context;
     if (!state.config.settings.trim) return undefined;
-    const byStream = Map.groupBy(activeHolds, ({ stream }) => stream);
-    const candidates = [...byStream].flatMap(([stream, holds]) => {
+    const byStream = Map.groupBy(activeLags, ({ stream }) => stream);
+    const candidates = [...byStream].flatMap(([stream, lags]) => {
       const kept = this.#keptIn(stream);
       const messages = kept.reduce((sum, { count }) => sum + count, 0);
       const [largest] = kept;
-      return [...Map.groupBy(holds, readerKeyOf).values()].flatMap((ofReader) => {
+      return [...Map.groupBy(lags, readerKeyOf).values()].flatMap((ofReader) => {
         const oldest = ofReader.reduce((left, right) => (left.sinceMs <= right.sinceMs ? left : right));
         const reader = this.readers.nameOf(oldest.readerId);
-        const lag = ofReader.reduce((sum, hold) => sum + this.#endOf(hold.streamId) - Math.max(hold.position, hold.skippedTo), 0);
-        return reader === null || largest === undefined ? [] : [{ oldest, reader, messages, lag, largest }];
+        const unreadCount = ofReader.reduce((sum, lag) => sum + this.#endOf(lag.streamId) - Math.max(lag.position, lag.skippedTo), 0);
+        return reader === null || largest === undefined ? [] : [{ oldest, reader, messages, unreadCount, largest }];
       });
     });
     // An unreachable reader comes first, because the positions of the others may then be outdated.
     const unreachable = candidates.filter(({ oldest }) => oldest.isUnreachable);
     const ranked = unreachable.length > 0 ? unreachable : candidates;
-    const [slowest] = ranked.sort((left, right) => right.messages - left.messages || right.lag - left.lag);
+    const [slowest] = ranked.sort((left, right) => right.messages - left.messages || right.unreadCount - left.unreadCount);
     if (slowest === undefined) return undefined;
     const { oldest, reader, messages, largest } = slowest;
     const bytes = Math.round(messages * (await this.#recordBytesOf(largest)));
@@ -65,14 +65,14 @@ export class HoldReport {
   /** Returns the offset up to which the queue would remove records. */
   #endOf(streamId: number): number {
     const { state } = this.context;
-    return this.wouldThin(streamId) ? (state.cursors.get(streamId)?.position ?? 0) : state.floorOf(streamId);
+    return this.wouldThin(streamId) ? (state.cursors.get(streamId)?.position ?? 0) : state.firstUnsettledOffset(streamId);
   }
 
   #countFinished(entry: StreamEntry): number {
     const { streamId, startOffset } = entry;
-    const floor = this.context.state.floorOf(streamId);
-    const behindFloor = this.wouldThin(streamId) ? countBehindFloor(this.context, streamId).settled : 0;
-    return floor - startOffset - thinnedCountIn(entry, startOffset, floor) + behindFloor;
+    const firstNeeded = this.context.state.firstUnsettledOffset(streamId);
+    const untrimmable = this.wouldThin(streamId) ? countUntrimmable(this.context, streamId).settled : 0;
+    return firstNeeded - startOffset - thinnedCountIn(entry, startOffset, firstNeeded) + untrimmable;
   }
 
   /** Measuring may read the store, and metrics describe a queue often. So it is repeated only once a quarter more records are kept. */

@@ -1,5 +1,5 @@
 /**
- * Asks the owners of a queue's source to *thin* it: to remove the finished jobs behind a sleeper, where no trim reaches them.
+ * Asks the owners of a queue's source to thin it: to remove the finished jobs behind a long-waiting job, where no trim reaches them.
  * `trim-points.ts` says how far, and `streams/cleaning/thinner.ts` does it.
  *
  * Invariant: a request keeps every job that any queue of the source has not durably settled. A settled job never needs its record in the

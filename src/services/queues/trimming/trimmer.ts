@@ -9,18 +9,18 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { ownsDeadLetters } from "../letters/owned-streams.ts";
-import type { Floors, Needs, QueueContext } from "../messages/context.ts";
+import type { Needs, QueueContext, StreamOffsets } from "../messages/context.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { LastHour } from "./grace-period.ts";
-import { changeOfHolds, type Hold, holdsOf } from "./reader-lag-format.ts";
+import { GracePeriod } from "./grace-period.ts";
+import { changeOfLags, lagsOf, type ReaderLag } from "./reader-lag-format.ts";
 import { isOverdue, isVoid } from "./reader-lag-rules.ts";
 import { type ThinningDeps, ThinningRequests } from "./thinning-requests.ts";
 import { findTrimPoints, type TrimPointDeps, thinningPointOf } from "./trim-points.ts";
 import { durableNeeds } from "./unsettled.ts";
 
-/** Storing a hold takes a command. A healthy reader is behind at nearly every trim, but moves within this time, and so costs none. */
+/** Storing a lag takes a command. A healthy reader is behind at nearly every trim, but moves within this time, and so costs none. */
 const STORE_AFTER_MS = 120_000;
-const PASSED_OVER = "a queue stopped keeping records for a reader that has made no progress for 7 days; restart the reader, or delete it";
+const TIMED_OUT = "a queue stopped keeping records for a reader that has made no progress for 7 days; restart the reader, or delete it";
 
 export type TrimmerDeps = TrimPointDeps & ThinningDeps;
 
@@ -32,11 +32,11 @@ export function mayNeedTrim({ state, view }: QueueContext): boolean {
 
 export class Trimmer {
   /** As of the last trim. */
-  #holds: readonly Hold[];
+  #lags: readonly ReaderLag[];
   #unreachableIds: ReadonlySet<number> = new Set();
-  #holdsBeforeDelete: readonly Hold[] = [];
+  #lagsBeforeDelete: readonly ReaderLag[] = [];
   #mustStayLoaded = false;
-  readonly #lastHour: LastHour;
+  readonly #gracePeriod: GracePeriod;
   readonly #thinning: ThinningRequests;
 
   constructor(
@@ -44,18 +44,18 @@ export class Trimmer {
     private readonly deps: TrimmerDeps,
   ) {
     const { clock, view, queueId, ended } = context;
-    this.#holds = holdsOf(view.streamById(queueId)).filter((hold) => !isVoid(view, hold));
-    this.#lastHour = new LastHour(clock);
+    this.#lags = lagsOf(view.streamById(queueId)).filter((lag) => !isVoid(view, lag));
+    this.#gracePeriod = new GracePeriod(clock);
     this.#thinning = new ThinningRequests(context, deps);
     ended.addEventListener("abort", () => this.#logUnreadAtDelete());
   }
 
-  /** The holds of the readers that the queue is waiting for. */
-  get activeHolds(): Hold[] {
-    return this.#holds.filter(({ isPassedOver }) => !isPassedOver);
+  /** The lags of the readers that the queue is waiting for. */
+  get activeLags(): ReaderLag[] {
+    return this.#lags.filter(({ isTimedOut }) => !isTimedOut);
   }
 
-  /** Whether a hold is not stored yet, so that nothing would load the queue again, or is in its last hour, or thinning is pending. */
+  /** Whether a lag is not stored yet, so that nothing would load the queue again, or is in its grace period, or thinning is pending. */
   get mustStayLoaded(): boolean {
     return this.#mustStayLoaded || (this.#thinning.isPending && !this.deps.metadata.isRetentionPaused);
   }
@@ -71,83 +71,85 @@ export class Trimmer {
     if (deps.metadata.isRetentionPaused) return;
     const ownNeeds = mayNeedTrim(context) ? await durableNeeds(context, deps.cleaningLimits.thinningWaitMs) : [];
     const nowMs = Math.floor(deps.metadata.databaseNowMs());
-    const time = { nowMs, expiredUpToMs: this.#lastHour.update(this.#holdsThatCanExpire(), nowMs) };
-    let current: Hold[] = [];
+    const time = { nowMs, expiredUpToMs: this.#gracePeriod.update(this.#lagsThatCanExpire(), nowMs) };
+    let current: ReaderLag[] = [];
     for (const name of [source, deadLetters]) {
-      const previous = this.#holds.filter(({ stream, streamId }) => stream === name && liveEntry(view, streamId) !== null);
+      const previous = this.#lags.filter(({ stream, streamId }) => stream === name && liveEntry(view, streamId) !== null);
       const canTrim = hasSettledRecords(context, name, ownNeeds) && (name === source || (await ownsDeadLetters(context)));
       if (!canTrim) {
-        // No reader holds anything back, but the queue must remember the ones that it has passed over.
-        current = current.concat(previous.filter(({ isPassedOver }) => isPassedOver));
+        // No reader delays a trim, but the queue must remember the ones that have timed out.
+        current = current.concat(previous.filter(({ isTimedOut }) => isTimedOut));
         if (name === source) this.#thinning.update(new Map());
         continue;
       }
       const points = await findTrimPoints(context, deps, { name, ownNeeds, previous, time });
-      const { offsets, thinning, holds, purgedReaders, unreachableIds } = points;
+      const { offsets, thinning, lags, purgedReaders, unreachableIds } = points;
       this.#unreachableIds = unreachableIds;
       const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
-      const floors = new Map(ownNeeds.map(([streamId, floor]) => [streamId, floor]));
+      const neededOffsets = new Map(ownNeeds.map(([streamId, firstNeeded]) => [streamId, firstNeeded]));
       for (const [streamId, offset] of due) {
-        assert(offset <= (floors.get(streamId) ?? 0), "a trim removes only durably settled jobs");
+        assert(offset <= (neededOffsets.get(streamId) ?? 0), "a trim removes only durably settled jobs");
       }
       await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
       if (name === source) this.#thinning.update(thinning);
-      const justPassedOver = holds.filter(({ isPassedOver, sinceMs }) => isPassedOver && sinceMs === nowMs);
-      this.#warn(PASSED_OVER, justPassedOver);
+      const justTimedOut = lags.filter(({ isTimedOut, sinceMs }) => isTimedOut && sinceMs === nowMs);
+      this.#warn(TIMED_OUT, justTimedOut);
       this.#warn("a purge of a queue discarded records that a reader had not read", purgedReaders);
-      current = current.concat(holds);
+      current = current.concat(lags);
     }
-    this.#holds = current;
-    await this.#storeLastingHolds(nowMs);
+    this.#lags = current;
+    await this.#storeLastingLags(nowMs);
   }
 
-  /** Whether the last trim has found a sleeper with finished jobs behind it, in a stream that can be thinned. */
+  /** Whether the last trim has found a long-waiting job with finished jobs behind it, in a stream that can be thinned. */
   wouldThin(streamId: number): boolean {
     return this.#thinning.isWanted(streamId);
   }
 
-  /** Works out again how far each stream of the source may be thinned. It changes no hold, and passes no further reader over. */
-  async thinningEnds(): Promise<Floors> {
+  /** Works out again how far each stream of the source may be thinned. It changes no lag, and lets no further reader time out. */
+  async thinningEnds(): Promise<StreamOffsets> {
     const { context, deps } = this;
     if (deps.metadata.isRetentionPaused || !mayNeedTrim(context)) return [];
     const name = context.state.config.settings.source;
     const ownNeeds = await durableNeeds(context, deps.cleaningLimits.thinningWaitMs);
     const time = { nowMs: Math.floor(deps.metadata.databaseNowMs()), expiredUpToMs: Number.NEGATIVE_INFINITY };
-    const { thinning } = await findTrimPoints(context, deps, { name, ownNeeds, previous: this.#holds, time });
+    const { thinning } = await findTrimPoints(context, deps, { name, ownNeeds, previous: this.#lags, time });
     return Array.from(thinning, ([streamId, { end }]) => [streamId, end]);
   }
 
   /** Call it before a delete of the queue removes its streams. Like a purge, that does not wait for readers, but it logs them. */
   expectDelete(): void {
-    this.#holdsBeforeDelete = this.activeHolds;
+    this.#lagsBeforeDelete = this.activeLags;
   }
 
-  /** A reader cannot commit while its node is down, so its last hour must come after that. The hold of all such readers bounds the wait. */
-  #holdsThatCanExpire(): Hold[] {
-    return this.#holds.filter(({ readerId, isUnreachable }) => isUnreachable || !this.#unreachableIds.has(readerId));
+  /**
+   * A reader cannot commit while its node is down, so its grace period must come after that. The lag of all such readers bounds the wait.
+   */
+  #lagsThatCanExpire(): ReaderLag[] {
+    return this.#lags.filter(({ readerId, isUnreachable }) => isUnreachable || !this.#unreachableIds.has(readerId));
   }
 
-  async #storeLastingHolds(nowMs: number): Promise<void> {
+  async #storeLastingLags(nowMs: number): Promise<void> {
     const { clock, view, queue, queueId, ended } = this.context;
-    const lasting = this.#holds.filter(({ sinceMs, skippedTo }) => skippedTo > 0 || nowMs - sinceMs >= STORE_AFTER_MS);
-    const options = changeOfHolds(view.streamById(queueId), lasting);
-    const isAllStored = options === null && lasting.length === this.#holds.length;
-    this.#mustStayLoaded = !isAllStored || this.#holdsThatCanExpire().some((hold) => isOverdue(hold, nowMs));
+    const lasting = this.#lags.filter(({ sinceMs, skippedTo }) => skippedTo > 0 || nowMs - sinceMs >= STORE_AFTER_MS);
+    const options = changeOfLags(view.streamById(queueId), lasting);
+    const isAllStored = options === null && lasting.length === this.#lags.length;
+    this.#mustStayLoaded = !isAllStored || this.#lagsThatCanExpire().some((lag) => isOverdue(lag, nowMs));
     if (options === null || ended.aborted) return;
-    // The command is rejected only if the queue has been deleted meanwhile, and then needs no holds.
+    // The command is rejected only if the queue has been deleted meanwhile, and then needs no lags.
     const proposal = this.deps.metadata.propose({ type: "set_options", scopeId: queueId, options, retention: {} });
     await awaitOutcome(clock, proposal, queueStreamName(queue));
   }
 
   #logUnreadAtDelete(): void {
-    const deleted = this.#holdsBeforeDelete.filter(({ streamId }) => liveEntry(this.context.view, streamId) === null);
+    const deleted = this.#lagsBeforeDelete.filter(({ streamId }) => liveEntry(this.context.view, streamId) === null);
     this.#warn("a queue was deleted with records that a reader had not read; keepSource would have kept them", deleted);
   }
 
   /** Logs one line for all partitions of a reader. */
-  #warn(message: string, holds: readonly Pick<Hold, "readerId" | "stream" | "isUnreachable">[]): void {
+  #warn(message: string, lags: readonly Pick<ReaderLag, "readerId" | "stream" | "isUnreachable">[]): void {
     const { log, readers } = this.deps;
-    const byReader = new Map(holds.map((hold) => [`${hold.readerId} ${hold.stream}`, hold]));
+    const byReader = new Map(lags.map((lag) => [`${lag.readerId} ${lag.stream}`, lag]));
     for (const { readerId, stream, isUnreachable } of byReader.values()) {
       const reader = readers.nameOf(readerId);
       if (reader === null) continue;
@@ -159,9 +161,9 @@ export class Trimmer {
 /** Whether a trim or thinning could remove records, as far as this queue is concerned. */
 function hasSettledRecords({ state, view }: QueueContext, name: string, needs: Needs): boolean {
   const streams = new Map(streamsOf(view, name).map((entry) => [entry.streamId, entry]));
-  return needs.some(([streamId, floor, reach]) => {
+  return needs.some(([streamId, firstNeeded, progress]) => {
     const entry = streams.get(streamId);
     if (entry === undefined) return false;
-    return floor > entry.startOffset || (state.isSource(streamId) && thinningPointOf(view, entry, [reach]) !== null);
+    return firstNeeded > entry.startOffset || (state.isSource(streamId) && thinningPointOf(view, entry, [progress]) !== null);
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Tells which records a queue still needs. Records may be removed only on the word of the `durable` functions, which wait until the
+ * Tells which records a queue still needs. Records may be removed only according to the `durable` functions, which wait until the
  * settlements behind their results are stored. Until then a crash could bring a job back, which would need its record.
  *
  * Here a job also counts as unsettled while it waits for the stream of finished jobs, which gets a copy of its record.
@@ -7,15 +7,15 @@
 
 import { encodeKept, type KeptOffsets, mergeRuns, type Run } from "../../../engine/cleaning/offset-runs.ts";
 import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
-import type { Needs, QueueContext, Reach } from "../messages/context.ts";
+import type { Needs, QueueContext, StreamProgress } from "../messages/context.ts";
 import { countOf, offsetsOf } from "../state/entries/delayed-blocks.ts";
 import type { QueueState } from "../state/state.ts";
 
-/** `waitMs` is how long a job must wait to count as a sleeper. */
+/** `waitMs` is how long a job must wait before the source is thinned because of it. */
 export async function durableNeeds({ state, store, nowMs }: QueueContext, waitMs: number): Promise<Needs> {
   const needs = Array.from(state.cursors.keys(), (streamId) => {
-    const floor = Math.min(state.floorOf(streamId), state.finished.floorOf(streamId));
-    return [streamId, floor, reachOf(state, streamId, nowMs(), waitMs)] as const;
+    const firstNeeded = Math.min(state.firstUnsettledOffset(streamId), state.finished.firstNeededOffset(streamId));
+    return [streamId, firstNeeded, progressOf(state, streamId, nowMs(), waitMs)] as const;
   });
   await store();
   return needs;
@@ -30,22 +30,22 @@ export async function durableUnsettled({ state, store }: QueueContext, streamId:
   return unsettled;
 }
 
-/** Counts the unsettled jobs of a stream, and estimates the settled ones that are stored between the floor and the cursor. */
-export function countBehindFloor(
+/** Counts the unsettled jobs of a stream, and estimates the settled ones that are stored between the first of them and the cursor. */
+export function countUntrimmable(
   { state, view }: QueueContext,
   streamId: number,
 ): { readonly settled: number; readonly unsettled: number } {
-  const floor = state.floorOf(streamId);
+  const firstNeeded = state.firstUnsettledOffset(streamId);
   const cursor = state.cursors.get(streamId)?.position ?? 0;
   let unsettled = 0;
   for (const _ of state.entries.of(streamId)) unsettled += 1;
   for (const block of state.blocks.of(streamId)) unsettled += countOf(block);
-  const stored = cursor - floor - thinnedCountIn(view.streamById(streamId), floor, cursor);
+  const stored = cursor - firstNeeded - thinnedCountIn(view.streamById(streamId), firstNeeded, cursor);
   return { settled: Math.max(0, stored - unsettled), unsettled };
 }
 
 /** A job's age counts from its first delivery. All jobs of a long backlog were sent long ago, but a trim soon gets past them. */
-function reachOf(state: QueueState, streamId: number, nowMs: number, waitMs: number): Reach {
+function progressOf(state: QueueState, streamId: number, nowMs: number, waitMs: number): StreamProgress {
   let unsettledCount = 0;
   let hasSleeper = false;
   for (const entry of state.entries.of(streamId)) {

@@ -156,15 +156,15 @@ test("an end that could not be stored is fetched again", async () => {
 
 test("the queue must run from its first call until a while after its last", async () => {
   await using family = await Family.create();
-  const isMarked = () => mustRun(family.parents.node.core.metadata.view.streamByName("queue jobs"));
+  const isFlagged = () => mustRun(family.parents.node.core.metadata.view.streamByName("queue jobs"));
   const parent = await family.waiting();
-  expect(isMarked()).toBe(true);
+  expect(isFlagged()).toBe(true);
   await family.cluster.clock.advance(8 * UPKEEP_MS);
-  expect(isMarked()).toBe(true);
+  expect(isFlagged()).toBe(true);
   await family.finishChild(1);
   await family.woken(parent);
   await family.cluster.clock.advance(8 * UPKEEP_MS);
-  expect(isMarked()).toBe(false);
+  expect(isFlagged()).toBe(false);
 });
 
 test("at the limit of followed children, a small parent is followed at once, and a large one is reported and gets its turn", async () => {

@@ -12,7 +12,7 @@ import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/recor
 import { formatCall, parseCall, parseEndedStep, toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
 import { CallTable } from "../../../../src/services/queues/steps/call-table.ts";
 import { fromStepRecord, toStepRecord } from "../../../../src/services/queues/steps/step-format.ts";
-import { Outline, Outlines } from "../../../../src/services/queues/steps/step-summaries.ts";
+import { StepSummaries, StepSummary } from "../../../../src/services/queues/steps/step-summaries.ts";
 import { CALL_RESULTS_BYTES_MAX, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
@@ -127,7 +127,7 @@ describe("limits", () => {
   test("an end does not read the earlier ones, even if the cache has lost the job's outline", async () => {
     await using family = await Family.create();
     await family.waiting(Array(10).fill({}));
-    using _ = spyOn(Outlines.prototype, "of").mockImplementation(() => new Outline());
+    using _ = spyOn(StepSummaries.prototype, "of").mockImplementation(() => new StepSummary());
     using add = spyOn(CallTable.prototype, "add");
     for (let index = 0; index < 10; index++) await family.finishChild(index);
     await family.parents.receiveOne({ waitMs: 20_000 });

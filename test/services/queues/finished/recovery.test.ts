@@ -28,14 +28,14 @@ test.each(["before storing", "after storing"])("a crash %s a batch leaves one re
   expect(await stage.endings()).toEqual(["a succeeded", "b succeeded"]);
 });
 
-test("the queue is marked before a purge returns, and only for as long as it has work", async () => {
+test("the queue has its must-run flag before a purge returns, and only for as long as it has work", async () => {
   using stage = await Stage.start();
-  const isMarked = () => mustRun(stage.entryOf("queue jobs"));
+  const isFlagged = () => mustRun(stage.entryOf("queue jobs"));
   await stage.send("a");
-  expect(isMarked()).toBe(false);
+  expect(isFlagged()).toBe(false);
   await stage.purge();
-  expect(isMarked()).toBe(true);
-  await stage.nodes.until("the mark is gone", () => !isMarked(), 90_000);
+  expect(isFlagged()).toBe(true);
+  await stage.nodes.until("the flag is gone", () => !isFlagged(), 90_000);
 });
 
 test("a loss that the queue notices as it is about to leave memory is still appended", async () => {

@@ -1,7 +1,7 @@
 /** The rows of finished jobs: their stored form, and their bounds. */
 import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../../src/services/coordination/state-log.ts";
-import { takenJobs } from "../../../../src/services/queues/endings/ending-job.ts";
+import { ingestedJobs } from "../../../../src/services/queues/endings/ending-job.ts";
 import { endEntry, endJobs, endUnread } from "../../../../src/services/queues/endings/endings.ts";
 import { newSettings } from "../../../../src/services/queues/settings.ts";
 import { Entry } from "../../../../src/services/queues/state/entries/entry.ts";
@@ -48,12 +48,12 @@ test("each kind of row is written as the golden text, and survives a load and a 
   endUnread(state, { streamId: STREAM, from: 11, to: 20 }, "purged", 2003);
   state.finished.removeBelow(2_000_001);
   state.finished.beginBatch(2_000_004, 3);
-  state.finished.addStops([2_000_010]);
+  state.finished.addBatchBoundaries([2_000_010]);
   expect(textOf(state.finished.takeChange())).toBe(GOLDEN);
   const snapshot = load([GOLDEN]).snapshot(() => 0);
   const { finished } = load(snapshot.map(textOf));
   expect([finished.rows, finished.progress]).toEqual([state.finished.rows, state.finished.progress]);
-  expect([finished.nextStop, finished.nextNumber, finished.floorOf(STREAM)]).toEqual([2_000_010, 2_000_014, 4]);
+  expect([finished.nextBatchBoundary, finished.nextSequence, finished.firstNeededOffset(STREAM)]).toEqual([2_000_010, 2_000_014, 4]);
 });
 
 test("only a queue with the setting stores anything about it", () => {
@@ -65,7 +65,7 @@ test("only a queue with the setting stores anything about it", () => {
 test("a purge of scattered delayed jobs makes no more rows than they had blocks", () => {
   const state = load();
   for (let offset = 0; offset < 320; offset += 2) state.blocks.add(STREAM, offset, 9000);
-  const jobs = takenJobs(state, STREAM, () => true);
+  const jobs = ingestedJobs(state, STREAM, () => true);
   endJobs(state, jobs, "purged", 2000);
   expect(state.finished.size).toBe(10);
 });
@@ -73,7 +73,7 @@ test("a purge of scattered delayed jobs makes no more rows than they had blocks"
 test("errors are shortened only while very many wait", () => {
   const state = load();
   for (let offset = 0; offset <= 4000; offset++) succeed(state, offset, String(offset).padEnd(1000));
-  state.finished.removeBelow(state.finished.nextNumber - 2);
+  state.finished.removeBelow(state.finished.nextSequence - 2);
   succeed(state, 5000, "".padEnd(1000));
   expect(state.finished.rows.map(({ error }) => error?.length)).toEqual([1000, 100, 1000]);
 });

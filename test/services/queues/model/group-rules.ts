@@ -35,7 +35,7 @@ export class GroupModel {
   }
 
   /** Whether a queue must keep this record of its source. A group reads the source if it has a member or has committed. */
-  mustHold(record) {
+  mustKeep(record) {
     const { nowMs } = this.world;
     const hasMember = this.member !== null && nowMs - this.member.joinedAtMs < SESSION_MS;
     if (this.hasRead(record) || record.purgedBy.length > 0 || (!hasMember && this.commits.size === 0)) return false;
@@ -60,7 +60,7 @@ export class GroupModel {
   }
 
   /** Whether a queue may keep this record of its source for the group, after the record's job has ended. */
-  mayHold(record) {
+  mayKeep(record) {
     if (this.hasRead(record) || record.purgedBy.includes(this.world.queues.get("jobs"))) return false;
     return this.world.nowMs - Math.max(this.usedAtMs, this.#neededAtMs.get(record) ?? record.timestamp) < PATIENCE_MS + HOUR_MS;
   }

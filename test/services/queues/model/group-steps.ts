@@ -55,7 +55,7 @@ export async function checkSourceIsTrimmed(session) {
   const { records } = world.streams.get("/jobs");
   for (let round = 1; ; round++) {
     await session.run({ do: "idle" });
-    const left = records.filter((record) => !record.isRemoved && !world.group?.mayHold(record));
+    const left = records.filter((record) => !record.isRemoved && !world.group?.mayKeep(record));
     if (left.length === 0) return;
     // A group whose week is over gets a last hour, which begins when the queue notices that.
     if (round === UPKEEPS_UNTIL_TRIMMED / 2 && left.every((record) => world.group?.hasRead(record) === false)) {

@@ -1,6 +1,6 @@
 /** The invariants of a queue's state that a node does not assert, because they take a pass over all of it. */
 
-import { endOfRow } from "../../../../src/services/queues/state/ended/finished-rows.ts";
+import { endSequenceOf } from "../../../../src/services/queues/state/ended/finished-rows.ts";
 import { offsetsOf } from "../../../../src/services/queues/state/entries/delayed-blocks.ts";
 import { SHOWN_STATES } from "../../../../src/services/queues/state/entries/entry.ts";
 import { isOut } from "../../../../src/services/queues/state/entries/key-chains.ts";
@@ -53,12 +53,12 @@ function check(condition: boolean, law: string, subject: unknown): void {
   if (!condition) fail(law, Bun.inspect(subject, { depth: 1 }));
 }
 
-function checkCursors({ cursors, marks }: QueueState): void {
+function checkCursors({ cursors, overrides }: QueueState): void {
   for (const cursor of cursors.values()) {
     check(Number.isSafeInteger(cursor.position) && cursor.position >= 0, "a cursor is at an offset", cursor);
     check(cursor.kind === "source" || cursor.position <= cursor.end, "a redrive does not pass its end", cursor);
   }
-  for (const row of marks.all()) check(row.offset >= cursors.get(row.streamId)?.position, "a mark is never below its cursor", row);
+  for (const row of overrides.all()) check(row.offset >= cursors.get(row.streamId)?.position, "an override is never below its cursor", row);
 }
 
 function checkCounts({ entries, totals }: QueueState): void {
@@ -71,11 +71,11 @@ function checkCounts({ entries, totals }: QueueState): void {
   check(totals.dead >= 0 && totals.lost >= 0, "no total is negative", totals);
 }
 
-function checkEntries({ entries, cursors, marks, totals }: QueueState): void {
+function checkEntries({ entries, cursors, overrides, totals }: QueueState): void {
   for (const entry of entries.all()) {
     const { state, streamId, offset } = entry;
     check(state !== "settled", "a settled job has no entry", entry);
-    const isPassed = offset < cursors.get(streamId)?.position || marks.of(streamId)?.get(offset) === "skip";
+    const isPassed = offset < cursors.get(streamId)?.position || overrides.of(streamId)?.get(offset) === "skip";
     check(isPassed || state === "dead", "the cursor will not make a second job of an entry", entry);
     check(entries.indexes[SHOWN_STATES[state]].firstFrom(streamId, offset) === offset, "a list finds each entry", entry);
     check(entries.dead.has(entry) === (state === "dead"), "each dead entry waits for its letter", entry);
@@ -97,7 +97,7 @@ function checkKeyOrder({ entries }: QueueState): void {
   const ordered = [...entries.all()].filter(({ keyHash, state }) => keyHash !== 0 && state !== "dead");
   ordered.sort((left, right) => left.rank - right.rank);
   for (const [keyHash, ofKey] of Map.groupBy(ordered, (entry) => entry.keyHash)) {
-    const isKeyBusy = ofKey.some(isOut) || entries.holds.has(keyHash);
+    const isKeyBusy = ofKey.some(isOut) || entries.keyLocks.has(keyHash);
     for (const [index, entry] of ofKey.entries()) {
       const isLinked = entry.previous === (ofKey[index - 1] ?? null) && entry.next === (ofKey[index + 1] ?? null);
       check(isLinked, "the entries of a key are linked in order", entry);
@@ -121,12 +121,12 @@ function checkDelayedBlocks({ blocks, entries, cursors }: QueueState): void {
 }
 
 function checkFinishedJobs({ finished, recordsFinishedJobs }: QueueState): void {
-  const { rows, progress, nextNumber } = finished;
+  const { rows, progress, nextSequence } = finished;
   check(recordsFinishedJobs || rows.length === 0, "finished jobs wait only if they have a stream", rows);
-  check(progress.from <= progress.to && progress.to <= nextNumber, "a batch has only jobs that have ended", progress);
+  check(progress.from <= progress.to && progress.to <= nextSequence, "a batch has only jobs that have ended", progress);
   for (const [index, row] of rows.entries()) {
-    check(endOfRow(row) > progress.from, "a row that has been appended is removed", row);
-    check(endOfRow(row) <= (rows[index + 1]?.number ?? nextNumber), "each finished job has its own sequence number", row);
+    check(endSequenceOf(row) > progress.from, "a row that has been appended is removed", row);
+    check(endSequenceOf(row) <= (rows[index + 1]?.sequence ?? nextSequence), "each finished job has its own sequence number", row);
     check(row.storedCount <= row.count, "a row keeps only its own records", row);
   }
 }

@@ -140,20 +140,20 @@ const SEQUENCES = {
       ...on("a", "checkLease", "cancel", "checkLease"),
     ],
   ],
-  "a cancelled job holds its key until its worker settles it, also through a restart": [
+  "a cancelled job locks its key until its worker settles it, also through a restart": [
     ORDERED,
     [...FIRST_OF_KEY_RUNS, ...on("a", "cancel"), RECEIVE, CRASH, RECEIVE, ...on("a", "release"), CRASH, RECEIVE],
   ],
-  "a cancelled job holds its key for a minute at most, even if its worker extends the lease": [
+  "a cancelled job locks its key for a minute at most, even if its worker extends the lease": [
     ORDERED,
     [...FIRST_OF_KEY_RUNS, ...on("a", "cancel"), PAUSE, { do: "extend", job: "a", forMs: LONG_MS }, CRASH, RECEIVE, PAUSE, RECEIVE],
   ],
-  "a crash during a cancel does not separate the job's end from its hold": [
+  "a crash during a cancel does not separate the job's end from its key lock": [
     { source: "topic", ordered: true },
     [send("a", { key: "k", output: true }), RECEIVE, send("b", { key: "k" }), { do: "cancel", job: "a", crashAt: 3 }, RECEIVE],
   ],
   "a loss is stored with the settlement that causes it": [OWN, [send("a"), RECEIVE, ...on("a", "trim", "release"), CRASH]],
-  "a cancelled job holds its key no longer than its lease": [
+  "a cancelled job locks its key no longer than its lease": [
     ORDERED,
     [...FIRST_OF_KEY_RUNS, { do: "cancel", job: "a", endsLeaseSoon: true }, RECEIVE, PAUSE, RECEIVE],
   ],

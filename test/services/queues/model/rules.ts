@@ -6,8 +6,8 @@ import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { StepModel } from "./step-rules.ts";
 
 const DELAY_MS_MAX = 30 * 86_400_000;
-/** A job that is cancelled while it runs holds its key for at most this long. */
-const KEY_HOLD_MS_MAX = 60_000;
+/** A job that is cancelled while it runs locks its key for at most this long. */
+const KEY_LOCK_MS_MAX = 60_000;
 /** How much longer the id of a job with `pico-created-at` is remembered. */
 const LATE_MS = 600_000;
 
@@ -36,8 +36,8 @@ export class QueueModel {
   totals = { lost: 0, succeeded: 0, failed: 0 };
   /** For each id, the job that has it. */
   ids = new Map();
-  /** For the delivery of each job that was cancelled or purged while it ran, the `key` that it holds and the time `untilMs`. */
-  keyHolds = new Map();
+  /** For the delivery of each job that was cancelled or purged while it ran, the `key` that it locks and the time `untilMs`. */
+  keyLocks = new Map();
   steps = new StepModel(this);
 
   /** `world` has the time, the streams and the other queues. */
@@ -81,12 +81,12 @@ export class QueueModel {
       end: null,
     };
     this.jobs.push(job);
-    const holder = this.ids.get(job.id);
-    const isIdTaken = holder !== undefined && this.#isWithinWindow(job, holder);
+    const original = this.ids.get(job.id);
+    const isIdTaken = original !== undefined && this.#isWithinWindow(job, original);
     const waiting = this.jobs.find((other) => other !== job && other.unique !== null && other.unique === job.unique);
     if (!isIdTaken) this.ids.delete(job.id);
     if (isIdTaken || waiting !== undefined) {
-      job.duplicateOf = isIdTaken ? holder : waiting;
+      job.duplicateOf = isIdTaken ? original : waiting;
       job.original = job.hasOutput && job.duplicateOf.hasOutput ? job.duplicateOf : null;
       this.#end(job, "duplicate");
     } else if (!(job.dueAtMs <= timestamp + DELAY_MS_MAX) || Number.isNaN(job.attemptsMax) || this.#outlivesRecord(job)) {
@@ -98,11 +98,11 @@ export class QueueModel {
     }
   }
 
-  #isWithinWindow(job, holder) {
+  #isWithinWindow(job, original) {
     const { deduplicationMs } = this.settings;
-    const rememberedMs = deduplicationMs + ("pico-created-at" in holder.origin.headers ? LATE_MS : 0);
+    const rememberedMs = deduplicationMs + ("pico-created-at" in original.origin.headers ? LATE_MS : 0);
     return (
-      Math.abs(job.createdAtMs - holder.createdAtMs) < deduplicationMs && job.origin.timestamp - holder.origin.timestamp < rememberedMs
+      Math.abs(job.createdAtMs - original.createdAtMs) < deduplicationMs && job.origin.timestamp - original.origin.timestamp < rememberedMs
     );
   }
 
@@ -156,8 +156,8 @@ export class QueueModel {
     if (this.settings.paused) return [];
     const { unfinished } = this;
     const isFirstOfKey = (job) => job.key === null || unfinished.find(({ key }) => key === job.key) === job;
-    const isKeyHeld = (job) => this.keyHolds.values().some(({ key, untilMs }) => key === job.key && this.world.nowMs < untilMs);
-    return this.inState("ready").filter((job) => !this.settings.ordered || (isFirstOfKey(job) && !isKeyHeld(job)));
+    const isKeyLocked = (job) => this.keyLocks.values().some(({ key, untilMs }) => key === job.key && this.world.nowMs < untilMs);
+    return this.inState("ready").filter((job) => !this.settings.ordered || (isFirstOfKey(job) && !isKeyLocked(job)));
   }
 
   isLastAttempt(job, attempt = job.attempts) {
@@ -175,7 +175,7 @@ export class QueueModel {
 
   /** Returns false if the delivery is stale. */
   settle(job, delivery, action, durationMs) {
-    if (action !== "extend" && action !== "check") this.keyHolds.delete(delivery);
+    if (action !== "extend" && action !== "check") this.keyLocks.delete(delivery);
     if (job.delivery !== delivery || (job.state !== "leased" && action !== "ack")) return false;
     if (action === "check") return true;
     if (action === "ack") this.#end(job, "succeeded");
@@ -209,7 +209,7 @@ export class QueueModel {
   expireLeases() {
     for (const job of this.inState("leased")) {
       if (job.dueAtMs > this.world.nowMs) continue;
-      job.isSuspect ||= this.isLastAttempt(job, job.attempts + 1);
+      job.isCrashSuspect ||= this.isLastAttempt(job, job.attempts + 1);
       this.#fail(job, 0);
     }
   }
@@ -379,7 +379,7 @@ export class QueueModel {
   #end(job, kind) {
     const isInterrupted = job.state === "leased" && ["cancelled", "purged"].includes(kind);
     if (isInterrupted && this.settings.ordered && job.key !== null) {
-      this.keyHolds.set(job.delivery, { key: job.key, untilMs: Math.min(job.dueAtMs, this.world.nowMs + KEY_HOLD_MS_MAX) });
+      this.keyLocks.set(job.delivery, { key: job.key, untilMs: Math.min(job.dueAtMs, this.world.nowMs + KEY_LOCK_MS_MAX) });
     }
     const end = job.hasResult && ENDS[kind].resultWins ? "succeeded" : kind;
     this.world.finished.noteEnd(this, job, end);
@@ -388,6 +388,6 @@ export class QueueModel {
     if (!ENDS[end].freesId) return;
     // A moved job has an id of its own, and also frees the one that it was first sent with.
     const firstRef = job.origin.headers["pico-first-ref"];
-    for (const [id, holder] of this.ids) if (holder === job || holder.ref === firstRef) this.ids.delete(id);
+    for (const [id, original] of this.ids) if (original === job || original.ref === firstRef) this.ids.delete(id);
   }
 }

@@ -108,7 +108,7 @@ export class Session {
       await this.#sendEachNameAgain(queue);
       if (queue.settings.paused) await this.run({ do: "set", queue: queue.name, settings: { paused: false } });
       for (const job of queue.inState("leased")) await this.run({ do: "cancel", queue: queue.name, job: job.name });
-      while (queue.keyHolds.values().some(({ untilMs }) => untilMs > this.world.nowMs)) await this.run({ do: "pause" });
+      while (queue.keyLocks.values().some(({ untilMs }) => untilMs > this.world.nowMs)) await this.run({ do: "pause" });
       for (const job of queue.inState("delayed")) await this.run({ do: "runNow", queue: queue.name, job: job.name });
       while (queue.unfinished.length > 0) {
         await this.run({ do: "receive", queue: queue.name, max: 100 });

@@ -61,9 +61,9 @@ export const STEPS = {
   resend: ({ senders }) => senders.resend(),
 
   async receive(session, { api, queue }, { max = 10, leaseMs, via }) {
-    // The moment at which a request arrives must not decide whether a key is still held.
+    // The moment at which a request arrives must not decide whether a key is still locked.
     const endsAboutNow = ({ untilMs }) => Math.abs(untilMs - session.world.nowMs) < LEASE_GRACE_MS;
-    while (queue.keyHolds.values().some(endsAboutNow)) await session.node.jump(LEASE_GRACE_MS);
+    while (queue.keyLocks.values().some(endsAboutNow)) await session.node.jump(LEASE_GRACE_MS);
     const { deliverable } = queue;
     const find = (isIt) => deliverable.find(isIt) ?? fail("only jobs that wait are delivered", `"${queue.name}" delivered another`);
     const bodies = deliverable.map(({ origin }) => origin.body);
@@ -92,7 +92,7 @@ export const STEPS = {
       for (const job of deliverable) if (leased.includes(job.ref)) queue.deliver(job, {}, leaseMs);
     });
     if (deliveries === null) return;
-    const mayComeAlone = deliverable.some(({ isSuspect }) => isSuspect);
+    const mayComeAlone = deliverable.some(({ isCrashSuspect }) => isCrashSuspect);
     if (!mayComeAlone) expectEqual("a job that waits is delivered", queue.name, deliveries.length, Math.min(max, deliverable.length));
     for (const delivery of deliveries) {
       if (delivery.job.state !== "waiting") fail("only jobs that wait are delivered", `${delivery.job.name} came twice`);

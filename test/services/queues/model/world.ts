@@ -109,7 +109,7 @@ export class World {
 
   #checkNotNeeded(record) {
     this.#removedByQueues.push(record);
-    if (record.stream.name === "/jobs" && this.group?.mustHold(record))
+    if (record.stream.name === "/jobs" && this.group?.mustKeep(record))
       fail("a trim waits for a consumer group", `/jobs has lost ${record.body}`);
     for (const queue of this.queues.values()) {
       const needing = [

@@ -232,7 +232,7 @@ test("a thinned job is still done and still a duplicate's original, and is never
   expect(await queue.fates(finished, next)).toEqual(["done", "delayed"]);
 });
 
-test("a cancelled job holds its key without its record", async () => {
+test("a cancelled job locks its key without its record", async () => {
   await using cluster = new PayloadCluster();
   const { queue } = await startWithSleeper(cluster, { ordered: true });
   const ref = await queue.post({ key: "k" });

@@ -1,6 +1,6 @@
 /**
- * The ids of recent messages, for deduplication. A message is a duplicate if another with its id was sent within the *window*, which is the
- * queue's `deduplicationMs`. Only the times of the sends are compared, so it does not matter how long either waited in a backlog. Ids are
+ * The ids of recent messages, for deduplication. A message is a duplicate if another with its id was sent within the deduplication
+ * window, `deduplicationMs`. Only the times of the sends are compared, so it does not matter how long either waited in a backlog. Ids are
  * kept as digests of a fixed size. Pure.
  */
 import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
@@ -33,12 +33,12 @@ export function digestOf(id: Uint8Array): string {
 }
 
 /**
- * Whether a job is a duplicate of the one that holds its id. A window starts when a job was created, but an id expires by the time of its
+ * Whether a job is a duplicate of the one that has its id. A window starts when a job was created, but an id expires by the time of its
  * append. So the appends are compared too. Otherwise the result would depend on whether `expireBefore` had happened to run.
  */
-export function isWithinWindow(job: JobTimes, holder: JobTimes, windowMs: number): boolean {
-  if (Math.abs(job.timestampMs - holder.timestampMs) >= windowMs + lateAllowanceMsOf(holder)) return false;
-  return Math.abs(windowStartOf(job) - windowStartOf(holder)) < windowMs;
+export function isWithinWindow(job: JobTimes, original: JobTimes, windowMs: number): boolean {
+  if (Math.abs(job.timestampMs - original.timestampMs) >= windowMs + lateAllowanceMsOf(original)) return false;
+  return Math.abs(windowStartOf(job) - windowStartOf(original)) < windowMs;
 }
 
 /** Returns for how long after its window's length a duplicate of this job may still be appended. */
@@ -99,7 +99,7 @@ export class MessageIds {
     return { segmentId: row.segmentId, offset: row.offset, timestampMs: row.timestampMs };
   }
 
-  isHeldBy(digest: string, job: PartialOrigin): boolean {
+  belongsTo(digest: string, job: PartialOrigin): boolean {
     const row = this.#rows.get(digest);
     return row !== undefined && isOfJob(row, job);
   }
@@ -107,8 +107,8 @@ export class MessageIds {
   /** Returns false for a duplicate. Otherwise it remembers the id, with the position of its job. */
   admit(id: Uint8Array, times: JobTimes, windowMs: number, { segmentId, offset }: Pick<JobOrigin, "segmentId" | "offset">): boolean {
     const digest = digestOf(id);
-    const holder = this.timesOf(digest);
-    if (holder !== null && isWithinWindow(times, holder, windowMs)) return false;
+    const original = this.timesOf(digest);
+    if (original !== null && isWithinWindow(times, original, windowMs)) return false;
     const row = { digest, timestampMs: times.timestampMs, segmentId, offset, createdAtMs: times.createdAtMs };
     const evicted = this.put(row);
     if (evicted !== null && times.timestampMs - evicted.timestampMs < windowMs) this.#forgottenEarly += 1;
@@ -131,12 +131,14 @@ export class MessageIds {
     return evicted;
   }
 
-  /** Returns how far back the queue really remembers ids, which is at most `windowMs`. It has taken the records up to `horizonMs`. */
-  keptMs(windowMs: number, horizonMs: number): number {
+  /**
+   * Returns how far back the queue really remembers ids, which is at most `windowMs`. It has ingested the records up to `ingestedUntilMs`.
+   */
+  keptMs(windowMs: number, ingestedUntilMs: number): number {
     // A snapshot does not say that ids were evicted, but a full table shows it.
     const oldest = this.#rows.size < this.idsMax ? undefined : this.#rows.values().next().value;
     const completeSinceMs = oldest?.timestampMs ?? this.#evictedSentAtMs;
-    const spanMs = Math.max(horizonMs, this.#latestSentAtMs) - completeSinceMs;
+    const spanMs = Math.max(ingestedUntilMs, this.#latestSentAtMs) - completeSinceMs;
     return Math.max(0, Math.min(windowMs, spanMs));
   }
 
@@ -161,7 +163,7 @@ export class MessageIds {
 
   /** Frees an id whose digest is known, which needs no scan. Does nothing if another job has the id. */
   freeOne(digest: string, job: PartialOrigin): void {
-    if (!this.isHeldBy(digest, job)) return;
+    if (!this.belongsTo(digest, job)) return;
     this.#rows.delete(digest);
     this.#removed.push(digest);
   }

@@ -1,5 +1,5 @@
 /**
- * If a job with output is dropped as a duplicate, its sender reads the output of the *original*, which is the earlier job with that id or
+ * If a job with output is dropped as a duplicate, its sender reads the output of the original job with that id or
  * name. This table finds that original. It holds only jobs with output, whereas `DuplicateLinks` has any duplicate. Pure.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
@@ -25,7 +25,7 @@ export class Originals {
     return this.#rows.has(formatRef("", duplicate));
   }
 
-  /** Whether the job that holds the id with this digest has output. */
+  /** Whether the job that has the id with this digest has output. */
   hasOutput(digest: string): boolean {
     const row = this.#rows.get(digest);
     return row !== undefined && this.#isCurrent(row);

@@ -1,32 +1,34 @@
 /**
- * The jobs that hold unique names. A job is a duplicate if it was sent while an earlier one of its name waited for its first delivery. Pure.
+ * The original job of each unique name. A job is a duplicate if it was sent while an earlier one of its name waited for its first delivery.
+ * Pure.
  *
- * The queue may take a record long after it was sent. So it remembers when each holder was first delivered, until it has taken all
- * records up to that time. A holder that has left the queue without a delivery needs no such care: it no longer waits, so its name is free.
+ * The queue may ingest a record long after it was sent. So it remembers when each original was first delivered, until it has ingested all
+ * records up to that time. An original that has left the queue without a delivery needs no such care: it no longer waits, so its name is
+ * free.
  */
 import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
-import type { UniqueHolder, UniqueRow } from "../format/record.ts";
+import type { UniqueJob, UniqueRow } from "../format/record.ts";
 import { digestOf } from "./message-ids.ts";
 
 /**
- * A job's timestamp and the time of the holder's delivery may come from the clocks of two nodes. If they are this close, the job may really
- * have been sent after the delivery, so it is not dropped.
+ * A job's timestamp and the time of the original's delivery may come from the clocks of two nodes. If they are this close, the job may
+ * really have been sent after the delivery, so it is not dropped.
  */
-const DOUBT_MS = 1000;
+const CLOCK_MARGIN_MS = 1000;
 /** At the limit, this many of the oldest names are forgotten together. */
 const EVICTED_NAMES = 1000;
 
 export class UniqueNames {
   #forgottenEarly = 0;
-  /** The holders that have had no delivery, by the digest of their name, oldest first. Some may have been cancelled or lost since. */
-  readonly #undelivered = new Map<string, UniqueHolder>();
-  /** The other holders, in the order of their first deliveries. */
-  readonly #delivered = new Map<string, UniqueHolder>();
+  /** The originals that have had no delivery, by the digest of their name, oldest first. Some may have been cancelled or lost since. */
+  readonly #undelivered = new Map<string, UniqueJob>();
+  /** The other originals, in the order of their first deliveries. */
+  readonly #delivered = new Map<string, UniqueJob>();
   readonly #changed = new Set<string>();
 
   /** `isWaiting` tells whether the queue holds the job, and has never delivered it. */
   constructor(
-    private readonly isWaiting: (holder: UniqueHolder) => boolean,
+    private readonly isWaiting: (original: UniqueJob) => boolean,
     private readonly namesMax: number = AMPLE_BUDGETS.queueIds,
   ) {}
 
@@ -44,65 +46,65 @@ export class UniqueNames {
     return this.#delivered.size > 0;
   }
 
-  /** Returns the earlier job if this one is its duplicate. Otherwise this one becomes the holder, and the result is null. */
-  admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">, sentAtMs: number = job.timestampMs): UniqueHolder | null {
+  /** Returns the earlier job if this one is its duplicate. Otherwise this one becomes the original, and the result is null. */
+  admit(name: Uint8Array, job: Omit<UniqueJob, "leasedAtMs">, sentAtMs: number = job.timestampMs): UniqueJob | null {
     const digest = digestOf(name);
-    const holder = this.holderAt(digest, sentAtMs);
-    if (holder !== null) return holder;
+    const original = this.originalAt(digest, sentAtMs);
+    if (original !== null) return original;
     this.#change(digest, { ...job, leasedAtMs: 0 });
     this.#evictIfFull(job.timestampMs);
     return null;
   }
 
   /** Returns the job of which one with this name, sent at this time, is a duplicate. Returns null if there is none. */
-  holderAt(digest: string, sentAtMs: number): UniqueHolder | null {
+  originalAt(digest: string, sentAtMs: number): UniqueJob | null {
     const undelivered = this.#undelivered.get(digest);
     if (undelivered !== undefined && this.isWaiting(undelivered)) return undelivered;
     const delivered = this.#delivered.get(digest);
-    return delivered !== undefined && sentAtMs < delivered.leasedAtMs - DOUBT_MS ? delivered : null;
+    return delivered !== undefined && sentAtMs < delivered.leasedAtMs - CLOCK_MARGIN_MS ? delivered : null;
   }
 
-  /** Whether the job at this position holds the name, and still waits for its first delivery. */
+  /** Whether the job at this position has the name, and still waits for its first delivery. */
   isWaitingAs(digest: string, streamId: number, offset: number): boolean {
-    const holder = this.#undelivered.get(digest);
-    return holder?.streamId === streamId && holder.offset === offset && this.isWaiting(holder);
+    const original = this.#undelivered.get(digest);
+    return original?.streamId === streamId && original.offset === offset && this.isWaiting(original);
   }
 
   /** Call it for each delivery of a job with a unique name. */
   noteLease(name: Uint8Array, streamId: number, offset: number, nowMs: number): void {
     const digest = digestOf(name);
-    const holder = this.#undelivered.get(digest);
-    if (holder?.streamId === streamId && holder.offset === offset) this.#change(digest, { ...holder, leasedAtMs: nowMs });
+    const original = this.#undelivered.get(digest);
+    if (original?.streamId === streamId && original.offset === offset) this.#change(digest, { ...original, leasedAtMs: nowMs });
   }
 
-  forget(isForgotten: (holder: UniqueHolder) => boolean): void {
-    for (const holders of [this.#undelivered, this.#delivered]) {
-      for (const [digest, holder] of holders) if (isForgotten(holder)) this.#change(digest, null);
+  forget(isForgotten: (original: UniqueJob) => boolean): void {
+    for (const originals of [this.#undelivered, this.#delivered]) {
+      for (const [digest, original] of originals) if (isForgotten(original)) this.#change(digest, null);
     }
   }
 
   /**
-   * Forgets the holders that were delivered before `horizonMs`. Call it once the queue has taken every older record. No later record can be
-   * their duplicate, so it is harmless if a load brings them back, and the removals are not stored.
+   * Forgets the originals that were delivered before `ingestedUntilMs`. Call it once the queue has ingested every older record. No later
+   * record can be their duplicate, so it is harmless if a load brings them back, and the removals are not stored.
    */
-  forgetBefore(horizonMs: number): void {
+  forgetBefore(ingestedUntilMs: number): void {
     for (const [digest, { leasedAtMs }] of this.#delivered) {
-      if (leasedAtMs >= horizonMs) return;
+      if (leasedAtMs >= ingestedUntilMs) return;
       this.#delivered.delete(digest);
     }
   }
 
   /** Applies a stored row. */
-  put({ digest, holder }: UniqueRow): void {
-    this.#set(digest, holder);
+  put({ digest, job: original }: UniqueRow): void {
+    this.#set(digest, original);
     this.#evictIfFull(null);
   }
 
-  #set(digest: string, holder: UniqueHolder | null): void {
+  #set(digest: string, original: UniqueJob | null): void {
     this.#undelivered.delete(digest);
     this.#delivered.delete(digest);
-    if (holder === null) return;
-    (holder.leasedAtMs === 0 ? this.#undelivered : this.#delivered).set(digest, holder);
+    if (original === null) return;
+    (original.leasedAtMs === 0 ? this.#undelivered : this.#delivered).set(digest, original);
   }
 
   /** `sentAtMs` is the time of the job that needs the room. It is null during a load, which only repeats earlier evictions. */
@@ -110,7 +112,7 @@ export class UniqueNames {
     if (this.#undelivered.size + this.#delivered.size <= this.namesMax) return;
     const larger = this.#delivered.size > this.#undelivered.size ? this.#delivered : this.#undelivered;
     for (const oldest of larger.keys().take(EVICTED_NAMES)) {
-      if (sentAtMs !== null && this.holderAt(oldest, sentAtMs) !== null) this.#forgottenEarly += 1;
+      if (sentAtMs !== null && this.originalAt(oldest, sentAtMs) !== null) this.#forgottenEarly += 1;
       larger.delete(oldest);
     }
   }
@@ -118,24 +120,24 @@ export class UniqueNames {
   takeChanged(): UniqueRow[] {
     if (this.#changed.size === 0) return [];
     const rows = Array.from(this.#changed, (digest): UniqueRow => {
-      const holder = this.#undelivered.get(digest) ?? this.#delivered.get(digest) ?? null;
-      return { digest, holder };
+      const original = this.#undelivered.get(digest) ?? this.#delivered.get(digest) ?? null;
+      return { digest, job: original };
     });
     this.#changed.clear();
     return rows;
   }
 
-  /** Yields the rows for a snapshot, and forgets the holders that have left the queue without a delivery. */
+  /** Yields the rows for a snapshot, and forgets the originals that have left the queue without a delivery. */
   *current(): Generator<UniqueRow> {
-    for (const [digest, holder] of this.#undelivered) {
-      if (this.isWaiting(holder)) yield { digest, holder };
+    for (const [digest, original] of this.#undelivered) {
+      if (this.isWaiting(original)) yield { digest, job: original };
       else this.#undelivered.delete(digest);
     }
-    for (const [digest, holder] of this.#delivered) yield { digest, holder };
+    for (const [digest, original] of this.#delivered) yield { digest, job: original };
   }
 
-  #change(digest: string, holder: UniqueHolder | null): void {
-    this.#set(digest, holder);
+  #change(digest: string, original: UniqueJob | null): void {
+    this.#set(digest, original);
     this.#changed.add(digest);
   }
 }

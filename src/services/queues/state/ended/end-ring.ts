@@ -2,7 +2,7 @@
  * Remembers the latest jobs that have ended with one outcome, such as `cancelled`, so that users can still look them up and list them.
  * `History` has a ring for each outcome, and states the invariants. Pure.
  *
- * A *row* stands for `count` jobs at consecutive offsets that were sent together and ended together.
+ * Each row stands for `count` jobs at consecutive offsets that were sent together and ended together.
  */
 import { assert } from "../../../../lib/assert.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";

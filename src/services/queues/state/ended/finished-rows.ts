@@ -23,7 +23,7 @@ export class FinishedRows {
   #rows: FinishedRow[] = [];
   #progress: FinishedProgress = { from: 0, to: 0, partitionCount: 1 };
   #stops: readonly number[] = [];
-  #nextNumber = 0;
+  #nextSequence = 0;
   #hasAdded = false;
   #errorCharacters = 0;
   #changedRows: FinishedRow[] = [];
@@ -52,19 +52,19 @@ export class FinishedRows {
     return this.#progress;
   }
 
-  /** The number of the first ending that waits, or `nextNumber` if there is none. */
-  get firstNumber(): number {
-    return Math.max(this.#progress.from, this.#rows[0]?.number ?? this.#nextNumber);
+  /** The number of the first ending that waits, or `nextSequence` if there is none. */
+  get firstSequence(): number {
+    return Math.max(this.#progress.from, this.#rows[0]?.sequence ?? this.#nextSequence);
   }
 
-  get nextNumber(): number {
-    return this.#nextNumber;
+  get nextSequence(): number {
+    return this.#nextSequence;
   }
 
   /** The number at which a new batch must end, at the latest. */
-  get nextStop(): number {
-    const { firstNumber } = this;
-    return this.#stops.find((stop) => stop > firstNumber) ?? this.#nextNumber;
+  get nextBatchBoundary(): number {
+    const { firstSequence } = this;
+    return this.#stops.find((stop) => stop > firstSequence) ?? this.#nextSequence;
   }
 
   /** Whether an ending has waited for more than a minute. */
@@ -80,23 +80,23 @@ export class FinishedRows {
     this.#hasAdded = true;
     if (row.error !== null && this.#errorCharacters >= ERROR_CHARACTERS_MAX) row.error = shortened(row.error);
     if (this.#openRow === null || !tryJoin(this.#openRow, row)) {
-      row.number = this.#nextNumber;
+      row.sequence = this.#nextSequence;
       this.#rows.push(row);
       this.#changedRows.push(row);
       this.#errorCharacters += row.error?.length ?? 0;
       this.#openRow = row;
     }
-    this.#nextNumber = endOfRow(this.#openRow);
+    this.#nextSequence = endSequenceOf(this.#openRow);
   }
 
   skipNumbersBelow(number: number): void {
-    this.#nextNumber = Math.max(this.#nextNumber, number);
+    this.#nextSequence = Math.max(this.#nextSequence, number);
     this.#openRow = null;
   }
 
   beginBatch(to: number, partitionCount: number): void {
     assert(this.#progress.to <= this.#progress.from, "a batch begins after the previous one has been appended");
-    assert(to <= this.#nextNumber, "a batch has only jobs that have ended");
+    assert(to <= this.#nextSequence, "a batch has only jobs that have ended");
     this.#setProgress({ from: this.#progress.from, to, partitionCount });
   }
 
@@ -104,7 +104,7 @@ export class FinishedRows {
   removeBelow(number: number): void {
     if (number <= this.#progress.from) return;
     this.#setProgress({ ...this.#progress, from: number, to: number });
-    const keptIndex = this.#rows.findIndex((row) => endOfRow(row) > number);
+    const keptIndex = this.#rows.findIndex((row) => endSequenceOf(row) > number);
     const removed = this.#rows.splice(0, keptIndex < 0 ? this.#rows.length : keptIndex);
     this.#errorCharacters -= countErrorCharacters(removed);
     this.#stops = this.#stops.filter((stop) => stop > number);
@@ -118,7 +118,7 @@ export class FinishedRows {
     this.#adopt(stored);
   }
 
-  addStops(stops: readonly number[]): void {
+  addBatchBoundaries(stops: readonly number[]): void {
     const added = stops.filter((stop) => stop > this.#progress.to);
     if (added.length === 0) return;
     this.#stops = [...new Set([...this.#stops, ...added])].sort((left, right) => left - right);
@@ -139,15 +139,15 @@ export class FinishedRows {
   /** Yields the offsets of the stream whose records are still needed, in no particular order. */
   *neededRuns(streamId: number): Generator<Run> {
     for (const row of this.#rows) {
-      const appendedCount = Math.max(0, this.#progress.from - row.number);
+      const appendedCount = Math.max(0, this.#progress.from - row.sequence);
       if (row.streamId !== streamId || appendedCount >= row.storedCount) continue;
       yield { from: row.offset + appendedCount, to: row.offset + row.storedCount };
     }
   }
 
   /** Returns the lowest offset of the stream that is still needed, which is infinite if there is none. */
-  floorOf(streamId: number): number {
-    return this.neededRuns(streamId).reduce((floor, { from }) => Math.min(floor, from), Number.POSITIVE_INFINITY);
+  firstNeededOffset(streamId: number): number {
+    return this.neededRuns(streamId).reduce((firstNeeded, { from }) => Math.min(firstNeeded, from), Number.POSITIVE_INFINITY);
   }
 
   takeChange(): QueueRecord {
@@ -176,13 +176,13 @@ export class FinishedRows {
     this.#adopt(this.#loaded);
     this.#loaded = [];
     const last = this.#rows.at(-1);
-    this.#nextNumber = Math.max(this.#progress.to, this.#stops.at(-1) ?? 0, last === undefined ? 0 : endOfRow(last));
+    this.#nextSequence = Math.max(this.#progress.to, this.#stops.at(-1) ?? 0, last === undefined ? 0 : endSequenceOf(last));
   }
 
   #adopt(stored: readonly FinishedRow[]): void {
     const latest = new Map<number, FinishedRow>();
-    for (const row of stored) if (endOfRow(row) > this.#progress.from) latest.set(row.number, row);
-    this.#rows = [...latest.values()].sort((left, right) => left.number - right.number);
+    for (const row of stored) if (endSequenceOf(row) > this.#progress.from) latest.set(row.sequence, row);
+    this.#rows = [...latest.values()].sort((left, right) => left.sequence - right.sequence);
     this.#errorCharacters = countErrorCharacters(this.#rows);
   }
 
@@ -193,8 +193,8 @@ export class FinishedRows {
 }
 
 /** Returns the number after the row's last. */
-export function endOfRow({ number, count }: FinishedRow): number {
-  return number + count;
+export function endSequenceOf({ sequence, count }: FinishedRow): number {
+  return sequence + count;
 }
 
 export function isHole({ holes }: FinishedRow, index: number): boolean {

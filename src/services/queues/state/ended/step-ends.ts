@@ -2,7 +2,7 @@
  * Collects the jobs whose steps can be deleted, until `StepCleaner` does so. A job is named by where it was first sent, because its steps
  * keep that name if a redrive moves it. Pure.
  *
- * If it is not known which jobs have ended, the cleaner makes a *sweep*: it *doubts* the jobs that have steps, keeps those that it finds in
+ * If it is not known which jobs have ended, the cleaner sweeps all jobs that have steps. It keeps those that it finds in
  * the queue or among the dead letters, and deletes the steps of the rest. Nothing here is stored, because a new coordinator begins with a
  * sweep.
  */
@@ -17,7 +17,7 @@ export class StepEnds {
   #ended: JobOrigin[] = [];
   readonly #urgent: JobOrigin[] = [];
   /** The jobs that have steps, and that the sweep in progress has not found yet. */
-  readonly #doubted = new Map<string, JobOrigin>();
+  readonly #deletionCandidates = new Map<string, JobOrigin>();
 
   /** False while no job of the queue has steps. Ends then cost nothing here. */
   get isTracking(): boolean {
@@ -29,8 +29,8 @@ export class StepEnds {
     return this.#needsSweep;
   }
 
-  get hasDoubted(): boolean {
-    return this.#doubted.size > 0;
+  get hasDeletionCandidates(): boolean {
+    return this.#deletionCandidates.size > 0;
   }
 
   setTracking(isTracking: boolean): void {
@@ -43,7 +43,7 @@ export class StepEnds {
 
   beginSweep(): void {
     this.#needsSweep = false;
-    this.#doubted.clear();
+    this.#deletionCandidates.clear();
   }
 
   /** Notes that a job's steps must go. Pass null if it is not known which job has ended. */
@@ -73,22 +73,22 @@ export class StepEnds {
     return ended;
   }
 
-  doubt(first: JobOrigin): void {
-    this.#doubted.set(formatRef("", first), first);
+  addDeletionCandidate(first: JobOrigin): void {
+    this.#deletionCandidates.set(formatRef("", first), first);
   }
 
   /** Notes that the job can still run. */
   keep(first: JobOrigin): void {
-    if (this.hasDoubted) this.#doubted.delete(formatRef("", first));
+    if (this.hasDeletionCandidates) this.#deletionCandidates.delete(formatRef("", first));
   }
 
-  keepDoubted(canRun: (first: JobOrigin) => boolean): void {
-    for (const [key, first] of this.#doubted) if (canRun(first)) this.#doubted.delete(key);
+  keepIf(canRun: (first: JobOrigin) => boolean): void {
+    for (const [key, first] of this.#deletionCandidates) if (canRun(first)) this.#deletionCandidates.delete(key);
   }
 
-  takeDoubted(): JobOrigin[] {
-    const doubted = [...this.#doubted.values()];
-    this.#doubted.clear();
-    return doubted;
+  takeDeletionCandidates(): JobOrigin[] {
+    const candidates = [...this.#deletionCandidates.values()];
+    this.#deletionCandidates.clear();
+    return candidates;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * An entry's *details* are its last error, the step from which that came, and the limit of attempts that its sender has set. Most entries
+ * Keeps an entry's last error, the step from which that came, and the limit of attempts that its sender has set. Most entries
  * have none, so they are kept here. A million jobs can fail with one text, so entries with equal details share them, in memory and in a
  * record. Pure.
  */
@@ -21,7 +21,7 @@ interface Shared {
   users: number;
 }
 
-export class Details {
+export class AttemptDetails {
   readonly #byEntry = new Map<Entry, Shared>();
   readonly #byKey = new Map<string, Shared>();
   readonly #changed = new Set<Entry>();

@@ -1,5 +1,5 @@
 /**
- * The messages that a queue has taken from its source and not yet settled, with the order in which they are delivered. Pure.
+ * The messages that a queue has ingested from its source and not yet settled, with the order in which they are delivered. Pure.
  *
  * Invariants:
  * - A record has at most one entry.
@@ -7,11 +7,11 @@
  * - The counts, the indexes and the heaps agree with the entries' states, which only `#setState` changes.
  *
  * In an ordered queue, the entries of one key form a chain, oldest first:
- * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased, and `KeyHolds` lacks its key.
+ * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased, and `KeyLocks` lacks its key.
  * - The entries that are reserved or have ever been leased form a prefix of the chain. That prefix has at most the messages of one receive.
  *
- * A *suspect* is an entry whose lease has expired, and which has one attempt left. It may have crashed its worker, or only have run next
- * to a message that did. So it is reserved alone.
+ * An entry whose lease has expired, and which has one attempt left, is suspected of crashing its worker. It may only have run next to a
+ * message that did, so such a suspect is reserved alone.
  */
 
 import { assert } from "../../../../lib/assert.ts";
@@ -21,7 +21,7 @@ import type { ReceiveRequest } from "../../queue-service.ts";
 import type { DeliveryId, JobTraits } from "../format/record.ts";
 import { type Entry, type EntryState, SHOWN_STATES } from "./entry.ts";
 import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
-import { KeyHolds } from "./key-locks.ts";
+import { KeyLocks } from "./key-locks.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
 
@@ -38,7 +38,7 @@ const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
  * The longest time for which a cancelled job keeps its key busy (`key-locks.ts`). Its lease may have hours left, and without this bound a
  * cancel could not free a key whose handler hangs.
  */
-const KEY_HOLD_MS_MAX = 60_000;
+const KEY_LOCK_MS_MAX = 60_000;
 /** A change of all sleepers puts at most this many into one record. A million would exceed the size of a WAL segment. */
 export const SLEEPERS_PER_RECORD_MAX = 10_000;
 /** Waking a million sleepers in one call would block the node for seconds. `nextDueAtMs` stays in the past until the rest are awake. */
@@ -53,7 +53,7 @@ export class EntryTable {
   #allowance = (): number => Number.POSITIVE_INFINITY;
   #needsSnapshot = false;
   readonly slots = new KeySlots<Entry>();
-  readonly holds = new KeyHolds();
+  readonly keyLocks = new KeyLocks();
   readonly #dead = new Set<Entry>();
   readonly #counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
   readonly indexes = { ready: new OffsetIndex(), leased: new OffsetIndex(), delayed: new OffsetIndex(), dead: new OffsetIndex() };
@@ -109,7 +109,7 @@ export class EntryTable {
   }
 
   get nextDueAtMs(): number {
-    return Math.min(this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY, this.holds.earliest?.untilMs ?? Number.POSITIVE_INFINITY);
+    return Math.min(this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY, this.keyLocks.earliest?.untilMs ?? Number.POSITIVE_INFINITY);
   }
 
   limitDeliveries(allowance: () => number): void {
@@ -186,9 +186,10 @@ export class EntryTable {
     this.#noteChange(entry);
   }
 
-  /** Ends the holds and delays that are over. It passes each expired lease to `onExpired`, which must end it. */
+  /** Ends the key locks and delays that are over. It passes each expired lease to `onExpired`, which must end it. */
   advance(nowMs: number, onExpired: (entry: Entry) => void): void {
-    for (let hold = this.holds.earliest; hold !== undefined && hold.untilMs <= nowMs; hold = this.holds.earliest) this.releaseKey(hold);
+    for (let lock = this.keyLocks.earliest; lock !== undefined && lock.untilMs <= nowMs; lock = this.keyLocks.earliest)
+      this.releaseKey(lock);
     let wakesLeft = WAKES_PER_ADVANCE_MAX;
     for (let entry = this.#timers.peek(); entry !== undefined && entry.dueAtMs <= nowMs; entry = this.#timers.peek()) {
       if (entry.state === "leased") {
@@ -233,7 +234,7 @@ export class EntryTable {
         this.#move(entry, "reserved");
         reserved.push(entry);
         entry = entry.next;
-      } while (keyRuns && entry?.state === "blocked" && !entry.isSuspect && reserved.length < max);
+      } while (keyRuns && entry?.state === "blocked" && !entry.isCrashSuspect && reserved.length < max);
     }
     if (reserved.length > 0) this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
     return reserved;
@@ -280,15 +281,15 @@ export class EntryTable {
   }
 
   /**
-   * Follows a step of the clock, by moving the end of each lease, hold, backoff and snooze. These are meant as durations. The delay of a
-   * message that was never delivered stays, because its sender asked for a point in time.
+   * Follows a step of the clock, by moving the end of each lease, key lock, backoff and snooze. These are meant as durations. The delay of
+   * a message that was never delivered stays, because its sender asked for a point in time.
    *
    * If the sleepers are too many for one record, a snapshot stores them. After a crash during that, the rest keep their earlier times, as if
    * the clock had been stepped while no node was running.
    */
   shiftTimers(byMs: number): void {
     const fitsOneRecord = this.#counts.delayed <= SLEEPERS_PER_RECORD_MAX;
-    for (const hold of [...this.holds.all()]) this.holds.put({ ...hold, untilMs: hold.untilMs + byMs });
+    for (const lock of [...this.keyLocks.all()]) this.keyLocks.put({ ...lock, untilMs: lock.untilMs + byMs });
     for (const entry of this.all()) {
       if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
       if (entry.isSnoozed) entry.sinceMs += byMs;
@@ -325,7 +326,7 @@ export class EntryTable {
   countAsFirstAttempt(entry: Entry): void {
     entry.attempts = Math.min(entry.attempts, 1);
     // A suspect that waits may be in the heap `#suspects`, where only this flag finds it. So it stays a suspect until its next failure.
-    if (entry.state === "leased") entry.isSuspect = false;
+    if (entry.state === "leased") entry.isCrashSuspect = false;
     this.#noteChange(entry);
   }
 
@@ -338,22 +339,22 @@ export class EntryTable {
   }
 
   /** Keeps the key of a leased entry busy, if that key limits other jobs. Call it just before anything but its worker ends the entry. */
-  holdKey({ state, streamId, offset, leaseId, keyHash, slotKey, dueAtMs }: Entry, nowMs: number): void {
+  lockKey({ state, streamId, offset, leaseId, keyHash, slotKey, dueAtMs }: Entry, nowMs: number): void {
     const limitsOthers = keyHash !== 0 || (slotKey !== 0 && this.slots.isTracking);
     if (state !== "leased" || !limitsOthers) return;
-    this.holds.put({ streamId, offset, leaseId, keyHash, slotKey, untilMs: Math.min(dueAtMs, nowMs + KEY_HOLD_MS_MAX) });
+    this.keyLocks.put({ streamId, offset, leaseId, keyHash, slotKey, untilMs: Math.min(dueAtMs, nowMs + KEY_LOCK_MS_MAX) });
     if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
   }
 
-  /** Ends the delivery's hold, if it has one, and lets the next job of its key go ahead. */
+  /** Ends the delivery's key lock, if it has one, and lets the next job of its key go ahead. */
   releaseKey(delivery: DeliveryId): void {
-    const hold = this.holds.remove(delivery);
-    if (hold === null) return;
-    const tail = this.#chainTails.get(hold.keyHash);
+    const lock = this.keyLocks.remove(delivery);
+    if (lock === null) return;
+    const tail = this.#chainTails.get(lock.keyHash);
     if (tail !== undefined) this.#unblock(headOf(tail));
-    if (hold.slotKey === 0) return;
-    this.slots.changeUsed(hold.slotKey, -1);
-    this.#fillSlot(hold.slotKey);
+    if (lock.slotKey === 0) return;
+    this.slots.changeUsed(lock.slotKey, -1);
+    this.#fillSlot(lock.slotKey);
   }
 
   kill(entry: Entry, error: string): void {
@@ -411,7 +412,7 @@ export class EntryTable {
   }
 
   #mayStart(head: Entry): boolean {
-    return head.keyHash === 0 || (isKeyFree(head) && !this.holds.has(head.keyHash));
+    return head.keyHash === 0 || (isKeyFree(head) && !this.keyLocks.has(head.keyHash));
   }
 
   #waitingState(entry: Entry, nowMs: number): EntryState {
@@ -419,10 +420,10 @@ export class EntryTable {
     return entry.previous === null && this.#mayStart(entry) ? "ready" : "blocked";
   }
 
-  /** Call it after the stored holds and entries have been added. */
+  /** Call it after the stored key locks and entries have been added. */
   finishLoad(): void {
-    for (const { slotKey } of this.holds.all()) if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
-    this.holds.takeChanged();
+    for (const { slotKey } of this.keyLocks.all()) if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
+    this.keyLocks.takeChanged();
     // The head of a chain was added before the leased entries that follow it, so it may wrongly have become ready.
     if (this.#chainTails.size === 0) return;
     for (const entry of this.all()) {
@@ -440,7 +441,7 @@ export class EntryTable {
     for (const { slotKey } of due) this.#fillSlot(slotKey);
   }
 
-  /** Gives its key to an entry that the queue took before it had a `keyConcurrencyMax`. */
+  /** Gives its key to an entry that the queue ingested before it had a `keyConcurrencyMax`. */
   assignSlotKey(entry: Entry, slotKey: number): void {
     if (slotKey === 0 || entry.slotKey !== 0 || entry.state === "settled") return;
     const { state, dueAtMs } = entry;
@@ -488,14 +489,14 @@ export class EntryTable {
 
   /** Keeps `#isolated` up to date. Call it before the entry changes to `state`. */
   #trackIsolation(entry: Entry, state: EntryState, dueAtMs: number): void {
-    if (entry.isSuspect && entry.state !== "leased" && isOut({ state })) {
+    if (entry.isCrashSuspect && entry.state !== "leased" && isOut({ state })) {
       this.#isolated = entry;
       this.#isolatedUntilMs = dueAtMs + ISOLATION_MS_MAX;
     } else if (entry === this.#isolated && (state !== "leased" || dueAtMs > this.#isolatedUntilMs)) this.#isolated = null;
   }
 
   #readyHeapOf(entry: Entry): IndexedHeap<Entry> {
-    if (entry.isSuspect) return this.#suspects;
+    if (entry.isCrashSuspect) return this.#suspects;
     return isRetry(entry) ? this.#retries : this.#fresh;
   }
 

@@ -38,7 +38,7 @@ function toRow(entry: Entry): EntriesRow {
     keyHash: entry.keyHash,
     slotKey: entry.slotKey,
     error: entry.error,
-    isSuspect: entry.isSuspect,
+    isCrashSuspect: entry.isCrashSuspect,
     isSnoozed: entry.isSnoozed,
     sentAtMs: hasOrigin ? entry.sentAtMs : null,
     traits: hasOrigin ? entry.traits : null,
@@ -64,7 +64,7 @@ function canShareRow(previous: Entry, entry: Entry): boolean {
     previous.slotKey === entry.slotKey &&
     previous.sentAtMs === entry.sentAtMs &&
     previous.traits === entry.traits &&
-    (entry.state === "dead" ? previous.error === entry.error : previous.isSuspect === entry.isSuspect)
+    (entry.state === "dead" ? previous.error === entry.error : previous.isCrashSuspect === entry.isCrashSuspect)
   );
 }
 
@@ -78,7 +78,7 @@ export function fromEntryRow(row: EntriesRow, offset: number): LoadedEntry {
   entry.firstReceivedAtMs = row.firstReceivedAtMs;
   entry.slotKey = row.slotKey;
   entry.error = row.error;
-  entry.isSuspect = row.isSuspect;
+  entry.isCrashSuspect = row.isCrashSuspect;
   entry.isSnoozed = row.isSnoozed;
   entry.traits = row.traits;
   entry.sentAtMs = row.sentAtMs ?? 0;

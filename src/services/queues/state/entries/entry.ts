@@ -42,8 +42,8 @@ export class Entry {
   result: "none" | "unknown" | "stored" = "none";
   /** Why a dead entry has died. */
   error: string | null = null;
-  /** The message may have crashed its worker, so its last attempt runs alone. `entries.ts` defines this. */
-  isSuspect = false;
+  /** The message may have crashed its worker, so its last attempt runs alone. `entries.ts` says when. */
+  isCrashSuspect = false;
   /** The entry is delayed because its worker asked for that, and not by a backoff or by its sender. */
   isSnoozed = false;
   /** How many responses that grant or extend this lease are waiting for a write. The lease cannot expire meanwhile. */

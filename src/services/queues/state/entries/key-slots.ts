@@ -71,7 +71,7 @@ export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; reado
     if (state === "ready" || state === "reserved" || state === "leased") this.changeUsed(key, change);
   }
 
-  /** Takes or frees a slot, regardless of the limit. The hold of a cancelled job has a slot too, although it has no entry. */
+  /** Takes or frees a slot, regardless of the limit. The key lock of a cancelled job has a slot too, although it has no entry. */
   changeUsed(key: number, change: number): void {
     const used = (this.#used.get(key) ?? 0) + change;
     assert(used >= 0, "only a slot that is in use is freed");

@@ -1,4 +1,4 @@
-/** Puts the stored entries of a queue back into the order in which it took them, which is the order of each key. Pure. */
+/** Puts the stored entries of a queue back into the order in which it ingested them, which is the order of each key. Pure. */
 import type { LoadedEntry } from "./entry-rows.ts";
 
 /**
@@ -7,7 +7,7 @@ import type { LoadedEntry } from "./entry-rows.ts";
  * A redriven job comes after the jobs of its key that were sent before the redrive, and before those that were sent after it. Its `sinceMs`
  * is the time of the redrive. Jobs that have been delivered come first, because nothing of their keys can have been ahead of them.
  */
-export function inOrderOfTaking(fromSource: readonly LoadedEntry[], redriven: readonly LoadedEntry[]): LoadedEntry[] {
+export function inOrderOfIngestion(fromSource: readonly LoadedEntry[], redriven: readonly LoadedEntry[]): LoadedEntry[] {
   const all = redriven.length === 0 ? fromSource : mergeByTime(fromSource, redriven);
   const delivered = all.filter(({ entry }) => entry.leaseId !== 0);
   return delivered.concat(all.filter(({ entry }) => entry.leaseId === 0));

@@ -1,55 +1,59 @@
 /**
- * A user can cancel or retry a job that the queue has not read yet, or a single dead letter. Such a record has no entry to change, so it
- * gets a *mark*. The queue obeys the mark when its cursor reaches the record, and then drops the mark. Pure.
+ * Overrides what the queue does with a record that its cursor has yet to reach: skip it, or run it without its delay. Pure.
+ *
+ * A user can cancel or retry a job in the backlog, or a single dead letter. Such a record has no entry that could be changed instead. An
+ * override is dropped when the cursor passes its offset.
  */
 import { PicoError } from "../../../../lib/errors.ts";
-import type { Mark, MarkRow } from "../format/record.ts";
+import type { Override, OverrideRow } from "../format/record.ts";
 
-/** The most marks in one stream. */
-export const MARKS_MAX = 100_000;
+/** The most overrides in one stream. */
+export const OVERRIDES_MAX = 100_000;
 
-export class Marks {
-  readonly #byStream = new Map<number, Map<number, Mark>>();
-  readonly #changed: MarkRow[] = [];
+export class OffsetOverrides {
+  readonly #byStream = new Map<number, Map<number, Override>>();
+  readonly #changed: OverrideRow[] = [];
 
-  of(streamId: number): ReadonlyMap<number, Mark> | undefined {
+  of(streamId: number): ReadonlyMap<number, Override> | undefined {
     return this.#byStream.get(streamId);
   }
 
   isFull(streamId: number): boolean {
-    return (this.of(streamId)?.size ?? 0) >= MARKS_MAX;
+    return (this.of(streamId)?.size ?? 0) >= OVERRIDES_MAX;
   }
 
-  /** Throws `conflict` if the stream has no room for another mark. Call it before changing anything else about the job. */
+  /** Throws `conflict` if the stream has no room for another override. Call it before changing anything else about the job. */
   requireRoom(streamId: number): void {
     if (!this.isFull(streamId)) return;
-    const problem = `${MARKS_MAX} jobs of the backlog or dead letters have been changed singly, which is the limit`;
+    const problem = `${OVERRIDES_MAX} jobs of the backlog or dead letters have been changed singly, which is the limit`;
     throw new PicoError("conflict", `${problem}; let the workers catch up, or purge or redrive them all`);
   }
 
-  put(row: MarkRow): void {
-    const { streamId, offset, mark } = row;
-    const marks = this.#byStream.get(streamId) ?? new Map<number, Mark>();
-    if (mark !== null) this.#byStream.set(streamId, marks.set(offset, mark));
-    else if (marks.delete(offset) && marks.size === 0) this.#byStream.delete(streamId);
+  put(row: OverrideRow): void {
+    const { streamId, offset, override } = row;
+    const overrides = this.#byStream.get(streamId) ?? new Map<number, Override>();
+    if (override !== null) this.#byStream.set(streamId, overrides.set(offset, override));
+    else if (overrides.delete(offset) && overrides.size === 0) this.#byStream.delete(streamId);
     this.#changed.push(row);
   }
 
   clear(streamId: number, from: number, to: number): void {
-    for (const offset of this.of(streamId)?.keys() ?? []) if (offset >= from && offset < to) this.put({ streamId, offset, mark: null });
+    for (const offset of this.of(streamId)?.keys() ?? []) if (offset >= from && offset < to) this.put({ streamId, offset, override: null });
   }
 
   /** Counts the offsets in `[from, to)` that are not skipped. */
   countLeft(streamId: number, from: number, to: number): number {
     let count = Math.max(0, to - from);
-    for (const [offset, mark] of this.of(streamId) ?? []) if (mark === "skip" && offset >= from && offset < to) count -= 1;
+    for (const [offset, override] of this.of(streamId) ?? []) if (override === "skip" && offset >= from && offset < to) count -= 1;
     return count;
   }
 
   /** Returns the offsets in `[from, to)` that are not skipped, as runs of consecutive ones. */
   runsLeft(streamId: number, from: number, to: number): { readonly offset: number; readonly count: number }[] {
-    const marks = [...(this.of(streamId) ?? [])];
-    const skipped = marks.filter(([offset, mark]) => mark === "skip" && offset >= from && offset < to).map(([offset]) => offset);
+    const overrides = [...(this.of(streamId) ?? [])];
+    const skipped = overrides
+      .filter(([offset, override]) => override === "skip" && offset >= from && offset < to)
+      .map(([offset]) => offset);
     const runs = [];
     let offset = from;
     for (const stop of [...skipped.sort((left, right) => left - right), to]) {
@@ -59,11 +63,11 @@ export class Marks {
     return runs;
   }
 
-  takeChanged(): MarkRow[] {
+  takeChanged(): OverrideRow[] {
     return this.#changed.splice(0);
   }
 
-  *all(): Generator<MarkRow> {
-    for (const [streamId, marks] of this.#byStream) for (const [offset, mark] of marks) yield { streamId, offset, mark };
+  *all(): Generator<OverrideRow> {
+    for (const [streamId, overrides] of this.#byStream) for (const [offset, override] of overrides) yield { streamId, offset, override };
   }
 }

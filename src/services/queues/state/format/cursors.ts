@@ -1,12 +1,12 @@
-/** How far a queue has taken each stream that it reads. Pure. */
+/** How far a queue has ingested each stream that it reads. Pure. */
 
 export interface SourceCursor {
   readonly kind: "source";
-  /** The first offset that the queue has not taken. */
+  /** The first offset that the queue has not ingested. */
   readonly position: number;
 }
 
-/** The records from `position` to `end` have been redriven, and are still to be taken. Those from `end` on are dead letters. */
+/** The records from `position` to `end` have been redriven, and are still to be ingested. Those from `end` on are dead letters. */
 export interface LetterCursor {
   readonly kind: "letters";
   readonly position: number;
@@ -15,12 +15,12 @@ export interface LetterCursor {
 
 export type Cursor = SourceCursor | LetterCursor;
 
-/** Whether a redrive has left records that the queue has not taken yet. */
+/** Whether a redrive has left records that the queue has not ingested yet. */
 export function isRedriving(cursor: Cursor | undefined): cursor is LetterCursor {
   return cursor?.kind === "letters" && cursor.position < cursor.end;
 }
 
-/** Returns the offset up to which the queue takes the stream. */
+/** Returns the offset up to which the queue ingests the stream. */
 export function endOf(cursor: Cursor): number {
   return cursor.kind === "letters" ? cursor.end : Number.POSITIVE_INFINITY;
 }

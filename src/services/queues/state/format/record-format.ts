@@ -16,9 +16,9 @@ import type {
   FinishedRow,
   IdRow,
   JobTraits,
-  KeyHoldRow,
-  MarkRow,
+  KeyLockRow,
   OriginalRow,
+  OverrideRow,
   QueueConfig,
   QueueRecord,
   RangeRow,
@@ -28,7 +28,7 @@ import type {
   StoredSchedule,
   TickBatch,
   Totals,
-  UniqueHolder,
+  UniqueJob,
   UniqueRow,
 } from "./record.ts";
 
@@ -119,7 +119,7 @@ type StoredEntries = [
 const ENTRIES: Codec<EntriesRow, StoredEntries> = {
   encode(row) {
     const isDead = row.kind === "dead";
-    const suspectText = row.isSuspect ? SUSPECT_TEXT : null;
+    const suspectText = row.isCrashSuspect ? SUSPECT_TEXT : null;
     const stored: StoredEntries = [
       row.streamId,
       row.offset,
@@ -169,7 +169,7 @@ const ENTRIES: Codec<EntriesRow, StoredEntries> = {
       keyHash: Math.max(0, signedKey),
       slotKey: Math.max(0, -signedKey),
       error: isDead ? text : null,
-      isSuspect: !isDead && text !== null,
+      isCrashSuspect: !isDead && text !== null,
       isSnoozed: kind === "waiting" && leaseId !== 0 && sinceMs === dueOrBatch,
       sentAtMs: sentAtMs ?? null,
       traits: traits === undefined ? null : TRAITS.decode(traits),
@@ -257,18 +257,18 @@ const ENDS: Codec<EndsRow, StoredEnds> = {
 
 const SPAN = columns<SpanRow>("number", "segmentId", "offset", "count", "sentFromMs", "endedAtMs");
 
-const UNIQUE: Codec<UniqueRow, [digest: string, holder?: UniqueHolder]> = {
-  encode: ({ digest, holder }) => (holder === null ? [digest] : [digest, holder]),
-  decode: ([digest, holder = null]) => ({ digest, holder }),
+const UNIQUE: Codec<UniqueRow, [digest: string, job?: UniqueJob]> = {
+  encode: ({ digest, job }) => (job === null ? [digest] : [digest, job]),
+  decode: ([digest, job = null]) => ({ digest, job }),
 };
 
-type StoredHold = [keyHash: number, slotKey: number, untilMs: number];
+type StoredLock = [keyHash: number, slotKey: number, untilMs: number];
 
-const KEY_HOLD: Codec<KeyHoldRow, [streamId: number, offset: number, leaseId: number, hold: StoredHold | null]> = {
+const KEY_LOCK: Codec<KeyLockRow, [streamId: number, offset: number, leaseId: number, lock: StoredLock | null]> = {
   encode: (row) => [row.streamId, row.offset, row.leaseId, "isReleased" in row ? null : [row.keyHash, row.slotKey, row.untilMs]],
-  decode([streamId, offset, leaseId, hold]) {
-    if (hold === null) return { streamId, offset, leaseId, isReleased: true };
-    const [keyHash, slotKey, untilMs] = hold;
+  decode([streamId, offset, leaseId, lock]) {
+    if (lock === null) return { streamId, offset, leaseId, isReleased: true };
+    const [keyHash, slotKey, untilMs] = lock;
     return { streamId, offset, leaseId, keyHash, slotKey, untilMs };
   },
 };
@@ -285,7 +285,7 @@ const ORIGIN: Codec<JobOrigin | null, StoredOrigin> = {
 };
 
 type StoredFinished = [
-  number: number,
+  sequence: number,
   kind: FinishedRow["kind"],
   jobs: [streamId: number, offset: number, count: number, storedCount: number, holes: number, jobCount: number],
   ending: [
@@ -302,19 +302,19 @@ type StoredFinished = [
 
 const FINISHED: Codec<FinishedRow, StoredFinished> = {
   encode: (row) => [
-    row.number,
+    row.sequence,
     row.kind,
     [row.streamId, row.offset, row.count, row.storedCount, row.holes, row.jobCount],
     [row.outcome, row.endedAtMs, row.startedAtMs, row.attempts, row.error, row.failedStep],
     ORIGIN.encode(row.origin),
     ORIGIN.encode(row.duplicateOf),
   ],
-  decode([number, kind, jobs, ending, origin, duplicateOf]) {
+  decode([sequence, kind, jobs, ending, origin, duplicateOf]) {
     const [streamId, offset, count, storedCount, holes, jobCount] = jobs;
     const [outcome, endedAtMs, startedAtMs, attempts, error, failedStep] = ending;
     const origins = { origin: ORIGIN.decode(origin), duplicateOf: ORIGIN.decode(duplicateOf) };
     return {
-      number,
+      sequence,
       kind,
       streamId,
       offset,
@@ -343,13 +343,13 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   settled: listOf(RANGE),
   blocks: listOf(columns<BlockRow>("streamId", "base", "mask", "dueAtMs")),
   ids: listOf(ID),
-  marks: listOf(columns<MarkRow>("streamId", "offset", "mark")),
+  marks: listOf(columns<OverrideRow>("streamId", "offset", "override")),
   details: listOf(DETAILS),
   originals: listOf(ORIGINAL),
   ends: listOf(ENDS),
   purged: listOf(SPAN),
   uniques: listOf(UNIQUE),
-  keyHolds: listOf(KEY_HOLD),
+  keyHolds: listOf(KEY_LOCK),
   losses: listOf(SPAN),
   redrivenChildren: listOf(columns<RedrivenChildRow>("segmentId", "offset", "timestampMs", "parent")),
   finished: listOf(FINISHED),

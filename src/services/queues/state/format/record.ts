@@ -138,7 +138,7 @@ export interface EntriesRow extends RangeRow {
   /** Since version 2. */
   readonly slotKey: number;
   readonly error: string | null;
-  readonly isSuspect: boolean;
+  readonly isCrashSuspect: boolean;
   readonly isSnoozed: boolean;
   /** This and `traits` are null before version 3. */
   readonly sentAtMs: number | null;
@@ -152,14 +152,14 @@ export interface DeliveryId {
   readonly leaseId: number;
 }
 
-/** A delivery whose job has ended, but whose handler may still run. `KeyHolds` explains this, and `Entry` the two hashes. */
-export interface KeyHold extends DeliveryId {
+/** A delivery whose job has ended, but whose handler may still run. `KeyLocks` explains this, and `Entry` the two hashes. */
+export interface KeyLock extends DeliveryId {
   readonly keyHash: number;
   readonly slotKey: number;
   readonly untilMs: number;
 }
 
-export type KeyHoldRow = KeyHold | (DeliveryId & { readonly isReleased: true });
+export type KeyLockRow = KeyLock | (DeliveryId & { readonly isReleased: true });
 
 /** `Block` explains the fields. A block whose mask has no bit set has no messages left, and is removed. */
 export interface BlockRow {
@@ -182,13 +182,13 @@ export interface TakenId {
 
 export type IdRow = TakenId | { readonly digest: string; readonly isFreed: true };
 
-/** The digest of a unique name, and the latest job that has held it. The holder is null if the name has been freed. */
+/** The digest of a unique name, and the latest job that has had it. The job is null if the name has been freed. */
 export interface UniqueRow {
   readonly digest: string;
-  readonly holder: UniqueHolder | null;
+  readonly job: UniqueJob | null;
 }
 
-export interface UniqueHolder extends JobOrigin {
+export interface UniqueJob extends JobOrigin {
   readonly streamId: number;
   readonly hasOutput: boolean;
   /** The time of the job's first delivery, or 0 if it has had none. */
@@ -221,11 +221,11 @@ export interface SpanRow extends HistoryRow {
 }
 
 /**
- * Jobs that ended together, and wait for the stream of finished jobs. Each offset of the range has a number, from `number` on. A row
- * replaces an earlier one of the same number.
+ * Jobs that ended together, and wait for the stream of finished jobs. Each offset of the range has a sequence number, from `sequence` on. A
+ * row replaces an earlier one of the same number.
  */
 export interface FinishedRow extends RangeRow {
-  number: number;
+  sequence: number;
   /**
    * - `taken`: each offset is a job, except for the holes.
    * - `unread`: a purged range, in which only a read can tell jobs from gaps.
@@ -249,7 +249,10 @@ export interface FinishedRow extends RangeRow {
   readonly duplicateOf: JobOrigin | null;
 }
 
-/** The endings below the number `from` have been appended or dropped. Those from there to `to` are the batch that has begun, if any. */
+/**
+ * The endings below the sequence number `from` have been appended or dropped. Those from there to `to` are the batch that has begun, if
+ * any.
+ */
 export interface FinishedProgress {
   readonly from: number;
   readonly to: number;
@@ -288,13 +291,13 @@ export interface RedrivenChildRow extends JobOrigin {
 }
 
 /** `skip` makes the queue pass over a record: a cancelled job, a known duplicate, or a dead letter that has left. `now` ends a delay. */
-export type Mark = "skip" | "now";
+export type Override = "skip" | "now";
 
-export interface MarkRow {
+export interface OverrideRow {
   readonly streamId: number;
   readonly offset: number;
-  /** Null if the record no longer has a mark. */
-  readonly mark: Mark | null;
+  /** Null if the record no longer has an override. */
+  readonly override: Override | null;
 }
 
 /** The last error and the limit of attempts that these entries have in common. */
@@ -306,9 +309,13 @@ export interface DetailsRow {
   readonly entries: readonly { readonly streamId: number; readonly offset: number }[];
 }
 
-/** The members are applied in this order. */
+/**
+ * The members are applied in this order. Their names are stored, so `marks`, `keyHolds` and `finishedStops` differ from those in memory.
+ */
 export interface QueueRecord {
-  /** The cluster's time when a record with entries or holds was written, which shows a later step back of that clock. Since version 3. */
+  /**
+   * The cluster's time when a record with entries or key locks was written, which shows a later step back of that clock. Since version 3.
+   */
   readonly atMs?: number;
   readonly config?: QueueConfig;
   readonly totals?: Totals;
@@ -321,7 +328,7 @@ export interface QueueRecord {
   readonly blocks?: readonly BlockRow[];
   readonly ids?: readonly IdRow[];
   /** These three are since version 2. */
-  readonly marks?: readonly MarkRow[];
+  readonly marks?: readonly OverrideRow[];
   readonly details?: readonly DetailsRow[];
   readonly originals?: readonly OriginalRow[];
   /** These four are since version 3. */
@@ -330,10 +337,10 @@ export interface QueueRecord {
   readonly purged?: readonly SpanRow[];
   readonly uniques?: readonly UniqueRow[];
   /** These three are since version 5. */
-  readonly keyHolds?: readonly KeyHoldRow[];
+  readonly keyHolds?: readonly KeyLockRow[];
   readonly losses?: readonly SpanRow[];
   readonly redrivenChildren?: readonly RedrivenChildRow[];
-  /** These three are since version 5 too. `finished/repair.ts` explains the stops. */
+  /** These three are since version 5 too. `finished/repair.ts` explains the batch boundaries in `finishedStops`. */
   readonly finished?: readonly FinishedRow[];
   readonly finishedProgress?: FinishedProgress;
   readonly finishedStops?: readonly number[];

@@ -169,7 +169,7 @@ const STEPS = {
     if (node.backup !== null) await node.copyWal(node.ownerIdOf(PARTS[name].stream));
   },
 
-  /** The workers stop too, and so forget their receipts. A backup may lack the mark that a queue must run, so each gets one request. */
+  /** The workers stop too, and so forget their receipts. A backup may lack the flag that a queue must run, so each gets one request. */
   async restore(session) {
     const { node, restores, jobs } = session;
     if (node.backup === null) return;

@@ -1,7 +1,7 @@
 /** Sequences with a stream of finished jobs. Some run again with a planted fault, to show that the model would notice it. */
 import { expect, test } from "bun:test";
 import { FinishedAppender } from "../../../../../src/services/queues/finished/appender.ts";
-import { RunMark } from "../../../../../src/services/queues/messages/must-run-flag.ts";
+import { MustRunFlag } from "../../../../../src/services/queues/messages/must-run-flag.ts";
 import { FinishedRows } from "../../../../../src/services/queues/state/ended/finished-rows.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { formatFailure, runSteps } from "../search.ts";
@@ -67,9 +67,9 @@ test.each(Object.entries(SEQUENCES))("%s", async (_name, [setUp, steps]) => {
   expect(failure && formatFailure(failure)).toBeNull();
 });
 
-const setNoMark = () => patchMethod(RunMark.prototype, "setFor", () => async (work) => work());
+const setNoFlag = () => patchMethod(MustRunFlag.prototype, "setFor", () => async (work) => work());
 const thinPastRows = () => patchMethod(FinishedRows.prototype, "neededRuns", () => () => []);
-const trimPastRows = () => patchMethod(FinishedRows.prototype, "floorOf", () => () => Number.POSITIVE_INFINITY);
+const trimPastRows = () => patchMethod(FinishedRows.prototype, "firstNeededOffset", () => () => Number.POSITIVE_INFINITY);
 const appendWithoutProducer = () =>
   patchMethod(
     FinishedAppender.prototype,
@@ -81,7 +81,7 @@ const appendWithoutProducer = () =>
   );
 
 test.each([
-  ["is not marked to run", setNoMark, NO_WORKERS, "an ending gets its record without a request"],
+  ["sets no must-run flag", setNoFlag, NO_WORKERS, "an ending gets its record without a request"],
   ["appends without an epoch", appendWithoutProducer, CRASH_AFTER_APPEND, "an ending has only one record"],
   ["trims too early", trimPastRows, BLOCKED, "a job's record stays until its ending is appended"],
   ["thins too early", thinPastRows, BLOCKED_BEHIND_SLEEPER, "a job's record stays until its ending is appended"],
