@@ -1,16 +1,17 @@
 /**
- * Drops a job's duplicates from the *backlog*: the part of the source that the queue has not yet *taken*, or read into its state. A
- * duplicate repeats the unique name of a waiting job, or an id within its *window*, which lasts `deduplicationMs`.
+ * Drops duplicates from a queue's backlog, before its cursor reaches them.
  *
- * A queue normally recognises a duplicate only when its cursor gets there. That is too late in two cases:
+ * A job is a duplicate if an earlier one, its original, has the same id within `deduplicationMs`, or has the same unique name and was still
+ * waiting. The queue normally finds that out when it ingests the record (`duplicates.ts`). That is too late in two cases:
  *
- * - A request is about to free an id or a unique name. Suppose that a job was sent twice with one id, and is cancelled while the second
- *   copy is deep in the backlog. The cancel frees the id, so that copy would run, and a corrected job with the same id would be dropped.
- * - A lookup, a signal or a read of output names a duplicate in the backlog. Its reference leads to the original only once it is dropped.
+ * - A request is about to free an id or a unique name (`dropDuplicatesOf`, `dropDuplicatesOfLetters`). Suppose that a job was sent twice
+ *   with one id, and is cancelled while the second copy is deep in the backlog. The cancel frees the id, so that copy would run, and a
+ *   corrected job with the same id would be dropped.
+ * - A lookup, a signal or a read of output names a duplicate in the backlog (`dropIfDuplicate`). Its reference leads to the original only
+ *   once it is dropped.
  *
- * The *holder* is the job that has an id or name, and its *namesakes* are the records with the same one. A namesake is dropped with a
- * *mark* (`state/entries/offset-overrides.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done
- * if the request then fails.
+ * Both take the same steps: find candidates with `BacklogIndex`, compare them with the originals, and end each duplicate, with an override
+ * that makes the cursor skip it. Only jobs that the queue would have dropped anyway are dropped, so no harm is done if the request fails.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -27,15 +28,16 @@ import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { deduplicationKeysOf, sentTimeForName, timesOf } from "./duplicates.ts";
 
-/** A stream has room for `OVERRIDES_MAX` marks. Duplicates may use half, so that users can still cancel or retry jobs in the backlog. */
+/** Duplicates may use half of a stream's overrides, so that users can still cancel or retry jobs in the backlog. */
 const DUPLICATES_MAX = OVERRIDES_MAX / 2;
 const PAGE_BYTES_MAX = 4 * MIB;
 
-/** A job with the digests of its id and of its unique name. */
-interface KeyedJob {
+/** What deduplication needs to know about a job. */
+interface ComparedJob {
   readonly origin: JobOrigin;
   readonly times: JobTimes;
   readonly hasOutput: boolean;
+  /** The digests of its id and of its unique name. Each is null if the job has none, or is not to be compared by it. */
   readonly id: string | null;
   readonly name: string | null;
   /** Absent unless its record has been read. */
@@ -49,187 +51,236 @@ export class BacklogDuplicates {
     this.index = new BacklogIndex(context);
   }
 
-  /** Drops the duplicates of dead jobs before a purge frees their ids. Only ids matter, because a dead job holds no unique name. */
-  async dropDuplicatesOfLetters(jobs: readonly EndingJob[]): Promise<void> {
-    const holders = jobs.flatMap(({ origin, hasOutput, ids: own }): KeyedJob[] => {
-      const id = own?.digest ?? null;
-      if (id === null || !isComplete(origin)) return [];
-      const times = this.#timesIfHeld(id, origin);
-      return times === null ? [] : [{ origin, times, hasOutput: hasOutput === true, id, name: null }];
-    });
-    for (const [segmentId, ofSegment] of Map.groupBy(holders, ({ origin }) => origin.segmentId)) {
-      const streamId = this.context.state.sourceIdOf(segmentId);
-      if (streamId !== undefined) this.#drop(streamId, ofSegment, await this.#findNamesakes(streamId, ofSegment));
-    }
-  }
-
   /** Drops the duplicates of one job, which may itself be in the backlog. `record` is the job as it was sent, and not its dead letter. */
   async dropDuplicatesOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
-    const { uniques } = this.context.state;
     const streamId = this.context.state.sourceIdOf(origin.segmentId);
     if (streamId === undefined) return;
     const job = this.#describe(streamId, origin, record);
     if (job.id === null && job.name === null) return;
-    const namesakes = await this.#findNamesakes(streamId, [job]);
-    if (this.#isUnread(streamId, origin.offset)) {
-      if (this.#willHold(streamId, job, record, namesakes)) this.#drop(streamId, [job], namesakes);
-      return;
+
+    const candidates = await this.#findCandidates(streamId, [job]);
+    if (!this.#isInBacklog(streamId, origin.offset)) {
+      this.#dropMatches(streamId, [this.#withoutFreedIdAndName(streamId, job)], candidates);
+    } else if (this.#isValid(streamId, record) && !this.#mayBeDuplicate(job, candidates)) {
+      // The job has not taken its id and name yet, but is certain to when the queue ingests it.
+      this.#dropMatches(streamId, [job], candidates);
     }
-    const heldTimes = job.id === null ? null : this.#timesIfHeld(job.id, origin);
-    const id = heldTimes === null ? null : job.id;
-    const name = job.name !== null && uniques.isWaitingAs(job.name, streamId, origin.offset) ? job.name : null;
-    this.#drop(streamId, [{ ...job, times: heldTimes ?? job.times, id, name }], namesakes);
+  }
+
+  /** Drops the duplicates of dead jobs before a purge frees their ids. Their unique names are free already. */
+  async dropDuplicatesOfLetters(deadJobs: readonly EndingJob[]): Promise<void> {
+    const originals: ComparedJob[] = [];
+    for (const { origin, hasOutput, ids } of deadJobs) {
+      const id = ids?.digest ?? null;
+      if (id === null || !isComplete(origin)) continue;
+      const times = this.#timesIfIdBelongsTo(id, origin);
+      if (times !== null) originals.push({ origin, times, hasOutput: hasOutput === true, id, name: null });
+    }
+
+    for (const [segmentId, originalsInSegment] of Map.groupBy(originals, ({ origin }) => origin.segmentId)) {
+      const streamId = this.context.state.sourceIdOf(segmentId);
+      if (streamId === undefined) continue;
+      const candidates = await this.#findCandidates(streamId, originalsInSegment);
+      this.#dropMatches(streamId, originalsInSegment, candidates);
+    }
   }
 
   /** Drops this job now if it is in the backlog, and the queue would drop it as a duplicate on getting there. */
   async dropIfDuplicate(origin: JobOrigin): Promise<void> {
     const streamId = this.context.state.sourceIdOf(origin.segmentId);
-    if (streamId === undefined || !this.#isUnread(streamId, origin.offset)) return;
+    if (streamId === undefined || !this.#isInBacklog(streamId, origin.offset)) return;
     const record = await this.#readRecord(streamId, origin);
     if (record === null) return;
     const job = this.#describe(streamId, origin, record);
     if (job.id === null && job.name === null) return;
-    const earlier = (await this.#findNamesakes(streamId, [job])).filter((other) => other.origin.offset < origin.offset);
-    // An earlier job in the backlog may become the id's new holder, so those with the same id are decided first. Earlier jobs that share
-    // only the unique name do not affect this one, and are left until the queue takes them.
-    const ofSameId = earlier.filter((other) => other.id !== null && other.id === job.id);
-    this.#drop(streamId, this.#takenHoldersOf(job, record), [...ofSameId, job]);
-    if (!this.#isUnread(streamId, origin.offset)) return;
-    // The original may be in the backlog too.
-    const first = earlier.find((other) => this.#isUnread(streamId, other.origin.offset) && this.#repeats(job, other));
-    if (first === undefined) return;
-    const firstRecord = await this.#readRecord(streamId, first.origin);
-    if (firstRecord !== null) await this.dropDuplicatesOf(first.origin, firstRecord);
+    const candidates = await this.#findCandidates(streamId, [job]);
+    const earlierJobs = candidates.filter((other) => other.origin.offset < origin.offset);
+
+    // First look for an original that the queue has ingested. A job in between may take the id over from it, so the earlier jobs with that
+    // id are decided too. Those that share only the unique name do not affect this job.
+    const earlierWithSameId = earlierJobs.filter((other) => other.id !== null && other.id === job.id);
+    this.#dropMatches(streamId, this.#ingestedOriginalsOf(job, record), [...earlierWithSameId, job]);
+    if (!this.#isInBacklog(streamId, origin.offset)) return;
+
+    // Otherwise the original may be in the backlog too.
+    const original = earlierJobs.find((other) => this.#isInBacklog(streamId, other.origin.offset) && this.#repeats(job, other));
+    if (original === undefined) return;
+    const originalRecord = await this.#readRecord(streamId, original.origin);
+    if (originalRecord !== null) await this.dropDuplicatesOf(original.origin, originalRecord);
   }
 
-  /** Whether the record is in the backlog, and within the window of an id that a taken job holds. */
+  /** Whether the record is in the backlog, and repeats the id of an ingested job within its window. It reads and drops nothing. */
   repeatsIngestedJob(streamId: number, record: StoredRecord): boolean {
     const { state } = this.context;
     const { offset, timestampMs } = record;
-    if (!state.isSource(streamId) || !this.#isUnread(streamId, offset)) return false;
+    if (!state.isSource(streamId) || !this.#isInBacklog(streamId, offset)) return false;
     const origin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset, timestampMs };
     const job = this.#describe(streamId, origin, record);
     return job.id !== null && !state.ids.belongsTo(job.id, origin) && this.#isWithinWindow(job, state.ids.timesOf(job.id));
   }
 
-  /** Returns the jobs that the queue has taken, and that hold this job's id or unique name. */
-  #takenHoldersOf({ id, name }: KeyedJob, record: StoredRecord): KeyedJob[] {
+  /** Returns the jobs in the backlog that may share an id or a name with one of these, in the order of their offsets. */
+  async #findCandidates(streamId: number, jobs: readonly ComparedJob[]): Promise<ComparedJob[]> {
+    const tail = await this.#tailOf(streamId);
+    const cursor = this.context.state.cursors.get(streamId);
+    if (cursor === undefined || tail <= cursor.position) return [];
+    const digests = jobs.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
+    const offsets = await this.index.find(streamId, tail, digests, this.#latestDuplicateMs(jobs));
+    const inBacklog = offsets.filter((offset) => this.#isInBacklog(streamId, offset));
+    return this.#readJobs(streamId, inBacklog.slice(0, DUPLICATES_MAX));
+  }
+
+  /** Returns the latest time at which a duplicate of these jobs can be appended. An id has a window, but a unique name has none. */
+  #latestDuplicateMs(jobs: readonly ComparedJob[]): number {
+    if (jobs.some(({ name }) => name !== null)) return Number.POSITIVE_INFINITY;
+    const latestMs = jobs.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateAllowanceMsOf(times)), 0);
+    return latestMs + this.context.state.config.settings.deduplicationMs;
+  }
+
+  /** Drops each candidate that duplicates one of the originals. The candidates must be in the order of their offsets. */
+  #dropMatches(streamId: number, originals: readonly ComparedJob[], candidates: readonly ComparedJob[]): void {
+    const { overrides } = this.context.state;
+    const originalsById = Map.groupBy(originals, ({ id }) => id);
+    const originalsWithName = originals.filter(({ name }) => name !== null);
+    for (const candidate of candidates) {
+      // The cursor or another request may have got there while the candidates were being read.
+      if (!this.#isInBacklog(streamId, candidate.origin.offset)) continue;
+
+      const withSameId = candidate.id === null ? [] : (originalsById.get(candidate.id) ?? []);
+      const earlierWithSameId = withSameId.filter((original) => precedes(original, candidate));
+      const matchById = earlierWithSameId.find((original) => this.#isWithinWindow(candidate, original.times));
+      // A candidate outside the window will take the id over, so later ones must not be compared with the old original. They could still
+      // fall within its window, because a job from an outbox counts from its creation, and may be appended late.
+      if (matchById === undefined && earlierWithSameId.length > 0) originalsById.delete(candidate.id);
+
+      const match = matchById ?? originalsWithName.find((original) => original.name === candidate.name && precedes(original, candidate));
+      if (match === undefined) continue;
+      if ((overrides.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
+      this.#endAsDuplicate(streamId, candidate, match);
+    }
+  }
+
+  #endAsDuplicate(streamId: number, { origin, hasOutput, parent = null }: ComparedJob, original: ComparedJob): void {
+    const { state, nowMs } = this.context;
+    state.overrides.put({ streamId, offset: origin.offset, override: "skip" });
+    if (hasOutput && original.hasOutput) state.originals.share(origin, original.origin);
+    const job: EndingJob = {
+      position: null,
+      recordAt: { streamId, offset: origin.offset },
+      origin,
+      attempts: 0,
+      hasOutput,
+      // The duplicate has never taken its id, so its end frees none.
+      ids: { digest: null, firstOrigin: null },
+      duplicateOf: original.origin,
+      parent,
+    };
+    endJobs(state, [job], "duplicate", nowMs());
+  }
+
+  /** Returns the ingested job that has this job's id, and the one that has its unique name, if they exist. */
+  #ingestedOriginalsOf({ id, name }: ComparedJob, record: StoredRecord): ComparedJob[] {
     const { ids, uniques, originals } = this.context.state;
-    const holders: KeyedJob[] = [];
+    const found: ComparedJob[] = [];
     const messageId = messageIdOf(record);
     if (id !== null && messageId !== null) {
       const origin = ids.jobOf(messageId);
       const times = ids.timesOf(id);
-      if (origin !== null && times !== null) holders.push({ origin, times, hasOutput: originals.hasOutput(id), id, name: null });
+      if (origin !== null && times !== null) found.push({ origin, times, hasOutput: originals.hasOutput(id), id, name: null });
     }
-    const holderOfName = name === null ? null : uniques.originalAt(name, sentTimeForName(record));
-    if (holderOfName !== null) {
-      const { segmentId, offset, timestampMs, hasOutput } = holderOfName;
-      holders.push({ origin: { segmentId, offset, timestampMs }, times: { timestampMs, createdAtMs: null }, hasOutput, id: null, name });
+    const withSameName = name === null ? null : uniques.originalAt(name, sentTimeForName(record));
+    if (withSameName !== null) {
+      const { segmentId, offset, timestampMs, hasOutput } = withSameName;
+      found.push({ origin: { segmentId, offset, timestampMs }, times: { timestampMs, createdAtMs: null }, hasOutput, id: null, name });
     }
-    return holders;
+    return found;
   }
 
-  /** Returns null if the source has no such job. */
-  async #readRecord(streamId: number, { offset, timestampMs }: JobOrigin): Promise<StoredRecord | null> {
-    const { cluster, records } = this.context;
-    const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;
-    if (tail instanceof PicoError) throw tail;
-    if (offset >= tail) return null;
-    const [record = "missing"] = (await records.load([{ streamId, offset }], PAGE_BYTES_MAX)).values();
-    if (record instanceof PicoError) throw record;
-    return record !== "missing" && record.timestampMs === timestampMs ? record : null;
+  /** An ingested job may no longer have the id and the name in its record: an id expires, and the first delivery frees a name. */
+  #withoutFreedIdAndName(streamId: number, job: ComparedJob): ComparedJob {
+    const timesOfId = job.id === null ? null : this.#timesIfIdBelongsTo(job.id, job.origin);
+    const hasName = job.name !== null && this.context.state.uniques.isWaitingAs(job.name, streamId, job.origin.offset);
+    return { ...job, times: timesOfId ?? job.times, id: timesOfId === null ? null : job.id, name: hasName ? job.name : null };
   }
 
   /**
-   * Returns the times from which the id's window counts, or null unless this job holds the id. They come from the table of ids, because a
-   * dead letter lacks its job's creation time.
+   * Returns the times from which the id's window counts, or null unless the id belongs to this job. They come from the table of ids,
+   * because a dead letter lacks its job's creation time.
    */
-  #timesIfHeld(id: string, origin: JobOrigin): JobTimes | null {
+  #timesIfIdBelongsTo(id: string, origin: JobOrigin): JobTimes | null {
     const { ids } = this.context.state;
     return ids.belongsTo(id, origin) ? ids.timesOf(id) : null;
   }
 
-  /** Whether a job that the queue has not taken is certain to be neither invalid nor itself a duplicate. */
-  #willHold(streamId: number, job: KeyedJob, record: StoredRecord, namesakes: readonly KeyedJob[]): boolean {
+  /** An invalid job becomes a dead letter and frees its id immediately, so it has no duplicates. */
+  #isValid(streamId: number, record: StoredRecord): boolean {
     const { state, nowMs } = this.context;
-    const due = dueTimeOf(record, delaysOf(state, streamId)(record.offset));
+    const delayMs = delaysOf(state, streamId)(record.offset);
+    const due = checkRetention(record, dueTimeOf(record, delayMs), state.lookups.retentionMsOf(streamId), nowMs());
     // Both checks return a string, the reason, if the job is invalid.
-    if (typeof checkRetention(record, due, state.lookups.retentionMsOf(streamId), nowMs()) === "string") return false;
-    if (typeof attemptsMaxOf(record) === "string") return false;
-    if (job.id !== null && this.#isWithinWindow(job, state.ids.timesOf(job.id))) return false;
-    if (job.name !== null && state.uniques.originalAt(job.name, job.origin.timestampMs) !== null) return false;
-    return !namesakes.some((other) => other.origin.offset < job.origin.offset && this.#repeats(job, other));
+    return typeof due !== "string" && typeof attemptsMaxOf(record) !== "string";
   }
 
-  #drop(streamId: number, holders: readonly KeyedJob[], namesakes: readonly KeyedJob[]): void {
-    const { state, nowMs } = this.context;
-    const byId = Map.groupBy(holders, ({ id }) => id);
-    const named = holders.filter(({ name }) => name !== null);
-    for (const namesake of namesakes.filter(({ origin }) => this.#isUnread(streamId, origin.offset))) {
-      const { origin, hasOutput, id, name, parent = null } = namesake;
-      const precedes = (each: KeyedJob): boolean => each.origin.segmentId !== origin.segmentId || each.origin.offset < origin.offset;
-      const ofId = id === null ? [] : (byId.get(id) ?? []);
-      const holderOfId = ofId.find((each) => precedes(each) && this.#isWithinWindow(namesake, each.times));
-      // This namesake is outside the window, so it will become the id's new holder. Later namesakes must then not be compared with the old
-      // holder. They could still fall within its window, because a job from an outbox counts from its creation, and may be appended late.
-      if (holderOfId === undefined && ofId.some(precedes)) byId.delete(id);
-      const holder = holderOfId ?? named.find((each) => precedes(each) && each.name === name);
-      if (holder === undefined) continue;
-      if ((state.overrides.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
-      state.overrides.put({ streamId, offset: origin.offset, override: "skip" });
-      if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
-      const ids = { digest: null, firstOrigin: null };
-      const recordAt = { streamId, offset: origin.offset };
-      const job = { position: null, recordAt, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin, parent };
-      endJobs(state, [job], "duplicate", nowMs());
-    }
+  /** Whether a job in the backlog repeats an ingested job, or one of the candidates before it. */
+  #mayBeDuplicate(job: ComparedJob, candidates: readonly ComparedJob[]): boolean {
+    const { ids, uniques } = this.context.state;
+    if (job.id !== null && this.#isWithinWindow(job, ids.timesOf(job.id))) return true;
+    if (job.name !== null && uniques.originalAt(job.name, job.origin.timestampMs) !== null) return true;
+    return candidates.some((other) => other.origin.offset < job.origin.offset && this.#repeats(job, other));
   }
 
-  #repeats(later: KeyedJob, earlier: KeyedJob): boolean {
+  #repeats(later: ComparedJob, earlier: ComparedJob): boolean {
     if (later.name !== null && later.name === earlier.name) return true;
     return later.id !== null && later.id === earlier.id && this.#isWithinWindow(later, earlier.times);
   }
 
-  #isWithinWindow({ times }: KeyedJob, holder: JobTimes | null): boolean {
-    return holder !== null && isWithinWindow(times, holder, this.context.state.config.settings.deduplicationMs);
+  #isWithinWindow({ times }: ComparedJob, original: JobTimes | null): boolean {
+    return original !== null && isWithinWindow(times, original, this.context.state.config.settings.deduplicationMs);
   }
 
-  #isUnread(streamId: number, offset: number): boolean {
+  /** Whether the cursor has yet to reach the record, and will not skip it. */
+  #isInBacklog(streamId: number, offset: number): boolean {
     const { cursors, overrides } = this.context.state;
-    return offset >= (cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY) && overrides.of(streamId)?.get(offset) !== "skip";
+    const cursor = cursors.get(streamId);
+    return cursor !== undefined && offset >= cursor.position && overrides.of(streamId)?.get(offset) !== "skip";
   }
 
-  /** Returns the jobs in the backlog that may share an id or name with a holder, by offset. Reads no record if the backlog is empty. */
-  async #findNamesakes(streamId: number, holders: readonly KeyedJob[]): Promise<KeyedJob[]> {
-    const { state, cluster, records } = this.context;
-    const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;
+  async #tailOf(streamId: number): Promise<number> {
+    const tail = (await this.context.cluster.tails([streamId])).get(streamId) ?? 0;
     if (tail instanceof PicoError) throw tail;
-    if (tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
-    const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
-    // The search for an id ends with its window, plus a fixed allowance for duplicates that an outbox appends late. A name has no window.
-    const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateAllowanceMsOf(times)), 0);
-    const untilMs = holders.some(({ name }) => name !== null) ? Number.POSITIVE_INFINITY : latestMs + state.config.settings.deduplicationMs;
-    const offsets = (await this.index.find(streamId, tail, digests, untilMs)).filter((offset) => this.#isUnread(streamId, offset));
-    const segmentId = state.segmentIdOf(streamId) ?? 0;
-    const namesakes: KeyedJob[] = [];
-    for (let left = offsets.slice(0, DUPLICATES_MAX).map((offset) => ({ streamId, offset })); left.length > 0; ) {
-      const found = await records.load(left, PAGE_BYTES_MAX);
-      for (const [{ offset }, record] of found) {
-        if (record instanceof PicoError) throw record;
-        if (record !== "missing") namesakes.push(this.#describe(streamId, { segmentId, offset, timestampMs: record.timestampMs }, record));
-      }
-      left = left.filter((position) => !found.has(position));
-    }
-    return namesakes.sort((left, right) => left.origin.offset - right.origin.offset);
+    return tail;
   }
 
-  #describe(streamId: number, origin: JobOrigin, record: StoredRecord): KeyedJob {
-    const { id, name } = deduplicationKeysOf(
-      this.context.state,
-      isCompacted(this.context.view.streamById(streamId)?.settings ?? {}),
-      record,
-    );
+  /** Returns null if the source has no such job. */
+  async #readRecord(streamId: number, { offset, timestampMs }: JobOrigin): Promise<StoredRecord | null> {
+    if (offset >= (await this.#tailOf(streamId))) return null;
+    const found = await this.context.records.load([{ streamId, offset }], PAGE_BYTES_MAX);
+    const [record = "missing"] = found.values();
+    if (record instanceof PicoError) throw record;
+    return record !== "missing" && record.timestampMs === timestampMs ? record : null;
+  }
+
+  /** Returns the jobs at these offsets, in order. It leaves out those whose records are gone. */
+  async #readJobs(streamId: number, offsets: readonly number[]): Promise<ComparedJob[]> {
+    const { state, records } = this.context;
+    const segmentId = state.segmentIdOf(streamId) ?? 0;
+    const jobs: ComparedJob[] = [];
+    let unread = offsets.map((offset) => ({ streamId, offset }));
+    while (unread.length > 0) {
+      const page = await records.load(unread, PAGE_BYTES_MAX);
+      for (const [{ offset }, record] of page) {
+        if (record instanceof PicoError) throw record;
+        if (record !== "missing") jobs.push(this.#describe(streamId, { segmentId, offset, timestampMs: record.timestampMs }, record));
+      }
+      unread = unread.filter((position) => !page.has(position));
+    }
+    return jobs.sort((left, right) => left.origin.offset - right.origin.offset);
+  }
+
+  #describe(streamId: number, origin: JobOrigin, record: StoredRecord): ComparedJob {
+    const { state, view } = this.context;
+    const isSourceCompacted = isCompacted(view.streamById(streamId)?.settings ?? {});
+    const { id, name } = deduplicationKeysOf(state, isSourceCompacted, record);
     return {
       origin,
       times: timesOf(record),
@@ -239,4 +290,9 @@ export class BacklogDuplicates {
       parent: parentOf(record),
     };
   }
+}
+
+/** Whether the queue ingests the original before the candidate. An original in another segment has been ingested already. */
+function precedes({ origin: original }: ComparedJob, { origin: candidate }: ComparedJob): boolean {
+  return original.segmentId !== candidate.segmentId || original.offset < candidate.offset;
 }

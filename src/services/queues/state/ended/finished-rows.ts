@@ -1,16 +1,28 @@
 /**
- * The endings that the queue has yet to append to its stream of finished jobs. They hold no bodies, so their records must not be trimmed or
- * thinned. Pure.
+ * The outbox for a queue's stream of finished jobs (the setting `finishedJobs`). Pure.
  *
- * Each ending has a *number*, and they are appended in that order. After each load, the numbers go on from the time in microseconds, so
- * that none is used again after a restore.
+ * A job is added in the same write that ends it, and removed once `finished/appender.ts` has appended it to that stream. Only its position
+ * and its outcome are kept here. The appender reads the body from the source, so that record must not be trimmed or thinned until then.
+ *
+ * Jobs get sequence numbers in the order in which they end, and are appended in that order, one batch at a time:
+ *
+ *        appended       |   the batch in flight   |      waiting      |
+ *                 progress.from              progress.to         nextSequence
+ *
+ * Neighbouring jobs that end in the same way share a row. If the offsets 10, 11 and 13 are acknowledged together, they become one row with
+ * `offset` 10 and `count` 4, in which offset 12 is a hole. A hole uses up a sequence number too, so a job's number follows from its offset.
+ *
+ * Invariants:
+ * - The rows are in the order of their sequence numbers, and do not overlap.
+ * - No sequence number is used twice, because the stream recognizes a repeated batch by the number at which it ends.
+ * - A row does not grow once it has been written.
  */
 
 import type { Run } from "../../../../engine/cleaning/offset-runs.ts";
 import { assert } from "../../../../lib/assert.ts";
 import type { FinishedProgress, FinishedRow, QueueRecord } from "../format/record.ts";
 
-const NUMBERS_PER_MS = 1000;
+const MICROSECONDS_PER_MS = 1000;
 const BEHIND_MS = 60_000;
 /** Only this many offsets at the start of a row can be holes. That is enough for a block of delayed jobs to need at most one row. */
 const HOLE_BITS = 32;
@@ -19,23 +31,28 @@ const ERROR_CHARACTERS_MAX = 4_000_000;
 const SHORT_ERROR_CHARACTERS = 100;
 
 export class FinishedRows {
-  /** In the order of their numbers. The first may be partly appended. */
+  /** The first row may be partly appended. */
   #rows: FinishedRow[] = [];
   #progress: FinishedProgress = { from: 0, to: 0, partitionCount: 1 };
-  #stops: readonly number[] = [];
+  /** Sequence numbers that no batch may reach across, in order. Only the repair after a restore needs them (`finished/repair.ts`). */
+  #batchBoundaries: readonly number[] = [];
   #nextSequence = 0;
-  #hasAdded = false;
+  #hasAddedSinceLoad = false;
+  /** The total length of the errors in `#rows`. */
   #errorCharacters = 0;
+  /** The last row, for as long as more jobs may be merged into it. */
+  #growingRow: FinishedRow | null = null;
+  /** These two go into the queue's next record. */
   #changedRows: FinishedRow[] = [];
-  /** The last row, for as long as it has not been written and so may grow. */
-  #openRow: FinishedRow | null = null;
-  #changed: Pick<QueueRecord, "finishedProgress" | "finishedStops"> | null = null;
-  #loaded: FinishedRow[] = [];
+  #otherChanges: Pick<QueueRecord, "finishedProgress" | "finishedStops"> | null = null;
+  /** The stored rows, until `finishLoad`. */
+  #loadedRows: FinishedRow[] = [];
 
   get rows(): readonly FinishedRow[] {
     return this.#rows;
   }
 
+  /** The number of rows, which may be far below that of their jobs. */
   get size(): number {
     return this.#rows.length;
   }
@@ -45,90 +62,94 @@ export class FinishedRows {
   }
 
   get hasChanges(): boolean {
-    return this.#changed !== null || this.#changedRows.length > 0;
+    return this.#otherChanges !== null || this.#changedRows.length > 0;
   }
 
   get progress(): FinishedProgress {
     return this.#progress;
   }
 
-  /** The number of the first ending that waits, or `nextSequence` if there is none. */
+  /** The sequence number of the oldest job that has not been appended, or `nextSequence` if there is none. */
   get firstSequence(): number {
     return Math.max(this.#progress.from, this.#rows[0]?.sequence ?? this.#nextSequence);
   }
 
+  /** Every job that has ended so far has a lower sequence number. */
   get nextSequence(): number {
     return this.#nextSequence;
   }
 
-  /** The number at which a new batch must end, at the latest. */
+  /** A new batch may include only the jobs below this sequence number. */
   get nextBatchBoundary(): number {
     const { firstSequence } = this;
-    return this.#stops.find((stop) => stop > firstSequence) ?? this.#nextSequence;
+    return this.#batchBoundaries.find((boundary) => boundary > firstSequence) ?? this.#nextSequence;
   }
 
-  /** Whether an ending has waited for more than a minute. */
+  /** Whether a job has waited for its append for more than a minute. */
   isBehind(nowMs: number): boolean {
     const [oldest] = this.#rows;
     return oldest !== undefined && nowMs - oldest.endedAtMs > BEHIND_MS;
   }
 
-  /** Gives the row its number, or joins it to the previous row. */
+  /** Adds jobs that have just ended. It merges them into the last row if it can, and otherwise keeps `row` and sets its `sequence`. */
   add(row: FinishedRow): void {
     assert(row.count > 0, "a row has a finished job");
-    if (!this.#hasAdded) this.skipNumbersBelow(row.endedAtMs * NUMBERS_PER_MS);
-    this.#hasAdded = true;
+    // A restore may have lost the latest sequence numbers. Going on from the time in microseconds skips all that can have been used.
+    if (!this.#hasAddedSinceLoad) this.#skipSequencesBelow(row.endedAtMs * MICROSECONDS_PER_MS);
+    this.#hasAddedSinceLoad = true;
     if (row.error !== null && this.#errorCharacters >= ERROR_CHARACTERS_MAX) row.error = shortened(row.error);
-    if (this.#openRow === null || !tryJoin(this.#openRow, row)) {
+
+    if (this.#growingRow !== null && canMerge(this.#growingRow, row)) merge(this.#growingRow, row);
+    else {
       row.sequence = this.#nextSequence;
       this.#rows.push(row);
       this.#changedRows.push(row);
       this.#errorCharacters += row.error?.length ?? 0;
-      this.#openRow = row;
+      this.#growingRow = row;
     }
-    this.#nextSequence = endSequenceOf(this.#openRow);
+    this.#nextSequence = endSequenceOf(this.#growingRow);
   }
 
-  skipNumbersBelow(number: number): void {
-    this.#nextSequence = Math.max(this.#nextSequence, number);
-    this.#openRow = null;
-  }
-
+  /** Makes a batch of the jobs below the sequence number `to`. It is stored, so that the same batch is repeated after a crash. */
   beginBatch(to: number, partitionCount: number): void {
     assert(this.#progress.to <= this.#progress.from, "a batch begins after the previous one has been appended");
     assert(to <= this.#nextSequence, "a batch has only jobs that have ended");
     this.#setProgress({ from: this.#progress.from, to, partitionCount });
   }
 
-  /** Forgets the endings below this number. */
-  removeBelow(number: number): void {
-    if (number <= this.#progress.from) return;
-    this.#setProgress({ ...this.#progress, from: number, to: number });
-    const keptIndex = this.#rows.findIndex((row) => endSequenceOf(row) > number);
-    const removed = this.#rows.splice(0, keptIndex < 0 ? this.#rows.length : keptIndex);
+  /** Forgets the jobs below this sequence number, because they have been appended or the setting was turned off. That ends the batch. */
+  removeBelow(sequence: number): void {
+    if (sequence <= this.#progress.from) return;
+    this.#setProgress({ ...this.#progress, from: sequence, to: sequence });
+    const firstKeptIndex = this.#rows.findIndex((row) => endSequenceOf(row) > sequence);
+    const removed = this.#rows.splice(0, firstKeptIndex < 0 ? this.#rows.length : firstKeptIndex);
     this.#errorCharacters -= countErrorCharacters(removed);
-    this.#stops = this.#stops.filter((stop) => stop > number);
-    this.#openRow = null;
+    this.#batchBoundaries = this.#batchBoundaries.filter((boundary) => boundary > sequence);
+    this.#growingRow = null;
   }
 
-  /** Makes the endings from this number on wait again. `stored` are all rows in the hidden stream, which need not be written again. */
-  rewind(from: number, stored: readonly FinishedRow[]): void {
+  /**
+   * Has the jobs from the sequence number `from` on appended again, because their stream may have lost them in a restore. `storedRows` are
+   * all rows in the queue's hidden stream, so they need not be written again.
+   */
+  rewind(from: number, storedRows: readonly FinishedRow[]): void {
     assert(from < this.#progress.from, "a rewind skips no finished job");
     this.#setProgress({ ...this.#progress, from, to: from });
-    this.#adopt(stored);
+    this.#rebuildFrom(storedRows);
   }
 
-  addBatchBoundaries(stops: readonly number[]): void {
-    const added = stops.filter((stop) => stop > this.#progress.to);
+  /** Makes later batches end where batches ended before a restore. New jobs get sequence numbers beyond all of these. */
+  addBatchBoundaries(boundaries: readonly number[]): void {
+    const added = boundaries.filter((boundary) => boundary > this.#progress.to);
     if (added.length === 0) return;
-    this.#stops = [...new Set([...this.#stops, ...added])].sort((left, right) => left - right);
-    this.#changed = { ...this.#changed, finishedStops: this.#stops };
-    this.skipNumbersBelow(this.#stops.at(-1) ?? 0);
+    this.#batchBoundaries = [...new Set([...this.#batchBoundaries, ...added])].sort((left, right) => left - right);
+    this.#otherChanges = { ...this.#otherChanges, finishedStops: this.#batchBoundaries };
+    this.#skipSequencesBelow(this.#batchBoundaries.at(-1) ?? 0);
   }
 
-  /** Call it if a restore has lost the stream's records from `offset` on, because other jobs will get their offsets. */
+  /** Call it if a restore has lost the stream's records from `offset` on. New jobs will get those offsets, so no body may be read there. */
   forgetRecords(streamId: number, offset: number): void {
-    this.#openRow = null;
+    this.#growingRow = null;
     for (const row of this.#rows) {
       if (row.streamId !== streamId || row.offset + row.storedCount <= offset) continue;
       row.storedCount = Math.max(0, offset - row.offset);
@@ -136,7 +157,7 @@ export class FinishedRows {
     }
   }
 
-  /** Yields the offsets of the stream whose records are still needed, in no particular order. */
+  /** Yields the ranges of the stream's offsets whose records the appender has yet to read, in no particular order. */
   *neededRuns(streamId: number): Generator<Run> {
     for (const row of this.#rows) {
       const appendedCount = Math.max(0, this.#progress.from - row.sequence);
@@ -145,16 +166,17 @@ export class FinishedRows {
     }
   }
 
-  /** Returns the lowest offset of the stream that is still needed, which is infinite if there is none. */
+  /** Returns the lowest of those offsets, or infinity if there is none. */
   firstNeededOffset(streamId: number): number {
-    return this.neededRuns(streamId).reduce((firstNeeded, { from }) => Math.min(firstNeeded, from), Number.POSITIVE_INFINITY);
+    return this.neededRuns(streamId).reduce((lowest, { from }) => Math.min(lowest, from), Number.POSITIVE_INFINITY);
   }
 
+  /** Returns what has changed since the last call, as members of the queue's next record. */
   takeChange(): QueueRecord {
-    const change = { ...(this.#changedRows.length > 0 && { finished: this.#changedRows }), ...this.#changed };
+    const change = { ...(this.#changedRows.length > 0 && { finished: this.#changedRows }), ...this.#otherChanges };
     this.#changedRows = [];
-    this.#changed = null;
-    this.#openRow = null;
+    this.#otherChanges = null;
+    this.#growingRow = null;
     return change;
   }
 
@@ -162,59 +184,76 @@ export class FinishedRows {
   snapshotHead(): QueueRecord {
     return {
       ...(this.#progress.to > 0 && { finishedProgress: this.#progress }),
-      ...(this.#stops.length > 0 && { finishedStops: this.#stops }),
+      ...(this.#batchBoundaries.length > 0 && { finishedStops: this.#batchBoundaries }),
     };
   }
 
+  /** Applies a stored record. Call `finishLoad` after the last one. */
   apply({ finished = [], finishedProgress, finishedStops }: QueueRecord): void {
-    for (const row of finished) this.#loaded.push(row);
+    for (const row of finished) this.#loadedRows.push(row);
     this.#progress = finishedProgress ?? this.#progress;
-    this.#stops = finishedStops ?? this.#stops;
+    this.#batchBoundaries = finishedStops ?? this.#batchBoundaries;
   }
 
   finishLoad(): void {
-    this.#adopt(this.#loaded);
-    this.#loaded = [];
-    const last = this.#rows.at(-1);
-    this.#nextSequence = Math.max(this.#progress.to, this.#stops.at(-1) ?? 0, last === undefined ? 0 : endSequenceOf(last));
+    this.#rebuildFrom(this.#loadedRows);
+    this.#loadedRows = [];
+    const lastRow = this.#rows.at(-1);
+    const endOfRows = lastRow === undefined ? 0 : endSequenceOf(lastRow);
+    this.#nextSequence = Math.max(endOfRows, this.#progress.to, this.#batchBoundaries.at(-1) ?? 0);
   }
 
-  #adopt(stored: readonly FinishedRow[]): void {
-    const latest = new Map<number, FinishedRow>();
-    for (const row of stored) if (endSequenceOf(row) > this.#progress.from) latest.set(row.sequence, row);
-    this.#rows = [...latest.values()].sort((left, right) => left.sequence - right.sequence);
+  /** Keeps the stored rows that have jobs left to append. A snapshot or `forgetRecords` stores a row again, and the last copy counts. */
+  #rebuildFrom(storedRows: readonly FinishedRow[]): void {
+    const bySequence = new Map<number, FinishedRow>();
+    for (const row of storedRows) {
+      if (endSequenceOf(row) > this.#progress.from) bySequence.set(row.sequence, row);
+    }
+    this.#rows = [...bySequence.values()].sort((left, right) => left.sequence - right.sequence);
     this.#errorCharacters = countErrorCharacters(this.#rows);
+  }
+
+  #skipSequencesBelow(sequence: number): void {
+    this.#nextSequence = Math.max(this.#nextSequence, sequence);
+    this.#growingRow = null;
   }
 
   #setProgress(progress: FinishedProgress): void {
     this.#progress = progress;
-    this.#changed = { ...this.#changed, finishedProgress: progress };
+    this.#otherChanges = { ...this.#otherChanges, finishedProgress: progress };
   }
 }
 
-/** Returns the number after the row's last. */
+/** Returns the first sequence number after those of the row's jobs. */
 export function endSequenceOf({ sequence, count }: FinishedRow): number {
   return sequence + count;
 }
 
+/** Whether the offset `row.offset + index` lies between the row's jobs without being one of them. */
 export function isHole({ holes }: FinishedRow, index: number): boolean {
   return index < HOLE_BITS && (holes & (1 << index)) !== 0;
 }
 
-/** Extends `last` by the jobs of `row`, if they differ only in their offsets. */
-function tryJoin(last: FinishedRow, row: FinishedRow): boolean {
+/** Whether `last` can describe the jobs of `row` too. `FinishedRow` explains the kinds. */
+function canMerge(last: FinishedRow, row: FinishedRow): boolean {
   if (row.kind === "unread" || !haveEndedAlike(last, row)) return false;
+  if (row.kind === "counted") return true;
+  const index = row.offset - last.offset;
+  const isAdjacent = index === last.count;
+  const canGapBeHoles = index > last.count && index <= HOLE_BITS;
+  return (isAdjacent || canGapBeHoles) && wereSentTogether(last, row);
+}
+
+/** Extends `last` by `row`, which is either a count of jobs or a single job. */
+function merge(last: FinishedRow, row: FinishedRow): void {
   if (row.kind === "counted") {
     last.jobCount += row.jobCount;
-    return true;
+    return;
   }
   const index = row.offset - last.offset;
-  const isNear = index === last.count || (index > last.count && index <= HOLE_BITS);
-  if (!isNear || !wereSentTogether(last, row)) return false;
   for (let hole = last.count; hole < index; hole++) last.holes |= 1 << hole;
   last.count = index + 1;
   if (row.storedCount > 0) last.storedCount = last.count;
-  return true;
 }
 
 function haveEndedAlike(last: FinishedRow, row: FinishedRow): boolean {
@@ -223,6 +262,7 @@ function haveEndedAlike(last: FinishedRow, row: FinishedRow): boolean {
   return last.error === row.error && last.failedStep === row.failedStep && last.duplicateOf === row.duplicateOf;
 }
 
+/** A row stores only its first job's origin, so the origin of each other job must follow from that and its offset. */
 function wereSentTogether(last: FinishedRow, row: FinishedRow): boolean {
   if (last.origin === null || row.origin === null) return last.origin === row.origin;
   if (last.origin.segmentId !== row.origin.segmentId || last.origin.timestampMs !== row.origin.timestampMs) return false;
