@@ -74,7 +74,7 @@ export class WaitingAppends {
   /** A refused connection is retried only after some node has responded, so that an append to a wrong address fails at once. */
   #shouldRetry(error: unknown): boolean {
     if (!isStreamError(error) || !error.isRetryable || error.isOutcomeUnknown || !allowsRetries(this.#transport.retry)) return false;
-    if (error.code !== "transport") return isBriefRejection(error) || error.code === "redirect";
+    if (error.code !== "transport") return isBriefRejection(error);
     const wasRedirected = error.address !== null && error.address !== this.#transport.origin;
     return this.#isTakingTurns || wasRedirected;
   }
