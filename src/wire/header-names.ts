@@ -92,7 +92,7 @@ export const LIMIT_HEADER = "pico-limit";
 /** On every listener, tells apart errors that share a code (`error-subcodes.ts`). */
 export const SUBCODE_HEADER = "pico-subcode";
 
-/** Marks the response to an append of a binary batch that this node has forwarded. A shared append would have been declined. */
+/** Marks the response to an append of a binary batch that was forwarded by a listener which would decline it in a shared append. */
 export const PROXIED_HEADER = "pico-proxied";
 
 /** Marks the response to a shared append that arrived with credentials. */

@@ -42,6 +42,8 @@ export class SharedAppends {
       const owner = this.#ownerNamedBy(node, outcome.owner);
       if (owner !== null) return this.#sendAt(owner, append);
     } else if (outcome !== null && "status" in outcome) {
+      // Its owner may be stuck, and would delay the next shared request too.
+      this.#places.exclude(append.path);
       throw await this.#errorOf(outcome, node, append);
     } else if (outcome !== null) {
       this.#places.noteStored(append.path, node.address);

@@ -4,19 +4,18 @@
  * An old server lacks the route, and a proxy may refuse it. A request without entries, the *probe*, finds that out. A real request must
  * not be the one to find out, because after a gateway's error the outcome of its appends is unknown.
  */
-import { ByteWriter, utf8Decoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/encoding/json-value.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
 import { CREDENTIALS_HEADER } from "../../wire/header-names.ts";
 import {
   type AppendOutcome,
   MANY_APPENDS_PATH,
   MANY_APPENDS_TYPE,
   MANY_APPENDS_VERSION,
+  readAppendOutcomes,
   writeAppendEntry,
 } from "../../wire/many-streams.ts";
 import { printWarning } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
-import { parseJson } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
 import { type Append, entryBytesMax } from "./append.ts";
 
@@ -118,7 +117,7 @@ export class SharedRoute {
     });
     // A `fetch` or a proxy that adds credentials may choose them for each caller or path.
     this.#isUnsafe ||= headers.has(CREDENTIALS_HEADER) && !this.#transport.hasToken;
-    const outcomes = readOutcomes(body);
+    const outcomes = readAppendOutcomes(body);
     if (outcomes?.length === appends.length) return outcomes;
     const message = `the response to POST ${MANY_APPENDS_PATH} does not have the outcomes of ${appends.length} appends`;
     throw new StreamError("malformed_answer", message, { isOutcomeUnknown: true, address: new URL(this.#address).origin });
@@ -135,22 +134,4 @@ function encodeAppends(appends: readonly Append[]): Uint8Array<ArrayBuffer> {
   out.u8(MANY_APPENDS_VERSION);
   for (const append of appends) writeAppendEntry(out, append.path, append.records, append);
   return out.written() as Uint8Array<ArrayBuffer>;
-}
-
-function readOutcomes(body: Uint8Array): readonly AppendOutcome[] | null {
-  try {
-    const outcomes = parseJson(utf8Decoder.decode(body));
-    return Array.isArray(outcomes) && outcomes.every(isOutcome) ? outcomes : null;
-  } catch {
-    return null;
-  }
-}
-
-function isOutcome(outcome: unknown): outcome is AppendOutcome {
-  if (Array.isArray(outcome)) {
-    const [start, next] = outcome;
-    return (start === null || Number.isSafeInteger(start)) && Number.isSafeInteger(next);
-  }
-  if (!isObject(outcome)) return false;
-  return outcome.declined === true || (typeof outcome.status === "number" && outcome.status >= 500 && outcome.status <= 599);
 }

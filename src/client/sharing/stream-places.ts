@@ -7,7 +7,7 @@ import type { ClientClock } from "../core/environment.ts";
 const STREAMS_MAX = 10_000;
 /** Shorter than a failover. An ordinary request would then find the new owner, while the old one may never respond. */
 const PLACE_MS = 3000;
-/** How long a topic, or a stream whose requests are forwarded, keeps to ordinary requests. */
+/** How long a topic, or a stream whose entries cannot be forwarded, keeps to ordinary requests. */
 const EXCLUSION_MS = 10_000;
 
 interface Place {

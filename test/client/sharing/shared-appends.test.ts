@@ -210,7 +210,7 @@ describe("an abort", () => {
   });
 });
 
-test("in a cluster, appends go to their owners with redirect, and only the node's own share with proxy", async () => {
+test("in a cluster, appends go to their owners with redirect, and only the node's own share on the admin listener", async () => {
   await using cluster = await startSecureCluster();
   const redirected = await SharingClient.probed(cluster.redirecting.pico);
   const forwarded = await SharingClient.probed(cluster.forwarding.pico);
@@ -229,12 +229,18 @@ test("in a cluster, appends go to their owners with redirect, and only the node'
   await Promise.all(streams.slice(2).map((stream) => stream.append("late")));
   expect(redirected.takeSeen().slice(0, 3)).toEqual(Array(3).fill({ origin: cluster.redirecting.pico, kind: "ordinary" }));
 
-  const throughProxy = names.map((name) => forwarded.client.stream(name));
-  expect(await forwarded.appendToEach(throughProxy)).toEqual(["shared 5", "ordinary", "ordinary"]);
-  expect(await forwarded.appendToEach(throughProxy)).toEqual(["ordinary", "ordinary", "shared 3"]);
+  const mounted = await SharingClient.probed(`${cluster.forwarding.admin}/pico`);
+  const throughProxy = names.map((name) => mounted.client.stream(name));
+  expect(await mounted.appendToEach(throughProxy)).toEqual(["shared 5", "ordinary", "ordinary"]);
+  expect(await mounted.appendToEach(throughProxy)).toEqual(["ordinary", "ordinary", "shared 3"]);
   // The client now knows that this is a cluster, and risks no further decline.
-  await forwarded.clock.advance(60_000);
-  expect(await forwarded.appendToEach(throughProxy)).toEqual(Array(5).fill("ordinary"));
-  expect(await forwarded.appendToEach(throughProxy)).toEqual(["ordinary", "ordinary", "shared 3"]);
+  await mounted.clock.advance(60_000);
+  expect(await mounted.appendToEach(throughProxy)).toEqual(Array(5).fill("ordinary"));
+  expect(await mounted.appendToEach(throughProxy)).toEqual(["ordinary", "ordinary", "shared 3"]);
   expect(await Promise.all(streams.map(async (stream) => (await stream.head()).tail))).toEqual([7, 7, 8, 8, 8]);
+
+  // With --routing proxy, all share, even after a forwarded ordinary append. A node declines while it refreshes its view.
+  const balanced = names.map((name) => forwarded.client.stream(name));
+  await balanced[0].append("alone");
+  await eventually(async () => Bun.deepEquals(await forwarded.appendToEach(balanced), ["shared 5"]));
 });

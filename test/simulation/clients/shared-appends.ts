@@ -62,8 +62,10 @@ export class SharedAppends {
     const serve = async ({ built }: Serving): Promise<AppendOutcome[]> => {
       const { sharedAppend } = built;
       assert(sharedAppend !== null, "a node that serves has the route");
-      const outcomes = await sharedAppend.serve(encodeAppendEntries(entries.map(wireEntryOf)));
-      for (const [index, { name }] of plans.entries()) if (Array.isArray(outcomes[index])) servedNames.add(name);
+      const { outcomes, forwarded } = await sharedAppend(encodeAppendEntries(entries.map(wireEntryOf)));
+      for (const [index, { name }] of plans.entries()) {
+        if (Array.isArray(outcomes[index]) && !forwarded.has(outcomes[index])) servedNames.add(name);
+      }
       if (servedNames.size > 1) this.world.trace.count("shared append to several streams");
       return outcomes;
     };

@@ -3,7 +3,6 @@
  * variant is another function of the same type.
  */
 
-import type { SharedAppend } from "../../../src/api/http/pipeline/shared-append.ts";
 import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
@@ -21,6 +20,7 @@ import type { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
 import type { ProducePipelined } from "./kafka-connection.ts";
 import type { TransactionCalls } from "./kafka-transactions.ts";
+import type { ServeSharedAppend } from "./shared-append-route.ts";
 
 /** The host and process that a node runs in. */
 export interface NodeEnvironment {
@@ -49,7 +49,7 @@ export interface BuiltNode {
   readonly payloads: PayloadService | null;
   readonly files: FileService | null;
   readonly peers: PeerChannel | null;
-  readonly sharedAppend: SharedAppend | null;
+  readonly sharedAppend: ServeSharedAppend | null;
   readonly produce: ProducePipelined | null;
   readonly transactions: TransactionCalls | null;
   readonly committed: CommittedService | null;

@@ -29,7 +29,7 @@ import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots, hastenStateSnapshots } from "./hasten-snapshots.ts";
 import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
-import { openSharedAppend } from "./shared-append-route.ts";
+import { openSharedAppend, type ServeSharedAppend } from "./shared-append-route.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
 
@@ -97,6 +97,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
+    let sharedAppend: ServeSharedAppend | null = null;
     let produce: ProducePipelined | null = null;
 
     /** True if other nodes have fenced this one, or if another incarnation with the same node id may be alive. */
@@ -124,6 +125,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
+      sharedAppend = openSharedAppend(core, clock, environment);
       if (cluster.segmentObservers !== null) watchSegments(core, environment, cluster.segmentObservers);
       void core.failed.then((error) => stopped.resolve({ error }));
       const pico = options.cluster === null ? null : addressOf(nodeId);
@@ -155,7 +157,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
         return core?.files ?? null;
       },
       get sharedAppend() {
-        return core === null ? null : openSharedAppend(core, clock, environment);
+        return sharedAppend;
       },
       get produce() {
         if (core !== null) produce ??= connectKafka(core, clock, world);

@@ -188,6 +188,7 @@ const SINGLE_KINDS: readonly string[] = [
 /** Kinds for cluster runs. */
 const CLUSTER_KINDS: readonly string[] = [
   "shared entry redirected",
+  "shared entry forwarded",
   "command fence",
   "command resize",
   "command remove_node",

@@ -13,16 +13,23 @@ import { InvariantError } from "../../../lib/assert.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import type { RouteElsewhere } from "../../../services/ownership/router.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { toRejection } from "../../../wire/error-table.ts";
-import { type AppendEntry, type AppendOutcome, type Declined, isPlainProducerId, type Stored } from "../../../wire/many-streams.ts";
+import {
+  type AppendEntry,
+  type AppendOutcome,
+  DECLINED,
+  type Declined,
+  isPlainProducerId,
+  LASTING,
+  type Stored,
+} from "../../../wire/many-streams.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { appendEntrySteps, type DecodedEntry } from "../codec/append-entries.ts";
+import type { ForwardedEntries } from "../proxy/forwarded-entries.ts";
 import { absoluteName } from "../server/exchange.ts";
 import type { ProtocolContext } from "./context.ts";
-
-const DECLINED: Declined = { declined: true };
-const LASTING: Declined = { declined: true, lasting: true };
 
 export interface SharedAppendDeps extends Pick<ProtocolContext, "topics" | "work" | "log" | "observers" | "onInvariantBroken"> {
   readonly service: Pick<ProtocolContext["service"], "tryAppend">;
@@ -35,6 +42,8 @@ export interface Sender {
   readonly grant: Grant | null;
   /** Whether it may be told to send an entry to the Pico listener of another node. */
   readonly mayBeRedirected: boolean;
+  /** Set if this node passes such entries on instead. */
+  readonly forwarded?: ForwardedEntries;
 }
 
 export class SharedAppend {
@@ -63,11 +72,11 @@ export class SharedAppend {
       const name = this.#authorizedName(entry);
       if (name === null) return this.#decline(LASTING);
       const elsewhere = this.#findElsewhere(name);
-      if (elsewhere !== null) return this.#decline(elsewhere);
+      if (elsewhere !== null && "declined" in elsewhere) return this.#decline(elsewhere);
       if (records === null || records.length === 0 || entry.batch.length > this.deps.bodies.bytesMax) return this.#decline();
       if (entry.producer !== undefined && !isPlainProducerId(entry.producer.id)) return this.#decline();
       if (this.sender.grant?.account.tryAdmitEntry(entry.batch.length) === false) return this.#decline();
-      return this.#append(entry, requestOf(name, entry, records));
+      return elsewhere === null ? this.#append(entry, requestOf(name, entry, records)) : this.#forward(entry, elsewhere);
     } catch (error) {
       return this.#fail(entry, error);
     }
@@ -83,8 +92,8 @@ export class SharedAppend {
     return name;
   }
 
-  /** Returns null if the name is not a topic's, and is routed to this node without a wait. */
-  #findElsewhere(name: string): Declined | null {
+  /** Returns null if the name is not a topic's, and is routed to this node without a wait. Returns the owner if the entry is forwarded. */
+  #findElsewhere(name: string): Declined | RouteElsewhere | null {
     if (this.deps.topics.find(name) !== null) return LASTING;
     const route = this.deps.router.route(name, "pico");
     if (route instanceof Promise) {
@@ -94,7 +103,16 @@ export class SharedAppend {
     }
     if (route.kind === "here") return null;
     if (route.kind === "unavailable") return DECLINED;
+    if (this.sender.forwarded !== undefined) return route;
     return this.sender.mayBeRedirected ? { declined: true, owner: route.address } : LASTING;
+  }
+
+  /** Like a forwarded request, the entry counts on both nodes. */
+  async #forward(entry: AppendEntry, owner: RouteElsewhere): Promise<AppendOutcome> {
+    const outcome = (await this.sender.forwarded?.add(entry, owner)) ?? DECLINED;
+    if ("declined" in outcome) return this.#refundIfDeclined(entry, this.#decline(outcome));
+    this.deps.observers?.pico.onEntry("status" in outcome ? "failed" : "stored");
+    return outcome;
   }
 
   /** The entry has been counted against its token. The callbacks must not capture the records, which take far more memory than the body. */

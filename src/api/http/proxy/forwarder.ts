@@ -196,7 +196,8 @@ export class RequestForwarder {
     if (HANDOVER_HEADER in response.headers) this.#deps.onHandover?.();
     const isHead = exchange.method === "HEAD";
     const init = { status: response.statusCode ?? 502, headers: responseHeaders(response, isHead) };
-    if (exchange.headers["content-type"] === PICO_BINARY_BATCH_TYPE && init.status === 200) init.headers.set(PROXIED_HEADER, "true");
+    const isBinaryAppend = exchange.headers["content-type"] === PICO_BINARY_BATCH_TYPE && init.status === 200;
+    if (isBinaryAppend && exchange.basePath !== "") init.headers.set(PROXIED_HEADER, "true");
     const length = isHead || init.status === 204 || init.status === 304 ? 0 : Number(response.headers["content-length"]);
     // The runtime sends a length only with a body that is complete.
     if (length <= PAGE_BYTES_DEFAULT || (!Number.isNaN(length) && needsContentLength(exchange))) {

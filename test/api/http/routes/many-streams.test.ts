@@ -171,8 +171,8 @@ describe("in a cluster with auth", () => {
 
   const create = (name: string, on = node) => ok(ROOT, on.pico + name, { method: "PUT" });
 
-  async function usageOf(tokenId: string): Promise<unknown> {
-    const { tokens } = await ok(ROOT, `${node.admin}/admin/tokens`);
+  async function usageOf(tokenId: string, on = node): Promise<unknown> {
+    const { tokens } = await ok(ROOT, `${on.admin}/admin/tokens`);
     return tokens.find(({ id }: { id: string }) => id === tokenId).usage;
   }
 
@@ -182,8 +182,26 @@ describe("in a cluster with auth", () => {
       eventually(async () => Bun.deepEquals(await append(url, [entry(path)]), [outcome]));
     await answers(node.pico, "/far", { declined: true, owner: cluster.forwarding.pico });
     await answers(`${node.admin}/pico`, "/far", LASTING);
-    await answers(cluster.forwarding.pico, "/near", LASTING);
+    await answers(`${cluster.forwarding.admin}/pico`, "/near", LASTING);
     expect(await append(`${node.admin}/pico`, [entry("/topic"), entry("/near")])).toEqual([LASTING, storedAt(0)]);
+  });
+
+  test("a node that forwards passes entries on in order, and their owner applies the token", async () => {
+    await create("/tenant/remote");
+    const token = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/tenant/" }], autoPrefixStreams: true }, "tenant");
+    const signed = await sign(node, token, { streams: [{ exact: "/remote" }], ops: ["append"], subject: "ada" });
+    const entries = [entry("/remote", bySeq(0)), entry("/remote", { expectedTail: 9 }), entry("/other"), entry("/remote", bySeq(1))];
+    let outcomes: unknown;
+    // A node declines while it refreshes its view.
+    await eventually(async () => {
+      outcomes = await append(cluster.forwarding.pico, entries, signed);
+      return Array.isArray(outcomes) && outcomes.some(Array.isArray);
+    });
+    expect(outcomes).toEqual([storedAt(0, 0), DECLINED, DECLINED, storedAt(1, 1)]);
+    const stamped = { headers: [{ name: "pico-subject", value: "ada" }] };
+    expect(await ok(ROOT, `${node.pico}/tenant/remote`)).toMatchObject([stamped, stamped]);
+    const appendBytes = 2 * encodePicoBinaryAppend([record("x")]).length;
+    for (const on of [node, cluster.forwarding]) expect(await usageOf("tenant", on)).toMatchObject({ appendBytes, connections: 0 });
   });
 
   test("each entry is authorized, and a token learns nothing about other streams", async () => {
