@@ -37,7 +37,7 @@ import { sharedAbortController } from "../lib/async/shared-abort.ts";
 import { WorkQueue } from "../lib/async/work-queue.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
-import { systemRandom } from "../lib/random.ts";
+import { randomHex, systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
 import type { TokenEntry } from "../metadata/state/entries.ts";
@@ -258,7 +258,8 @@ class Node implements RunningNode {
   async #startCore(deps: NodeDeps): Promise<NodeCore> {
     const startupDeps = { clock: deps.clock, random: deps.random, log: deps.log, stopping: this.#stopping.signal };
     const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
-    const peers = new PeerClient(deps.clock, () => secret.value, { trust: this.#tls?.trust ?? null, log: deps.log }, this.#onHandover);
+    const handover = { senderId: randomHex(deps.random, 8), onHandover: this.#onHandover };
+    const peers = new PeerClient(deps.clock, () => secret.value, { trust: this.#tls?.trust ?? null, log: deps.log }, handover);
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
     const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
     const onTickStored = (token: TokenEntry, bytes: number) => this.#access?.authenticator.accounts.ofStored(token).countTick(bytes);

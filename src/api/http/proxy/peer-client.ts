@@ -2,11 +2,12 @@
 
 import type { IncomingMessage } from "node:http";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import type { Clock } from "../../../lib/clock.ts";
+import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { COMMAND_VERSION, supports } from "../../../metadata/commands/features.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
-import type { PeerTransport } from "../../../services/ownership/peer-channel.ts";
+import { emptyPeerMessage, type PeerTransport } from "../../../services/ownership/peer-channel.ts";
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
 import { FORWARD_HEADERS } from "../server/forward-headers.ts";
 import { ConnectionPool, type PeerTls } from "./connection-pool.ts";
@@ -15,42 +16,95 @@ import { ConnectionLost, OwnerRequest } from "./owner-request.ts";
 
 export const PEER_PATH = "/_sys/peer";
 
+/** Identifies the process that has sent a message. */
+export const SENDER_HEADER = "pico-sender";
+/** Asks the receiver to end the waits of the sender's other messages, and so to reply to them now. */
+export const END_WAITS_HEADER = "pico-end-waits";
+/** How long a stopping node waits for those replies. */
+const LAST_REPLY_MS = 3000;
+
+export interface HandoverOptions {
+  /** Unique in the cluster. */
+  readonly senderId: string;
+  /** Called when a response reports a handover. */
+  readonly onHandover: () => void;
+}
+
 export class PeerClient implements PeerTransport {
   readonly #pool: ConnectionPool;
+  /** The addresses of the nodes that are being asked to end their waits. */
+  readonly #ending = new Set<string>();
+  #isClosed = false;
 
   constructor(
     private readonly clock: Clock,
     /** Returns null until the cluster secret is loaded. */
     private readonly secret: () => string | null,
     tls: PeerTls | null = null,
-    private readonly onHandover: () => void = () => {},
+    private readonly handover: HandoverOptions | null = null,
   ) {
     this.#pool = new ConnectionPool(tls);
   }
 
   /** Closes the idle connections, and the others when their requests end. */
   close(): void {
+    this.#isClosed = true;
     this.#pool.close();
   }
 
-  async send({ address, node }: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const { nodeId } = node;
+  /**
+   * A stopping node aborts the waits of clients that are still there. If it cut the connection, they could not learn what a receive has
+   * settled or leased. So after `close`, an abort first asks the receiver for its reply.
+   */
+  async send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const request = this.#begin(to, message, {});
+    const cut = () => request.abort("the node does not respond");
+    let timer: Timer | undefined;
+    const abort = (): void => {
+      if (this.#isClosed && supports({ commandVersion: to.olderVersion ?? COMMAND_VERSION }, "handoverReports")) {
+        timer = this.clock.schedule(LAST_REPLY_MS, cut);
+        void this.#endWaitsAt(to);
+      } else cut();
+    };
+    signal.addEventListener("abort", abort, { once: true });
+    try {
+      return await this.#replyTo(request, to);
+    } finally {
+      timer?.cancel();
+      signal.removeEventListener("abort", abort);
+    }
+  }
+
+  async #endWaitsAt(to: RouteElsewhere): Promise<void> {
+    if (this.#ending.has(to.address)) return;
+    this.#ending.add(to.address);
+    const request = this.#begin(to, emptyPeerMessage(), { [END_WAITS_HEADER]: "true" });
+    // If this fails, the waits are cut, and report that themselves.
+    if (!(await settlesWithin(this.clock, Promise.allSettled([this.#replyTo(request, to)]), LAST_REPLY_MS))) request.abort("no response");
+    this.#ending.delete(to.address);
+  }
+
+  #begin({ address }: RouteElsewhere, message: Uint8Array, moreHeaders: Readonly<Record<string, string>>): OwnerRequest {
     const secret = this.secret();
     if (secret === null) throw unavailable("this node cannot reach other nodes yet");
     const url = new URL(address);
     const headers = {
       [FORWARD_HEADERS.secret]: secret,
+      ...(this.handover !== null && { [SENDER_HEADER]: this.handover.senderId }),
+      ...moreHeaders,
       "content-type": "application/octet-stream",
       "content-length": String(message.length),
     };
     const path = (url.pathname === "/" ? "" : url.pathname) + PEER_PATH;
     const body = { length: message.length, chunks: once(message) };
-    const request = new OwnerRequest(this.#pool.request(url, { method: "POST", path, headers }), body, this.clock, () => {});
-    const abort = () => request.abort("the node does not respond");
-    signal.addEventListener("abort", abort, { once: true });
+    return new OwnerRequest(this.#pool.request(url, { method: "POST", path, headers }), body, this.clock, () => {});
+  }
+
+  async #replyTo(request: OwnerRequest, { node }: RouteElsewhere): Promise<Uint8Array> {
+    const { nodeId } = node;
     try {
       const response = await request.response;
-      if (HANDOVER_HEADER in response.headers) this.onHandover();
+      if (HANDOVER_HEADER in response.headers) this.handover?.onHandover();
       const reply = await readWhole(response);
       if (response.statusCode === 200) return reply;
       throw toError(nodeId, response.statusCode ?? 0, reply);
@@ -61,8 +115,6 @@ export class PeerClient implements PeerTransport {
       if (error.stage !== "sent")
         throw new OwnerDownError(`node ${nodeId} cannot be reached from this node (${error.message})`, node, "unreachable");
       throw responseLost(nodeId, error);
-    } finally {
-      signal.removeEventListener("abort", abort);
     }
   }
 }

@@ -1,7 +1,7 @@
 /** The route for messages from other nodes. */
 import { KIB } from "../../../lib/units.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
-import { PEER_PATH } from "../proxy/peer-client.ts";
+import { END_WAITS_HEADER, PEER_PATH, SENDER_HEADER } from "../proxy/peer-client.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { bodyOf, NO_STORE } from "../server/response.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
@@ -31,10 +31,20 @@ const peer = routeOf(FAMILY)({
 
 export const PEER_ROUTES: RouteFamily = { ...FAMILY, routes: [peer] };
 
-/** The message may be a wait, which a stop must end. Bodies and waits count against the usual limits. */
+/** The sender of each message that is being served, by the controller that ends its wait. */
+const senders = new Map<AbortController, string | undefined>();
+
+function endWaitsOf(senderId: string): void {
+  for (const [ended, sender] of senders) if (sender === senderId) ended.abort();
+}
+
+/** The message may be a wait, which a stop of either node must end. Bodies and waits count against the usual limits. */
 async function servePeer({ context }: StreamProtocol, exchange: Exchange): Promise<Response> {
   const message = await context.bodies.read(exchange, PEER_OVERHEAD_BYTES);
   const ended = new AbortController();
+  const senderId = exchange.headers[SENDER_HEADER];
+  if (senderId !== undefined && END_WAITS_HEADER in exchange.headers) endWaitsOf(senderId);
+  senders.set(ended, senderId);
   const end = () => ended.abort();
   const signals = [exchange.request.signal, context.stopping];
   for (const signal of signals) signal.addEventListener("abort", end, { once: true });
@@ -42,6 +52,7 @@ async function servePeer({ context }: StreamProtocol, exchange: Exchange): Promi
   try {
     return new Response(bodyOf(await context.peers.serve(message, ended.signal)), { headers: { "cache-control": NO_STORE } });
   } finally {
+    senders.delete(ended);
     for (const signal of signals) signal.removeEventListener("abort", end);
   }
 }

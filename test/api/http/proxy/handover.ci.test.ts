@@ -4,6 +4,7 @@ import { connect } from "node:http2";
 import { Engine } from "../../../../src/engine/engine.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { RequestHolds } from "../../../../src/services/ownership/request-holds.ts";
+import { Receivers } from "../../../../src/services/queues/coordinator/receivers.ts";
 import { ok, ROOT, send, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { MemoryNode } from "../../../support/memory-node.ts";
@@ -108,6 +109,18 @@ test("a node that has ended relays its clients' requests, and gives them no righ
   const head = await new Promise((resolve, reject) => request.on("response", resolve).on("error", reject));
   session.destroy();
   expect(head).toMatchObject({ ":status": 200 });
+}, 180_000);
+
+test("a receive that has settled a job, and waits at another node, ends without an error when its node stops", async () => {
+  await using cluster = await startProxyCluster(2);
+  const [coordinator, stopping] = cluster.nodes;
+  await createAll(coordinator);
+  const { messages } = await post(`${coordinator.pico}/_sys/queues/jobs/receive`, { waitMs: 20_000 });
+  using waits = spyOn(Receivers.prototype, "wait");
+  const received = post(`${stopping.pico}/_sys/queues/jobs/receive`, { waitMs: 20_000, ack: [messages[0].receipt] });
+  await eventually("the receive waits", async () => waits.mock.calls.length > 0);
+  const [response] = await Promise.all([received, stopping[Symbol.asyncDispose]()]);
+  expect(response).toEqual({ messages: [], stale: [] });
 }, 180_000);
 
 test("appends through every node succeed once while their stream keeps moving", async () => {
