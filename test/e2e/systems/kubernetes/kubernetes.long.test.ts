@@ -13,7 +13,6 @@ import { startApiServer } from "./api-server.ts";
 setDefaultTimeout(SYSTEM_TEST_MS_MAX);
 
 const PAGE = "docs/operate/kubernetes.md";
-const AUTHORITY_HEADING = "The certificate authority of Postgres";
 const APPLY = "kubectl apply --warnings-as-errors --kustomize manifests";
 
 /** A definition of one of KEDA's kinds that accepts any fields. */
@@ -37,7 +36,7 @@ describeAsRoot("the Kubernetes manifests", ["ip", "curl", "openssl", "micromamba
     sandbox = await Sandbox.create();
     shell = await startApiServer(sandbox);
     cpSync(join(ROOT, "deploy/kubernetes"), join(sandbox.directory, "manifests"), { recursive: true });
-    writeFileSync(join(sandbox.directory, "storage.env"), documentedBlock(PAGE, AUTHORITY_HEADING, 1));
+    writeFileSync(join(sandbox.directory, "storage.env"), documentedBlock(PAGE, "storage"));
     // This block is indented, as an item of a list.
     const install = /^ {3}```sh\n(.*?)^ {3}```/ms.exec(readShipped(PAGE))?.[1] ?? "";
     await shell.run(fillIn(install, { "PATH/TO/deploy/kubernetes": "manifests" }));
@@ -73,7 +72,7 @@ describeAsRoot("the Kubernetes manifests", ["ip", "curl", "openssl", "micromamba
   });
 
   test("with TLS and backups, both kinds of pod are admitted and mount the authority of Postgres", async () => {
-    await shell.run(`cp certificates/apiserver.crt postgres-ca.pem\n${documentedBlock(PAGE, AUTHORITY_HEADING)}`);
+    await shell.run(`cp certificates/apiserver.crt postgres-ca.pem\n${documentedBlock(PAGE, "authority")}`);
     await applyWith({ "# - backup.yaml": "- backup.yaml", "# patches:\n#   - path": "patches:\n  - path" });
     for (const owner of [await get("statefulset/pico"), (await get("cronjob/pico-backup")).spec.jobTemplate]) {
       const pod = owner.spec.template.spec;
@@ -102,7 +101,7 @@ describeAsRoot("the Kubernetes manifests", ["ip", "curl", "openssl", "micromamba
     await shell.waitUntil("kubectl get scaledobjects,triggerauthentications");
     const variables = { WORKER_TOKEN: "for-worker", SCALER_TOKEN: "for-scaler" };
     const application = shell.with({ directory: join(sandbox.directory, "manifests"), variables });
-    await application.run(documentedBlock(PAGE, "Workers that scale from zero", 1));
+    await application.run(documentedBlock(PAGE, "workers"));
 
     const scaled = (await get("scaledobject/emails-worker")).spec;
     const target = `deployment/${scaled.scaleTargetRef.name}`;
