@@ -64,11 +64,8 @@ export async function findPositionAt(name, segment, sinceMs) {
 /** Formats a time for `since`. No record is older than 1970. */
 export const timeParameter = (ms) => new Date(Math.max(0, ms)).toISOString();
 
-/** The stream's owner may be a node of 0.6.0, which sends no subcode. */
 function isRegistryError(error) {
-  if (!(error instanceof RequestError)) return false;
-  const subcode = error.headers.get("pico-subcode");
-  return subcode === null ? error.message.includes("schema registry") : subcode === "schema_registry";
+  return error instanceof RequestError && error.headers.get("pico-subcode") === "schema_registry";
 }
 
 /** Reads records with what their schemas make of them. Without the registry, it returns them as they are stored, with the reason. */

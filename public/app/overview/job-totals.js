@@ -20,7 +20,7 @@ const TILES = [
 export function makeJobTotals() {
   const tiles = makeTiles(TILES);
   const node = element("section", { class: "tiles", "aria-label": "Jobs", hidden: true }, tiles.nodes);
-  // A node of an older version reports no totals, and a token that is limited to some streams gets none.
+  // A token that is limited to some streams gets no totals.
   const show = (jobs) => {
     node.hidden = jobs === undefined || jobs.queueCount === 0;
     if (!node.hidden) tiles.show(jobs);

@@ -1,8 +1,7 @@
 /**
  * Decides whether a stream has room for a new producer, and which ones it forgets to make that room.
  *
- * The choice is not stored: a replay of the WAL makes it again. An older node evicts only after `PRODUCER_IDLE_MS`, so its replay keeps
- * more producers than the owner did. That is safe, because it then recognizes more retries.
+ * The choice is not stored: a replay of the WAL makes it again.
  */
 import {
   PRODUCER_ID_BYTES_MAX,

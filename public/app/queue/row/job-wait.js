@@ -39,7 +39,7 @@ export function formatEnd(untilMs, nowMs) {
   return untilMs - nowMs > ENDLESS_MS ? "without a timeout" : `until ${formatMoment(untilMs, nowMs)}`;
 }
 
-/** A list of jobs has only one wait of each. That one stands in for all if the lookup fails, or if an older node serves it. */
+/** A list of jobs has only one wait of each. That one stands in for all if the lookup fails. */
 export async function readOpenWaits(queue, { ref, wait, waits }, signal) {
   if (wait === undefined) return [];
   if (waits !== undefined) return waits;

@@ -125,7 +125,7 @@ export class TableDirectory {
       await this.delete(dropped.map(({ url }) => url));
       await this.delete([snapshot["manifest-list"]]);
     }
-    // An older node keeps as many versions as snapshots, and those are deleted too.
+    // Earlier releases kept as many versions as snapshots, and those are deleted too.
     const oldVersions = new Set([version - Math.min(VERSIONS_KEPT, snapshotsMax), version - snapshotsMax]);
     await this.delete([...oldVersions].filter((old) => old > 0).map((old) => this.metadataUrl(old)));
   }

@@ -63,8 +63,6 @@ async function walWrites(): Promise<number> {
 beforeAll(async () => {
   node = await startKafkaNode();
   client = await node.connect();
-  // The first large batch opens the version gate.
-  await send("first", buildBatch(someRecords()));
 });
 afterAll(() => node[Symbol.asyncDispose]());
 

@@ -26,7 +26,6 @@ async function startFilledNode(kafka: { decompresses?: boolean }): Promise<Kafka
     await createStream(node, topic);
     expect(await produceAll(client, produceBody(topic, buildBatch([textRecord(VALUE)], { compression })))).toEqual([0]);
   };
-  await send("opens-the-version-gate", "gzip");
   for (const compression of COMPRESSIONS) await send(compression, compression);
   return node;
 }

@@ -104,6 +104,8 @@ describe("limits", () => {
 
   test("they count Kafka's framing, and no record is skipped", async () => {
     await createStream(node, "framing");
+    // With this setting the batch is converted. One that is stored as it was sent is returned whole, as in Kafka.
+    await fetch(`${node.http.pico}/_streams/framing`, { method: "PATCH", body: JSON.stringify({ kafkaTimestampType: "LogAppendTime" }) });
     const headers = Array(100).fill({ name: "", value: null });
     await produce(client, "framing", Array(50).fill({ ...textRecord("a"), headers }));
     for (let offset = 0; offset < 50; ) {

@@ -46,7 +46,7 @@ export function decodeNow(batch: Uint8Array | null, produceVersion = 12, limits?
   return runInline(decodeProduceBatch(batch, produceVersion, limits) as Steps<ProduceBatch>);
 }
 
-/** Like `decodeNow`, once the version gate is open. */
+/** Like `decodeNow`, but wraps a batch that qualifies, as a node does. */
 export function decodeOrWrap(batch: Uint8Array | null, produceVersion = 12): ProduceBatch {
   return runInline(decodeProduceBatch(batch, produceVersion, undefined, { mayWrap: true }) as Steps<ProduceBatch>);
 }

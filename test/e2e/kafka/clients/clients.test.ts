@@ -75,8 +75,6 @@ beforeAll(async () => {
   server = cleanup.use(await startKafkaServer());
   tapped = cleanup.use(await startKafkaServer(["--kafka-advertise", await tap.listen()]));
   tap.targetPort = tapped.port;
-  // The first compressed batch opens the version gate, so that those of the tests are stored as they arrive.
-  await runProgram(["kcat", "-b", tapped.address, "-P", "-t", "first", "-z", "gzip"], "a".repeat(1000));
   secure = cleanup.use(await startKafkaServer(security.flags));
 });
 
