@@ -10,6 +10,7 @@
  * - With `--within`, sends, producers, reads and workers resume that soon after a death or a freeze, beyond a poll's own wait.
  * - Nothing is lost, repeated or reordered.
  *
+ * `--nginx` uses the manual's settings for nginx, which promise less. `--check-admin-port` is for releases without `/_sys/ready`.
  * To add a load, write a function like the one in `loads/jobs.ts`, and list it in `LOADS`.
  */
 import { parseArgs } from "node:util";

@@ -71,9 +71,11 @@ export async function startNginx(nodes: readonly Ports[]): Promise<LoadBalancer>
   const ports = { pico: await freePort(), durableStreams: await freePort() };
   const servers = (["pico", "durableStreams"] as const).map((listener) => {
     const addresses = Object.fromEntries(nodes.map((node, at) => [`10.0.0.${at + 1}:4438`, `127.0.0.1:${node[listener]}`]));
-    const upstream = fillIn(documentedBlock(PAGE, "upstream"), { "upstream nodes": `upstream ${listener}`, ...addresses });
-    const location = fillIn(documentedBlock(PAGE, "location"), { "127.0.0.1:4438": listener });
-    return `${upstream}\nserver {\nlisten 127.0.0.1:${ports[listener]};\n${location}\n}`;
+    return fillIn(documentedBlock(PAGE, "cluster"), {
+      nodes: listener,
+      "listen 4438": `listen 127.0.0.1:${ports[listener]}`,
+      ...addresses,
+    });
   });
   const proxy = await ReverseProxy.startWith("nginx", ports.pico, (directory) => wholeNginxText(directory, servers.join("\n")));
   return {
