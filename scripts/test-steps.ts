@@ -42,6 +42,10 @@ const quick: Stage = [
   program("smoke test", "test/e2e/smoke/run.ts", ["dist/pico"], 14, 3),
 ];
 
+const BALANCED_CHAOS = "test/e2e/cluster/load-balancer/chaos.ts";
+/** Behind nginx, an append without a producer can fail as a node closes its port. */
+const NGINX_LOADS = ["officialProducer", "singleReads", "group", "jobs", "python"].flatMap((name) => ["--load", name]);
+
 /** Accidents, and the ways back from them. */
 const ACCIDENT_FOLDERS = ["test/e2e/cluster/backup", "test/e2e/cluster/full-disk", "test/e2e/cluster/wal-meta"];
 const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster/topics", ...ACCIDENT_FOLDERS];
@@ -91,6 +95,9 @@ const processes: Stage = [
   // One per fault, and one for the check after a kill.
   program("three store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5", "--only", "refused,stall,cut"], 4, 8),
   secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
+  // One each for the loads' progress, their calls, their records and the nodes' logs.
+  program("chaos: a rolling restart behind HAProxy", BALANCED_CHAOS, ["--fault", "restart", "--seconds", "1"], 4, 8),
+  program("a deploy on a platform with one port", "test/e2e/cluster/load-balancer/platform.ts", [], 4, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 15 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "15"], 6, 5),
   // One for the senders and workers, and two per queue.
@@ -255,6 +262,25 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ]),
     // One per fault, and a final check of the cluster with pgbouncer and of the one without.
     [program("faults that must cause no failover", "test/e2e/cluster/false-failovers/run.ts", [], 10, 10)],
+    [program("chaos behind HAProxy, 10 minutes", BALANCED_CHAOS, ["--seconds", "600", "--within", "20"], 5, 25)],
+    [
+      program(
+        "chaos behind HAProxy, with the WAL in the bucket",
+        BALANCED_CHAOS,
+        ["--seconds", "300", "--within", "20", "--bucket-wal"],
+        5,
+        15,
+      ),
+    ],
+    [
+      program(
+        "rolling restarts behind nginx",
+        BALANCED_CHAOS,
+        ["--nginx", "--fault", "restart", "--seconds", "120", ...NGINX_LOADS],
+        4,
+        10,
+      ),
+    ],
     [program("chaos: topics, 10 minutes", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
     [program("a schedule through ten kills", "test/e2e/cluster/queues/schedule-kills.ts", [], 1, 10)],
