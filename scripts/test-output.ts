@@ -16,11 +16,11 @@ const FAILURE_LINE = /^(\(fail\) |✗ |# Unhandled error)/;
 /** After the last file, `bun test` lists the failed and skipped tests again. */
 const SUMMARY_LINE = /^\d+ tests? (failed|skipped):$/;
 
-export function formatStepLine({ step, counts, failure, seconds }: StepResult): string {
+export function formatStepLine({ step, counts, failure, seconds, cpuSeconds }: StepResult): string {
   const figures = Object.entries(counts)
     .filter(([, count]) => count > 0)
     .map(([outcome, count]) => `${count} ${outcome}`);
-  const details = [...figures, `${seconds.toFixed(0)} s`].join(", ");
+  const details = [...figures, `${seconds.toFixed(0)} s`, `${cpuSeconds.toFixed(0)} s of CPU`].join(", ");
   return failure === null ? `ok    ${step.name} (${details})` : `FAIL  ${step.name} (${details}): ${failure}`;
 }
 

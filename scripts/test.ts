@@ -1,5 +1,6 @@
 /**
- * Runs one tier of tests (see `test-steps.ts`). It prints a line for each step as it ends, then the failures, and last the totals.
+ * Runs one tier of tests (see `test-steps.ts`). It prints a line for each step as it ends, with the details if it has failed.
+ * At the end it repeats the failures, and prints the totals.
  *
  *   bun scripts/test.ts [--tier=first|second|long] [--step=NAME]... [--no-build] [--slowest]
  *   bun scripts/test.ts --changed
@@ -125,11 +126,17 @@ async function runTier({ tier, stepNames, builds }: Options): Promise<StepResult
   const isChosen = ({ name }: Step): boolean => stepNames.length === 0 || stepNames.some((text) => name.includes(text));
 
   const allowsSkips = tier !== "first" || process.platform !== "linux";
-  const building = Promise.all(builds ? [runAndPrint(build, null, allowsSkips)] : []);
+  // A tier takes many minutes, in which a failure can already be looked into.
+  const runAndExplain = async (step: Step, executable: string | null): Promise<StepResult> => {
+    const result = await runAndPrint(step, executable, allowsSkips);
+    if (result.failure !== null && !stopper.signal.aborted) console.log(`\n${formatFailure(result, tier)}\n`);
+    return result;
+  };
+  const building = Promise.all(builds ? [runAndExplain(build, null)] : []);
   const run = async (step: Step): Promise<StepResult> => {
-    if (step.runsSources === true) return runAndPrint(step, null, allowsSkips);
+    if (step.runsSources === true) return runAndExplain(step, null);
     await building;
-    return runAndPrint(step, EXECUTABLE, allowsSkips);
+    return runAndExplain(step, EXECUTABLE);
   };
   const results: StepResult[] = [];
   for (const stage of stages[tier]) results.push(...(await runStage(stage.filter(isChosen), run)));

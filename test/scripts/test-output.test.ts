@@ -23,7 +23,7 @@ test("a failure shows the test, its node's log and its command, and nothing of t
   writeFileSync(file, TESTS);
   const step: Step = { kind: "bun-test", name: "example", arguments: [file], passedMin: 1, minutesMax: 1 };
   const result = await runStep(step, { executable: null, allowsSkips: false, signal: new AbortController().signal });
-  expect(formatStepLine(result)).toMatch(/^FAIL {2}example \(1 passed, 1 failed, \d+ s\): 1 failed$/);
+  expect(formatStepLine(result)).toMatch(/^FAIL {2}example \(1 passed, 1 failed, \d+ s, \d+ s of CPU\): 1 failed$/);
 
   const text = formatFailure(result, "first");
   expect(text).toContain("Expected: 2");
