@@ -29,8 +29,8 @@ const OPTIMIZER_THRESHOLD = "15000";
 const COMPILER_THRESHOLD = "4000";
 /**
  * Quick tests share the cores with others, and have few hot loops. Optimizing the other code, the runtime's last compiler tier and its
- * threads for garbage collection then cost more CPU time than they save. `cleanEnvironment` passes only the compiler's settings on to
- * the `pico` processes under test.
+ * threads for garbage collection then cost more CPU time than they save. `cleanEnvironment` passes these settings on to the `pico`
+ * processes under test.
  */
 const TUNED_ENVIRONMENT = {
   BUN_JSC_thresholdForJITAfterWarmUp: COMPILER_THRESHOLD,
@@ -42,6 +42,10 @@ const TUNED_ENVIRONMENT = {
   BUN_JSC_useConcurrentGC: "0",
   BUN_JSC_numberOfGCMarkers: "1",
   BUN_JSC_largeHeapSize: String(128 * 1024 * 1024),
+  // Bun and JavaScriptCore each also collect on a timer, several times a second. Without those, a collection waits for a full heap.
+  BUN_GC_TIMER_DISABLE: "1",
+  BUN_JSC_percentCPUPerMBForEdenTimer: "0.00001",
+  BUN_JSC_percentCPUPerMBForFullTimer: "0.00001",
 };
 /** MinIO, promtool and the type checker are written in Go. With more room for garbage, they need less CPU time. */
 const GO_ENVIRONMENT = { GOGC: "400" };

@@ -6,12 +6,15 @@ import { messageOf } from "../../../src/lib/errors.ts";
 import { MIB } from "../../../src/lib/units.ts";
 import { freePorts, NodeProcess } from "../../e2e/cluster/node-process.ts";
 import { ANY_PORTS, ChildServer } from "../../support/child-server.ts";
+import { RUNTIME_SETTINGS } from "../../support/clean-environment.ts";
 import { type ControlGroup, makeControlGroup } from "../../support/control-group.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
 const LIMIT_BYTES = 240 * MIB;
+/** The test runner's settings trade memory for CPU time, so a node under a real limit runs without them. */
+const UNTUNED_PROGRAM = ["env", ...Object.keys(RUNTIME_SETTINGS).map((name) => `--unset=${name}`), ...CURRENT_PROGRAM];
 
 /** Containers often cannot make control groups, even as root, so the test is skipped there in CI too. */
 function tryControlGroup(): ControlGroup | null {
@@ -31,7 +34,7 @@ const group = tryControlGroup();
 
 test.skipIf(group === null)("a node finds the limit of its control group, sizes itself by it, and warns that it is too low", async () => {
   await using cleanUp = new AsyncDisposableStack();
-  const program = cleanUp.use(group)?.wrap(CURRENT_PROGRAM) ?? [];
+  const program = cleanUp.use(group)?.wrap(UNTUNED_PROGRAM) ?? [];
   const directory = cleanUp.adopt(mkdtempSync(join(tmpdir(), "pico-limit-")), (path) => rmSync(path, { recursive: true }));
   const ports = await freePorts();
   const options = { program, ports, dataDirectory: join(directory, "data"), logPath: join(directory, "log") };

@@ -1,6 +1,6 @@
 /** Runs `pico` commands as real processes, and captures their output and exit code. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { COMPILER_SETTINGS } from "../../support/clean-environment.ts";
+import { RUNTIME_SETTINGS } from "../../support/clean-environment.ts";
 import { program } from "./test-node.ts";
 
 export interface CommandEnd {
@@ -22,7 +22,7 @@ export class PicoCommand {
     const [file = "", ...first] = program;
     this.child = spawn(file, [...first, ...args], {
       cwd: "/",
-      env: { ...COMPILER_SETTINGS, ...variables },
+      env: { ...RUNTIME_SETTINGS, ...variables },
       stdio: ["pipe", "pipe", "pipe"],
     });
     // A command that ends early does not read the rest.

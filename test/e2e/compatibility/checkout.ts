@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { ChildServer } from "../../support/child-server.ts";
-import { COMPILER_SETTINGS, NO_CONFIG } from "../../support/clean-environment.ts";
+import { NO_CONFIG, RUNTIME_SETTINGS } from "../../support/clean-environment.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 
@@ -44,7 +44,7 @@ function programOf(checkout: string, bunFlags: readonly string[] = []): readonly
 }
 
 function environmentOf(options: RunOptions): Record<string, string | undefined> {
-  return { HOME: process.env.HOME, ...ANY_KAFKA_PORT, ...COMPILER_SETTINGS, ...NO_CONFIG, ...options.environment };
+  return { HOME: process.env.HOME, ...ANY_KAFKA_PORT, ...RUNTIME_SETTINGS, ...NO_CONFIG, ...options.environment };
 }
 
 export async function runPico(checkout: string, words: readonly string[], options: RunOptions = {}): Promise<CommandResult> {

@@ -3,7 +3,7 @@
 import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { copyClientBuild } from "../../support/built-client.ts";
-import { COMPILER_SETTINGS, NO_CONFIG } from "../../support/clean-environment.ts";
+import { NO_CONFIG, RUNTIME_SETTINGS } from "../../support/clean-environment.ts";
 import { IS_LONG_RUN } from "../../support/long-run.ts";
 
 export const CHECKOUT = join(import.meta.dir, "../../..");
@@ -43,7 +43,7 @@ export function createMachine(scratch: string): Machine {
   const inherited = Object.entries(process.env).filter(([name]) => !/^(PICO_|BUN_|NODE_ENV$|npm_(?!config_(registry|cafile)$))/.test(name));
   const environment = {
     ...Object.fromEntries(inherited),
-    ...COMPILER_SETTINGS,
+    ...RUNTIME_SETTINGS,
     ...NO_CONFIG,
     PATH: tools,
     SCARF_ANALYTICS: "false",

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
 import type { MinioServer } from "../../../../scripts/minio.ts";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
-import { COMPILER_SETTINGS } from "../../../support/clean-environment.ts";
+import { RUNTIME_SETTINGS } from "../../../support/clean-environment.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM_IN_SHELL } from "../../../support/pico-program.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
@@ -70,7 +70,7 @@ export class Machine {
     private readonly cleanup: AsyncDisposableStack,
   ) {
     this.environment = {
-      ...COMPILER_SETTINGS,
+      ...RUNTIME_SETTINGS,
       PATH: `${root}:${process.env.PATH ?? ""}`,
       HOME: root,
       AWS_EC2_METADATA_DISABLED: "true",
