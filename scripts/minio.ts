@@ -5,7 +5,8 @@
  *   bun scripts/minio.ts build                 make .cache/minio/minio if it is missing, and print its path
  *   bun scripts/minio.ts serve [DIRECTORY]     serve the bucket `picomq` until Ctrl-C; without DIRECTORY, the data is temporary
  *
- * `PICO_TEST_MINIO` selects another executable. Each server listens on a free loopback port, and its caller must stop it.
+ * `PICO_TEST_MINIO` selects another executable, and `PICO_TEST_MINIO_TMPDIR` another place for temporary data.
+ * Each server listens on a free loopback port, and its caller must stop it.
  */
 import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -90,7 +91,7 @@ export async function buildMinio(): Promise<string> {
  */
 export async function startMinio(directory: string | null = null, drives = 1): Promise<MinioServer> {
   if (!isMinioThere()) throw new Error(MINIO_MISSING);
-  const folder = mkdtempSync(join(tmpdir(), "pico-minio-"));
+  const folder = mkdtempSync(join(process.env.PICO_TEST_MINIO_TMPDIR ?? tmpdir(), "pico-minio-"));
   const logPath = join(folder, "log");
   const log = openSync(logPath, "a");
   const data = directory ?? join(folder, "data");

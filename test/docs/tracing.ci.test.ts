@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { copyFileSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { OUTBOX_TABLES_SQL } from "../../src/io/sql/outbox/tables.ts";
-import { installOnce, runTool } from "../e2e/interop/clients/install.ts";
+import { installNpmPackages, installOnce, runTool } from "../e2e/interop/clients/install.ts";
 import { serveNode } from "../support/command.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { installPythonEnvironment } from "../support/python-environment.ts";
@@ -69,7 +69,7 @@ interface Span {
 /** Writes the guide's blocks to the files that their first lines name, with the programs that use them and the packages. */
 async function writeApplication(directory: string): Promise<void> {
   const packages = await installOnce(`tracing-${Bun.hash(PACKAGES.join()).toString(36)}`, (staging) =>
-    runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...PACKAGES]),
+    installNpmPackages(staging, PACKAGES),
   );
   symlinkSync(join(packages, "node_modules"), join(directory, "node_modules"));
   await runTool([

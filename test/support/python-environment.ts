@@ -3,6 +3,7 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 const INSTALL_MS_MAX = 480_000;
+const BASE_PYTHON = process.env.PICO_TEST_PYTHON ?? "python3";
 
 /** Creates the environment, and creates it again when the requirements change. Returns its interpreter. Throws if a command fails. */
 export async function installPythonEnvironment(home: string, requirementsPath: string): Promise<string> {
@@ -11,7 +12,7 @@ export async function installPythonEnvironment(home: string, requirementsPath: s
   const markerPath = join(home, "installed.txt");
   if (existsSync(python) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === requirements) return python;
   rmSync(home, { recursive: true, force: true });
-  await run(["python3", "-m", "venv", "--without-pip", home]);
+  await run([BASE_PYTHON, "-m", "venv", "--without-pip", home]);
   await runPip(python, ["install", "--no-compile", "--requirement", requirementsPath]);
   writeFileSync(markerPath, requirements);
   return python;

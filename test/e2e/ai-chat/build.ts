@@ -2,7 +2,7 @@
 import { cpSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { dependencies, devDependencies } from "../../../examples/ai-chat/package.json";
-import { installOnce, runTool } from "../interop/clients/install.ts";
+import { installNpmPackages, installOnce, runTool } from "../interop/clients/install.ts";
 
 const ROOT = join(import.meta.dir, "../../..");
 
@@ -22,9 +22,7 @@ function installPackages(): Promise<string> {
   const packages = Object.entries({ ...dependencies, ...devDependencies })
     .filter(([name]) => name !== "picomq-client")
     .map(([name, version]) => `${name}@${version}`);
-  return installOnce(`ai-chat-${Bun.hash(packages.join()).toString(36)}`, (staging) =>
-    runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...packages]),
-  );
+  return installOnce(`ai-chat-${Bun.hash(packages.join()).toString(36)}`, (staging) => installNpmPackages(staging, packages));
 }
 
 /** This is far quicker than packing the client, which `test/e2e/package` covers. */

@@ -1,7 +1,7 @@
 /** Makes a project of the code in `docs/start/ai-responses.md`, with one version of the SDK. Its packages are installed under `.cache/` on first use. */
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { installOnce, runTool } from "../interop/clients/install.ts";
+import { installNpmPackages, installOnce } from "../interop/clients/install.ts";
 
 const GUIDE = join(import.meta.dir, "../../../docs/start/ai-responses.md");
 /** The package with the class `Chat`, for each major version of `ai`. */
@@ -34,6 +34,6 @@ function installPackages(version: string): Promise<string> {
   const manifest = JSON.stringify({ dependencies, overrides: { ai: version } });
   return installOnce(`ai-sdk-${Bun.hash(manifest).toString(36)}`, async (staging) => {
     writeFileSync(join(staging, "package.json"), manifest);
-    await runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund"]);
+    await installNpmPackages(staging);
   });
 }

@@ -1,5 +1,5 @@
 /** Builds the drivers under `.cache/interop/`, installing the pinned clients at first use. Each function returns a driver's command line. */
-import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { GO_BUILD_ENVIRONMENT } from "../../../../scripts/go-build.ts";
 import { installPythonEnvironment } from "../../../support/python-environment.ts";
@@ -23,12 +23,18 @@ export async function installPythonDriver(source = join(import.meta.dir, "python
 
 /** `source` has `main.mjs`. Returns the path of a copy, beside the packages that it imports. */
 export async function installNpmDriver(source: string, name: string, packages: readonly string[]): Promise<string> {
-  const home = await installOnce(`${name}-${Bun.hash(packages.join()).toString(36)}`, (staging) =>
-    runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...packages]),
-  );
+  const home = await installOnce(`${name}-${Bun.hash(packages.join()).toString(36)}`, (staging) => installNpmPackages(staging, packages));
   const program = join(home, "main.mjs");
   copyFileSync(join(source, "main.mjs"), program);
   return program;
+}
+
+/** Installs the packages, and those of the directory's `package.json`. Bun lays them out as npm would, in a fraction of the CPU time. */
+export async function installNpmPackages(directory: string, packages: readonly string[] = []): Promise<void> {
+  const manifestPath = join(directory, "package.json");
+  // Without a manifest, Bun would add the packages to the project's own.
+  if (!existsSync(manifestPath)) writeFileSync(manifestPath, "{}");
+  await runTool([process.execPath, "install", `--cwd=${directory}`, "--linker=hoisted", "--ignore-scripts", ...packages]);
 }
 
 /** The directory appears only when it is complete. If several steps install it at once, the first to finish wins. */

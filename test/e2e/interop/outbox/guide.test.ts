@@ -9,7 +9,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM, CURRENT_PROGRAM_IN_SHELL } from "../../../support/pico-program.ts";
 import { describeWithPostgresTools } from "../../../support/postgres.ts";
 import { TestNode } from "../../cluster/test-node.ts";
-import { installOnce, installPythonDriver, runTool } from "../clients/install.ts";
+import { installNpmPackages, installOnce, installPythonDriver } from "../clients/install.ts";
 
 const ROOT = join(import.meta.dir, "../../../..");
 const PACKAGES = ["pg@8.23.1", "@types/pg@8.23.1", "drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "knex@3.3.0"];
@@ -48,7 +48,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     client = new PicoClient({ url });
     sql = server().client();
     const packages = await installOnce(`outbox-${Bun.hash(PACKAGES.join()).toString(36)}`, (staging) =>
-      runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...PACKAGES]),
+      installNpmPackages(staging, PACKAGES),
     );
     symlinkSync(join(packages, "node_modules"), join(node.folder, "node_modules"));
     [python = ""] = await installPythonDriver(import.meta.dir, "outbox-python");
