@@ -4,11 +4,9 @@ import type { Stage, Step } from "./test-step.ts";
 
 /** Many more concurrent steps would need more memory than a small machine has. */
 const MAIN_LANES_MAX = 4;
-/** One more than the number of cores, because most steps spend some time waiting. */
-const MAIN_LANES = Math.min(MAIN_LANES_MAX, availableParallelism() + 1);
 const IDLE_SAMPLE_MS = 2000;
 /** A spare lane starts a step if at least this much of one core was idle. */
-const IDLE_CORES_MIN = 0.4;
+const IDLE_CORES_MIN = 0.2;
 
 export interface LaneOptions {
   readonly mainLaneCount: number;
@@ -27,7 +25,7 @@ export interface LaneOptions {
 export async function runInLanes(
   stage: Stage,
   run: (step: Step) => Promise<void>,
-  { mainLaneCount, isMachineIdle }: LaneOptions = { mainLaneCount: MAIN_LANES, isMachineIdle: hasIdleCore },
+  { mainLaneCount, isMachineIdle }: LaneOptions = { mainLaneCount: mainLaneCountOf(stage), isMachineIdle: hasIdleCore },
 ): Promise<void> {
   const foreground = stage.filter((step) => step.isBackground !== true);
   const background = stage.filter((step) => step.isBackground === true);
@@ -44,6 +42,13 @@ export async function runInLanes(
   // A stage without background steps gets no spare lanes: its steps either compute all the time, or are few.
   const otherLanes = background.length === 0 ? [] : [runAll(background).then(runWhileIdle), runWhileIdle()];
   await Promise.all([...mainLanes, ...otherLanes]);
+}
+
+/** Steps spend some of their time waiting. If those that compute are set apart as background steps, the rest wait about half of it. */
+function mainLaneCountOf(stage: Stage): number {
+  const cores = availableParallelism();
+  const hasBackground = stage.some((step) => step.isBackground === true);
+  return Math.min(MAIN_LANES_MAX, hasBackground ? 2 * cores : cores + 1);
 }
 
 async function hasIdleCore(): Promise<boolean> {
