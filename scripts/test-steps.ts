@@ -51,18 +51,19 @@ const ACCIDENT_FOLDERS = ["test/e2e/cluster/backup", "test/e2e/cluster/full-disk
 const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster/topics", ...ACCIDENT_FOLDERS];
 
 /**
- * The second tier runs three of these at a time on two cores. The programs that inject faults are not `tuned`, nor are the protocol
+ * The second tier runs four of these at a time on two cores. The programs that inject faults are not `tuned`, nor are the protocol
  * suites, so that nodes are also tested with the runtime's own settings.
  */
 const processes: Stage = [
   tuned(program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 40)),
-  tuned(program("the Python client on the oldest Python", "test/e2e/python/run.ts", ["oldest"], 600, 30)),
+  tuned(program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 25, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
+  secondTierTests("slower tests of the client and the command line", ["test/client", "test/cli"], 700, 15),
   secondTierTests(
-    "slower tests of the client, the command line and the rest",
-    ["test", "!test/api", "!test/e2e", "!test/engine", "!test/io", "!test/node", "!test/services"],
-    800,
+    "slower tests of the docs and the rest",
+    ["test", "!test/api", "!test/cli", "!test/client", "!test/e2e", "!test/engine", "!test/io", "!test/node", "!test/services"],
+    100,
     15,
   ),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 25),
@@ -70,9 +71,6 @@ const processes: Stage = [
   secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 25),
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
-  tuned(
-    program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 130, 20),
-  ),
   tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 260, 10)),
   tuned(
     program(
@@ -85,13 +83,13 @@ const processes: Stage = [
   ),
   secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10),
   secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
-  secondTierTests("a chat with three versions of the AI SDK", ["test/e2e/ai-sdk"], 120, 10),
+  secondTierTests("a chat with the newest AI SDK", ["test/e2e/ai-sdk"], 40, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "92", "--batch", "46"], 184, 10),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   // Five clients, and the script and six seeds of the differential test.
   tuned(program("SQS clients and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8)),
-  program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
+  tuned(program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6)),
   // One per fault, and one for the check after a kill.
   program("three store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5", "--only", "refused,stall,cut"], 4, 8),
   secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
@@ -115,7 +113,6 @@ const processes: Stage = [
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
   tuned(program("client under Node", "test/client/run-node.ts", [], 81, 8)),
-  tuned(program("a sample of the client's cases under the oldest Bun", "test/client/run-oldest-bun.ts", ["--every", "4"], 50, 8)),
   tuned(program("client in Chromium", "test/client/run-browser.ts", [], 74, 12)),
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
@@ -125,12 +122,12 @@ const processes: Stage = [
 
 /** These run in the background of `processes`, so each simulator step uses a single process. */
 const computations: Stage = [
+  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 22, 30),
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 5),
   program("lint and types of the Python client", "test/e2e/python/lint.ts", [], 3, 5),
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
   tuned(check("type check", [process.execPath, "node_modules/typescript-native/bin/tsc", "-p", "."], 8)),
   tuned(check("documentation site", [process.execPath, "site/build.ts"], 10)),
-  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 22, 30),
   // One for each place with each ending, and one per seed.
   tuned(program("model of queues, 40 seeds", "test/services/queues/model/run.ts", ["--seeds", "40", "--half-table"], 400, 15)),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
@@ -140,6 +137,17 @@ const computations: Stage = [
 
 /** Runs alone, because the install that the page describes rebuilds the client in the clone's `dist`. */
 const quickstart: Stage = [program("quickstart", "test/e2e/quickstart/run.ts", [], 1, 3)];
+
+/** The second tier runs the newest version of each of these projects. A release runs the others with `--step="other versions"`. */
+const otherVersions: Stage = [
+  program("other versions: the Python client on the oldest Python", "test/e2e/python/run.ts", ["oldest"], 600, 30),
+  program("other versions: client under the oldest Bun", "test/client/run-oldest-bun.ts", [], 200, 8),
+  check(
+    "other versions: a chat with older AI SDKs",
+    ["env", "PICO_TEST_AI_VERSIONS=5.0.299,6.0.347", process.execPath, "test", "test/e2e/ai-sdk"],
+    10,
+  ),
+];
 
 export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [quick],
@@ -191,8 +199,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         90,
       ),
     ],
-    [program("client under the oldest Bun", "test/client/run-oldest-bun.ts", [], 200, 8)],
-    [program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)],
+    otherVersions,
     // Two checks of each document, and its classes of scenarios.
     [program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 6)],
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],

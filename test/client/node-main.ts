@@ -1,5 +1,5 @@
 /** The client's cases in sequence, with only Node's APIs; started by `run-node.ts` and `run-oldest-bun.ts`. */
-import { inspect, parseArgs } from "node:util";
+import { inspect } from "node:util";
 import { SuiteVerdicts } from "../support/test-report.ts";
 import { clientCases } from "./client-cases.ts";
 import { type ClientCase, ClientSuite } from "./client-suite.ts";
@@ -11,13 +11,12 @@ const CASE_MS_MAX = 120_000;
 process.exit(await main());
 
 async function main(): Promise<number> {
-  const { values } = parseArgs({ options: { every: { type: "string", default: "1" } } });
   const program = process.env.CLIENT_SUITE_PROGRAM;
   if (program === undefined) throw new Error("CLIENT_SUITE_PROGRAM is not set; start this suite with run-node.ts");
   console.log(process.versions.bun === undefined ? `Node ${process.version}` : `Bun ${process.versions.bun}`);
   const suite = await ClientSuite.start(processStage(JSON.parse(program)));
   const verdicts = new SuiteVerdicts();
-  for (const testCase of clientCases.filter((_, index) => index % Number(values.every) === 0)) {
+  for (const testCase of clientCases) {
     const error = await runCase(suite, testCase);
     verdicts.judge(testCase.name, error === null ? [] : [inspect(error)]);
   }

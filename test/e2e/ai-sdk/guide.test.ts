@@ -1,6 +1,6 @@
 /**
  * Runs the chat of `docs/start/ai-responses.md`, which saves its whole list of messages, with the SDK's own class `Chat`.
- * `PICO_TEST_AI_VERSIONS` names other versions, separated by commas.
+ * `PICO_TEST_AI_VERSIONS` names other versions, separated by commas, as the long tier does.
  */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { eventually } from "../../support/eventually.ts";
@@ -12,7 +12,7 @@ import { ChatStage, linesOf, shows } from "./stage.ts";
 
 setDefaultTimeout(120_000);
 
-const VERSIONS = process.env.PICO_TEST_AI_VERSIONS?.split(",") ?? ["5.0.299", "6.0.347", "7.1.5"];
+const VERSIONS = process.env.PICO_TEST_AI_VERSIONS?.split(",") ?? ["7.1.5"];
 const HOUR_MS = 3_600_000;
 
 let node: MemoryNode;

@@ -4,7 +4,6 @@
  *   bun test/e2e/python/run.ts oldest|newest [ARGUMENT OF PYTEST...]
  *
  * The oldest Python gets the oldest urllib3, and installs from a git URL. The newest installs the wheel of a release.
- * With `-p spread`, pytest runs only a sample of the tests.
  */
 import { cpSync, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -27,10 +26,7 @@ async function main(age: keyof typeof PYTHON_VERSIONS): Promise<number> {
 
   const reportPath = join(scratch.path, "report.xml");
   const options = ["--quiet", "-p", "no:cacheprovider", `--basetemp=${join(scratch.path, "tests")}`, `--junitxml=${reportPath}`];
-  const exitCode = await run(
-    ["env", `PYTHONPATH=${import.meta.dir}`, python, "-m", "pytest", ...options, ...pytestArguments],
-    PACKAGE_DIRECTORY,
-  );
+  const exitCode = await run([python, "-m", "pytest", ...options, ...pytestArguments], PACKAGE_DIRECTORY);
   const report = existsSync(reportPath) ? readFileSync(reportPath, "utf8") : "";
   const countOf = (name: string): number => Number(new RegExp(`<testsuite [^>]*\\b${name}="(\\d+)"`).exec(report)?.[1] ?? 0);
   const failed = countOf("failures") + countOf("errors");
