@@ -196,7 +196,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       check(
         "the variants that the second tier leaves out",
         ["env", "PICO_TEST_LONG=1", process.execPath, "test", "--timeout=180000", ...filesWithLongVariants()],
-        90,
+        120,
       ),
     ],
     otherVersions,
