@@ -130,7 +130,7 @@ describe("a trim waits", () => {
   });
 });
 
-test("a group is passed over after 7 days without progress, across restarts, and counts again once it is back", async () => {
+test("a group times out after 7 days without progress, across restarts, and counts again once it is back", async () => {
   await using cluster = new PayloadCluster();
   const warnings = watchWarnings(cluster, "no progress");
   let queue = await QueueRequests.create(cluster);

@@ -21,7 +21,7 @@ import {
   waitDays,
 } from "./reader-steps.ts";
 
-describe("a reader that was passed over counts again", () => {
+describe("a reader that has timed out counts again", () => {
   test("after a consumer has joined, found nothing and left", async () => {
     await using cluster = new PayloadCluster();
     const queue = await QueueRequests.create(cluster);

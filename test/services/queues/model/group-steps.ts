@@ -57,7 +57,7 @@ export async function checkSourceIsTrimmed(session) {
     await session.run({ do: "idle" });
     const left = records.filter((record) => !record.isRemoved && !world.group?.mayKeep(record));
     if (left.length === 0) return;
-    // A group whose week is over gets a last hour, which begins when the queue notices that.
+    // A group whose week is over gets an hour of grace, which begins when the queue notices that.
     if (round === UPKEEPS_UNTIL_TRIMMED / 2 && left.every((record) => world.group?.hasRead(record) === false)) {
       await session.node.jump(HOUR_MS);
     }

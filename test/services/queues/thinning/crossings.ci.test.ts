@@ -116,7 +116,7 @@ test("a queue that is created on a thinned source gets the records that remain",
   expect(bodiesOf(await second.receive()).sort()).toEqual(["finished", "sleeper"]);
 });
 
-test("thinning stops at a group, names it, and passes it over after 7 days", async () => {
+test("thinning stops at a group, names it, and stops waiting for it after 7 days", async () => {
   await using cluster = new PayloadCluster();
   const { queue } = await startWithSleeper(cluster);
   await runJobs(queue);
