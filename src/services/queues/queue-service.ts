@@ -132,7 +132,7 @@ export interface Settlement {
   readonly snooze?: readonly { readonly receipt: string; readonly delayMs: number }[];
   /** The lease ends `leaseMs` after the call, which may shorten it. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
-  /** Only asks which of these receipts are stale, and so needs no write. An older coordinator ignores the list, and reports none. */
+  /** Only asks which of these receipts are stale, and so needs no write. */
   readonly check?: readonly string[];
   /**
    * Treats receipts as SQS does. The receipt of an earlier delivery can then acknowledge a message, and can `extend` a lease that has ended

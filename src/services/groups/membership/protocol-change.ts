@@ -1,3 +1,14 @@
+/**
+ * A group whose members use both of Kafka's protocols, as during a rolling change of `group.protocol`.
+ *
+ * Each topic belongs to one side. The members that were there first keep theirs. The *newcomers*, of the other protocol, are admitted and
+ * stored like any member, because several clients give up if a join is rejected, but they *wait* for those topics. They get the ones
+ * that the first side neither subscribes to nor holds, because a consumer that starts at the tail would otherwise skip records.
+ * `ClassicMembership.division` says which side waits, and which topics it has.
+ *
+ * Invariant: a member holds only partitions of its side's topics, and a topic changes sides only when no member of its side subscribes
+ * to it or holds any of it. So no partition has a holder on each side, and no hand-over is needed.
+ */
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { type Division, isClassicTopic, ONLY_CLASSIC, ONLY_CONSUMER } from "../classic/division.ts";
