@@ -58,11 +58,13 @@ export async function registerNode(
   const predecessor = metadata.view.currentRegistration(nodeId);
   const counter = await awaitPredecessor(predecessor, deps, oldNodes, probeAddressOf(addresses));
   // An old node may have registered during the checks or that wait.
-  const oldFences = await oldNodes.awaitSilence();
+  await oldNodes.awaitSilence();
   await tieStoreToDatabase({ store: deps.store, clusterId: settings.clusterId, clusterIdentity: metadata.clusterIdentity });
   await markStore(deps.store, settings.clusterId, metadata.view);
   // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
   await writeNodeMarkers(deps);
+  // Or during those requests, which a slow store can make long.
+  const oldFences = await oldNodes.awaitSilence();
   // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.
   const keptSlots = () => (isNodeIdAutomatic ? [] : persistedSlots(metadata.view, nodeId, slots));
   // A row raises the log even if its commands are rejected, as they are with a --node-epoch that is too low.

@@ -42,7 +42,7 @@ const CASES: readonly Case[] = [
   { setup: "a node on a bucket", name: "kill -9", situation: crash },
   { setup: "a node on a bucket", name: "a restore from the mirror", situation: lostDatabase },
   { setup: "a cluster", name: "a clean stop", situation: cleanStop },
-  { setup: "a cluster", name: "kill -9", situation: crash },
+  { setup: "a cluster", name: "kill -9", situation: crash, sample: "0.5.0" },
   { setup: "a cluster", name: "an unfinished export", situation: unfinishedExport, appliesTo: hasExport },
   { setup: "a cluster", name: "a backup", situation: backup },
   { setup: "a cluster", name: "a running node that freezes and wakes", situation: frozenPeer, sample: "0.6.0" },

@@ -141,6 +141,24 @@ test("an old node that registers during the watch causes the refusal", async () 
   expect(node.metadata.view.node(3)).toBeNull();
 });
 
+test("an old node that registers while the store is slow causes the refusal", async () => {
+  using group = new NodeGroup();
+  const oldStarted = Promise.withResolvers<void>();
+  const createObject = group.store.create.bind(group.store);
+  group.store.create = async (key, ...rest) => {
+    if (key === nodeMarkerKey("c", 1)) await oldStarted.promise;
+    return createObject(key, ...rest);
+  };
+  const node = await openWithoutLock(group, 1);
+  const starting = node.start(NO_ADDRESSES);
+  await group.clock.advance(100);
+  await startOld(group, 2);
+  oldStarted.resolve();
+
+  expect(await resultOf(group, starting)).toMatchObject(REFUSAL);
+  expect(node.metadata.view.commandVersion).toBeLessThan(FLOOR_VERSION);
+});
+
 test("an old node that wakes just before its fence causes the refusal, and no node is fenced", async () => {
   using group = new NodeGroup();
   const [, frozen] = await crashOld(group, 1, 2);

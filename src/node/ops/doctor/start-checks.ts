@@ -74,9 +74,6 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
     if (entry.state === "live") await awaitHeartbeatStall(entry, watch);
   };
 
-  // The operator stops this node's own run before starting it again.
-  const isOwnRun = async (name: RegistrationName) => settings.isNodeIdAutomatic !== true && name.nodeId === settings.nodeId;
-  await new OldNodeWatch({ ...watch, metadata, stopping: watch.signal }, isOwnRun).awaitSilence();
   if (settings.isMirrored) await new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
   const own = { clusterId, nodeId: settings.nodeId, isWalPrivate: settings.wal.kind === "memory" };
   const obstacles = [
@@ -95,12 +92,16 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
     })),
     ...(await findUnsharedStores({ sql: watch.sql, clock, log, stopping: watch.signal, store, wal, metadata, settings: own })),
   ];
+  // These come before a running old node, which an upgrade stops anyway. They would otherwise be found only during the outage.
+  if (obstacles.length > 0 && !acceptsMissing) throw startRefusal(obstacles);
+  // The operator stops this node's own run before starting it again.
+  const isOwnRun = async (name: RegistrationName) => settings.isNodeIdAutomatic !== true && name.nodeId === settings.nodeId;
+  await new OldNodeWatch({ ...watch, metadata, stopping: watch.signal }, isOwnRun).awaitSilence();
   if (acceptsMissing) {
     const known = obstacles.map((obstacle) => `. So far, ${describeAccepted(obstacle, "--accept-missing")}`).join("");
     const detail = `pico serve would give up whatever is missing${known}`;
     return { level: "warn", what, detail, unchecked: "what --accept-missing gives up" };
   }
-  if (obstacles.length > 0) throw startRefusal(obstacles);
   const stranded = await checkFencedNodes(view, wal, settings);
   if (stranded !== null) return stranded;
 

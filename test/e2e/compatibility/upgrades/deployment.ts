@@ -125,6 +125,12 @@ export class Deployment implements AsyncDisposable {
     return runPico(checkout, [...words, ...locations], { environment: this.servers.minio.environment });
   }
 
+  runWithWrongStore(checkout: string, ...words: string[]): Promise<CommandResult> {
+    const { minio } = this.servers;
+    const locations = this.#locationsOf(1).map((word) => (word === minio.uri(this.#prefix) ? minio.uri(`${this.#prefix}-wrong`) : word));
+    return runPico(checkout, [...words, "--data-dir", this.node(1).dataDirectory, ...locations], { environment: minio.environment });
+  }
+
   async mustRun(checkout: string, ...words: string[]): Promise<void> {
     const { exitCode, stderr } = await this.run(checkout, ...words);
     expect(exitCode, stderr).toBe(0);

@@ -156,6 +156,8 @@ export const frozenPeer: Situation = async (deployment, release) => {
     expect(await readBodies(`${deployment.url(2)}/of-2`)).toEqual([OLD_RECORD]);
     const { stdout } = await deployment.run(THIS_CHECKOUT, "doctor", ...ANY_PORTS);
     expect(stdout.replaceAll(/\s+/g, " ")).toContain(REMEDIES);
+    const misplaced = await deployment.runWithWrongStore(THIS_CHECKOUT, "doctor", ...ANY_PORTS);
+    expect(misplaced.stdout.replaceAll(/\s+/g, " "), misplaced.stderr).toContain("has none for cluster picomq");
   }
 
   const frozen = deployment.node(2);
