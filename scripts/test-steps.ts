@@ -59,11 +59,11 @@ const processes: Stage = [
   tuned(program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 25, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
-  secondTierTests("slower tests of the client and the command line", ["test/client", "test/cli"], 700, 15),
+  secondTierTests("slower tests of the client and the command line", ["test/client", "test/cli"], 1000, 15),
   secondTierTests(
     "slower tests of the docs and the rest",
     ["test", "!test/api", "!test/cli", "!test/client", "!test/e2e", "!test/engine", "!test/io", "!test/node", "!test/services"],
-    100,
+    500,
     15,
   ),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 25),
