@@ -368,6 +368,7 @@ class Node implements RunningNode {
       clock: systemClock,
       metadata: core.metadata,
       liveness: core.liveness,
+      reachability: core.reachability,
       stopping: this.#stopping.signal,
     });
     const context: ProtocolContext = {

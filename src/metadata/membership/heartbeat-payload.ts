@@ -26,6 +26,8 @@ export interface ContactReport {
   readonly reached: readonly string[];
   /** The peers that the node has tried in vain to reach. */
   readonly failed: readonly string[];
+  /** Present if the node has failed to reach some peer, and has never reached any. */
+  readonly isCutOff?: true;
 }
 
 export interface NodeLoad {
@@ -145,7 +147,12 @@ function toKafkaAddress(value: unknown): KafkaAddress | null {
 
 function toContactReport(value: unknown): ContactReport | null {
   if (!isObject(value)) return null;
-  return { isReachable: toFlag(value.isReachable), reached: toTexts(value.reached), failed: toTexts(value.failed) };
+  return {
+    isReachable: toFlag(value.isReachable),
+    reached: toTexts(value.reached),
+    failed: toTexts(value.failed),
+    ...(value.isCutOff === true && { isCutOff: true }),
+  };
 }
 
 function toTexts(value: unknown): string[] {

@@ -3,13 +3,15 @@
  * rejected in many places, and succeeds a moment later. At other times a rejection means overload or an outage, which the client should
  * hear of at once. A wrong guess only delays or hastens a rejection, so safety does not depend on this file.
  */
+
 import { sameRegistration } from "../../domain/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { supports } from "../../metadata/commands/features.ts";
+import { COMMAND_VERSION, supports } from "../../metadata/commands/features.ts";
 import { type EventSource, type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
+import type { Reachability } from "./reachability.ts";
 import type { ListenerKind, RouteElsewhere } from "./router.ts";
 
 /** The time within which every node learns of a change, from the command log or from heartbeats. */
@@ -19,6 +21,7 @@ export interface HandoversDeps {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: EventSource;
   readonly liveness: Pick<OwnerLiveness, "isServing" | "silentForMs">;
+  readonly reachability: Pick<Reachability, "hasFailedToReach" | "hasReached">;
   /** Aborts when the node begins to stop. */
   readonly stopping: AbortSignal;
 }
@@ -54,17 +57,24 @@ export class Handovers {
 
   /** Returns the best nodes to serve the clients of this one while it stops, apart from those at the `excluded` addresses. */
   substitutes(listener: ListenerKind, excluded: ReadonlySet<string>): RouteElsewhere[] {
-    const { metadata, liveness } = this.deps;
+    const { metadata, liveness, reachability } = this.deps;
     const ownAddress = metadata.registration && metadata.view.registration(metadata.registration)?.addresses[listener];
     const candidates = this.#responsivePeers().flatMap((peer) => {
+      if (reachability.hasFailedToReach(peer.name)) return [];
       const address = peer.addresses[listener];
       return address === null || address === ownAddress || excluded.has(address) ? [] : [{ peer, address }];
     });
     // A node that has only just started may be serving although its heartbeats do not show it yet.
     const serving = preferring(candidates, ({ peer }) => liveness.isServing(peer.name));
+    const reached = preferring(serving, ({ peer }) => reachability.hasReached(peer.name));
     // An older node does not shorten a poll's wait, which then delays the stop.
-    const best = preferring(serving, ({ peer }) => supports(peer, "handoverReports"));
-    return best.map(({ peer, address }) => ({ kind: "elsewhere", address, node: peer.name }));
+    const best = preferring(reached, ({ peer }) => supports(peer, "handoverReports"));
+    return best.map(({ peer, address }) => ({
+      kind: "elsewhere",
+      address,
+      node: peer.name,
+      ...(peer.commandVersion < COMMAND_VERSION && { olderVersion: peer.commandVersion }),
+    }));
   }
 
   #responsivePeers(): RegistrationEntry[] {
@@ -78,6 +88,11 @@ export class Handovers {
   #isRecent(timeMs: number): boolean {
     return this.deps.clock.monotonicMs() - timeMs < HANDOVER_NOTICE_MS;
   }
+}
+
+/** Whether the node may respond with a 503 to a purge, a redrive or a retry that has taken effect, as one of 0.7.0 does. */
+export function mayRejectAfterEffect({ olderVersion }: RouteElsewhere): boolean {
+  return olderVersion !== undefined && !supports({ commandVersion: olderVersion }, "handoverReports");
 }
 
 function isHandover(event: OwnershipEvent): boolean {

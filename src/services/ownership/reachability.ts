@@ -4,7 +4,8 @@
  *
  * A node that forwards requests sends each new peer an empty message until one gets a reply, and reports the results in its heartbeats.
  * A node that learns from these that some peer has failed, and none has ever succeeded, declares itself unreachable. So a node that is
- * cut off from all others does not discredit them.
+ * cut off from all others does not discredit them. A node that has run alone has had no success yet, so it also ignores newer peers that
+ * have reached nobody.
  *
  * Only the first contact counts. Later failures are usually brief, and moving streams for them would add a pause.
  */
@@ -45,11 +46,16 @@ export class Reachability {
   /** The live peers that have begun to serve, keyed by `formatRegistration`. */
   readonly #contacts = new Map<string, Contact>();
   #isReachable: boolean | null = null;
+  #hasReachedAny = false;
 
   constructor(private readonly deps: ReachabilityDeps) {}
 
   hasReached(peer: RegistrationName): boolean {
     return !this.deps.isForwarding || this.#stateOf(peer) === "reached";
+  }
+
+  hasFailedToReach(peer: RegistrationName): boolean {
+    return this.#stateOf(peer) === "failed";
   }
 
   /** Whether the node, which may be this one, has declared that no peer reaches it. */
@@ -79,7 +85,9 @@ export class Reachability {
     if (!this.deps.isForwarding) return undefined;
     const peers = this.#responsivePeers();
     const unaware = peers.filter(({ reported: { contacts } }) => contacts !== null && contacts.isReachable !== true);
-    return { isReachable: this.#isReachable, reached: this.#list(unaware, "reached"), failed: this.#list(peers, "failed") };
+    const failed = this.#list(peers, "failed");
+    const isCutOff = failed.length > 0 && !this.#hasReachedAny;
+    return { isReachable: this.#isReachable, reached: this.#list(unaware, "reached"), failed, ...(isCutOff && { isCutOff }) };
   }
 
   /** Call it after each poll of the heartbeats. Starts the attempts that are due, and does not wait for them. */
@@ -107,7 +115,11 @@ export class Reachability {
       this.#isReachable = true;
       return;
     }
-    const hasFailed = this.unreachableFrom(self).length > 0;
+    const registeredAtMs = (name: RegistrationName): number => this.deps.metadata.view.registration(name)?.registeredAtMs ?? 0;
+    const hasFailed = this.#responsivePeers().some(({ registration, reported: { contacts } }) => {
+      const isLikelyAtFault = contacts?.isCutOff === true && registeredAtMs(registration) > registeredAtMs(self);
+      return !isLikelyAtFault && contacts?.failed.includes(key);
+    });
     if (hasFailed && this.#isReachable === null) {
       const message = "no other node can reach this one, so it is given no streams; check --http-address, the firewall and TLS";
       this.deps.log.warn(message, { address: this.#addressOf(self) });
@@ -129,6 +141,7 @@ export class Reachability {
       await transport.send({ kind: "elsewhere", address, node: peer }, emptyPeerMessage(), timeout.signal);
       if (contact.state === "failed") log.info("reached a peer that was unreachable", fields);
       contact.state = "reached";
+      this.#hasReachedAny = true;
     } catch (error) {
       contact.nextAttemptMs = clock.monotonicMs() + RETRY_MS;
       if (contact.state === "failed" || clock.monotonicMs() - contact.firstAttemptMs < GRACE_MS) return;

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { describeNodes, statusLookupOf } from "../../../src/node/admin/service/nodes.ts";
 import { requestTransfer } from "../../../src/node/admin/service/operations.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { Handovers } from "../../../src/services/ownership/handovers.ts";
 import type { RoutingMode } from "../../../src/services/ownership/router.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -111,4 +112,28 @@ test("two nodes with the same address keep their own streams", async () => {
   await group.clock.advance(SETTLE_MS);
   expect(ownersOf(first)).toEqual([2]);
   expect(listUnreachableFrom(group, first)).toEqual([[2], [1]]);
+});
+
+test.each([
+  ["in both directions", () => true],
+  ["when it connects", (fromNodeId: number) => fromNodeId === 2],
+])("a node that has run alone goes on taking streams if a new peer is cut off %s", async (_, isBlocked) => {
+  using group = new NodeGroup();
+  group.isBlocked = isBlocked;
+  const first = await group.startReachable(1, { routing: "proxy" });
+  await group.clock.advance(1000);
+  await group.startReachable(2, { routing: "proxy" });
+  await group.clock.advance(SETTLE_MS);
+  expect(first.reachability.unreachableFrom(nameOf(first))).toEqual([2]);
+  expect(first.load.takesStreams).toBe(true);
+});
+
+test("a stopping node relays nothing to a peer that it has failed to reach", async () => {
+  using group = new NodeGroup();
+  const [, { metadata, liveness, reachability }] = await startThree(group);
+  await group.clock.advance(SETTLE_MS);
+  const handovers = new Handovers({ clock: group.clock, metadata, liveness, reachability, stopping: AbortSignal.abort() });
+  const addresses = handovers.substitutes("pico", new Set()).map(({ address }) => address);
+  expect(addresses).toEqual(["http://node-3"]);
+  expect(handovers.substitutes("pico", new Set(addresses))).toEqual([]);
 });
