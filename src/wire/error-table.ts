@@ -3,7 +3,7 @@
  * `docs/reference/errors.md` explains them.
  */
 
-import { type ErrorCode, type ErrorDetails, invalidBody, isPicoError } from "../lib/errors.ts";
+import { type ErrorCode, type ErrorDetails, invalidBody, isPicoError, PicoError } from "../lib/errors.ts";
 import { LIMIT_HEADER, SUBCODE_HEADER } from "./header-names.ts";
 
 export interface WireError {
@@ -84,6 +84,14 @@ export function toRejection(error: unknown): Rejection {
   const wire = WIRE_ERRORS[error.code];
   const message = wire.isMessageExposed ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");
   return { ...wire, errorCode: error.code, message, details: error.details };
+}
+
+/** Returns the error to report for a request that may have had an effect. A 503 would claim that it has had none. */
+export function afterPossibleEffect(error: PicoError): PicoError {
+  const { status, message } = toRejection(error);
+  if (status !== 503) return error;
+  const reason = message.replace(/; try again$/, "");
+  return new PicoError("unknown_outcome", `the request may have taken effect, in whole or in part: ${reason}`, {}, error);
 }
 
 /** Returns the headers that a rejection has on every listener: when to retry, the limit that was reached, and the subcode. */

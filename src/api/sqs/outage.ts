@@ -5,6 +5,7 @@ import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import type { RequestHolds } from "../../services/ownership/request-holds.ts";
+import { toRejection } from "../../wire/error-table.ts";
 
 /** Long enough for a failover, and shorter than the 30 s after which some SDKs stop waiting for a response. */
 export const OUTAGE_MS_MAX = 20_000;
@@ -19,12 +20,13 @@ interface OutageDeps {
 
 /**
  * Repeats `run` while it fails in a way that a retry may cure. That includes an unknown outcome, so a send may be stored twice, as it may
- * in SQS.
+ * in SQS. With `isAtMostOnce`, only an attempt that has had no effect is repeated.
  */
 export async function rideOutOutage<Result>(
   { clock, holds, stopping }: OutageDeps,
   run: () => Promise<Result>,
   isWanted: () => boolean = () => true,
+  { isAtMostOnce = false } = {},
 ): Promise<Result> {
   const giveUpAtMs = clock.monotonicMs() + OUTAGE_MS_MAX;
   const hold = holds.begin();
@@ -32,7 +34,7 @@ export async function rideOutOutage<Result>(
     try {
       return await run();
     } catch (error) {
-      if (isDiskFull(error)) throw error;
+      if (isDiskFull(error) || (isAtMostOnce && toRejection(error).status !== 503)) throw error;
       if (!(isTransientError(error) || isPicoError(error, "durability")) || clock.monotonicMs() >= giveUpAtMs) throw error;
       // Unlike a pause, a hold ends with the failover.
       if (!(await hold.briefly(error))) await sleep(clock, pauseMs, stopping);

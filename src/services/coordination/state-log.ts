@@ -37,6 +37,8 @@ export class StateLog<Change extends object> {
   /** The end of the records that this log has read, or that the stream has accepted from it. */
   #acceptedTail: number;
   #durableTail: number;
+  /** The first record that the stream has rejected for certain. */
+  #rejectedOffset = Number.POSITIVE_INFINITY;
   #written: Promise<unknown> = Promise.resolve();
   #snapshotBytes = 0;
   /** The start of the latest durable snapshot. */
@@ -117,6 +119,11 @@ export class StateLog<Change extends object> {
     return offset <= this.#durableTail;
   }
 
+  /** Whether this log has written a record at `offset` that is stored, or may yet be. */
+  mayStore(offset: number): boolean {
+    return offset < Math.min(this.#tail, this.#rejectedOffset);
+  }
+
   /** Returns the record's size. */
   write(record: Change): number {
     const body = this.encode(record);
@@ -151,7 +158,9 @@ export class StateLog<Change extends object> {
         mimeType: null,
       });
     } catch (error) {
-      throw isPicoError(error, "not_found") ? changed(name) : error;
+      const failure = isPicoError(error, "not_found") ? changed(name) : error;
+      if (isPicoError(failure, "unavailable")) this.#rejectedOffset = Math.min(this.#rejectedOffset, offset);
+      throw failure;
     }
   }
 

@@ -2,6 +2,8 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { SQS_REQUEST_BYTES_MAX } from "../../../src/api/sqs/server/listener.ts";
 import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
+import { PicoError, unavailable } from "../../../src/lib/errors.ts";
+import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { replyOf } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 
@@ -141,4 +143,13 @@ test("workers drain a queue in both protocols while a flood has used up the memo
   } finally {
     bodies.charge(-AMPLE_BUDGETS.requestBodiesBytes, null);
   }
+});
+
+test("a purge is repeated after a rejection, but not after an unknown outcome", async () => {
+  const queue = await client.createQueue("purged-once");
+  using purges = spyOn(Coordinator.prototype, "purge");
+  for (const error of [unavailable("moving"), new PicoError("unknown_outcome", "lost")])
+    purges.mockImplementationOnce(() => Promise.reject(error));
+  expect((await queue.attempt("PurgeQueue", {})).status).toBe(500);
+  expect(purges).toHaveBeenCalledTimes(2);
 });

@@ -112,7 +112,7 @@ test("repeating an interrupted redrive does not bring back a job that was cancel
   await http.rejectAll();
   await http.dead();
   using _failing = spyOn(Coordinator.prototype, "discard").mockImplementationOnce(() => Promise.reject(unavailable("it is moving")));
-  expect(await http.errorOf("POST", "/redrive")).toStartWith("503");
+  expect(await http.errorOf("POST", "/redrive")).toStartWith("500 the request may have taken effect");
   const [copy] = await queue.receive();
   expect(await queue.job(copy.ref).cancel()).toBe(true);
 

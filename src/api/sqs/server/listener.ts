@@ -82,7 +82,8 @@ class SqsProtocol implements PipelineProtocol {
       if (exchange.traffic === "append") exchange.grant?.account.charge("append", body.length + exchange.rawQuery.length);
       const call = new Call(context, exchange, request.input, requestId);
       const isWanted = (): boolean => !exchange.request.signal.aborted && exchange.grant?.isValid !== false;
-      const output = await rideOutOutage(context, () => action(call), isWanted);
+      // A second purge would discard the messages that were sent after the first.
+      const output = await rideOutOutage(context, () => action(call), isWanted, { isAtMostOnce: name === "PurgeQueue" });
       stats.onResponse(name, null, clock.monotonicMs() - startedMs);
       return this.#finish(exchange, protocol.success(name, output, requestId));
     } catch (error) {

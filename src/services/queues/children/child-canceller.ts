@@ -4,9 +4,11 @@
  * That needs no right, because both sides have agreed: the parent's call names the job, and the job's header names the parent. So a call
  * cannot cancel a stranger's job, even as the original of its duplicate, and a forged header puts only its own job at risk.
  */
+
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
+import { UNTRACKED } from "../../coordination/tracked-change.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import { firstOriginOf, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -48,7 +50,7 @@ export class ChildCanceller {
       const original = state.originalOf(child) ?? child;
       // `cancelIf` asks again after it has dropped the duplicates in the backlog.
       const isOwn = ({ record }: Job): boolean => parentOf(record) === parent && !state.duplicateLinks.isNeededByOthers(original, parent);
-      const found = await this.jobs.cancelIf(original, (job) => job.state !== "dead" && isOwn(job));
+      const found = await this.jobs.cancelIf(original, (job) => job.state !== "dead" && isOwn(job), UNTRACKED);
       return found?.state === "dead" && isOwn(found) ? found : null;
     } catch (error) {
       if (!isPicoError(error, "not_found")) throw error;

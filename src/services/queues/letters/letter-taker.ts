@@ -17,6 +17,7 @@ import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import type { Effects } from "../../coordination/tracked-change.ts";
 import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, parentOf, toRedriven, wantsOutput } from "../message-format.ts";
@@ -72,24 +73,21 @@ export class LetterTaker {
   }
 
   /** Redrives or purges the letters, and returns their number. */
-  async takeAll(action: "redrive" | "purge"): Promise<number> {
+  async takeAll(action: "redrive" | "purge", effects: Effects): Promise<number> {
     const { intake } = this.deps;
     await intake.lookAhead();
     while (this.isBusy) await Promise.allSettled([this.#takingAll, ...this.#takingOne]);
-    const taking = this.#takeAll(action).finally(() => {
+    const taking = this.#takeAll(action, effects).finally(() => {
       this.#takingAll = null;
     });
     this.#takingAll = taking;
-    const count = await taking;
-    // Until the queue has read a redriven job, it knows neither its id nor whether it has output, and needs both if the job is lost.
-    if (action === "redrive") await intake.lookAhead();
-    return count;
+    return taking;
   }
 
   /** Returns false if the queue does not list the letter. */
-  takeOne(action: "redrive" | "cancel", streamId: number, letter: StoredRecord): Promise<boolean> {
+  takeOne(action: "redrive" | "cancel", streamId: number, letter: StoredRecord, effects: Effects): Promise<boolean> {
     if (this.#takingAll !== null) throw unavailable("the queue's dead letters are being redriven or purged");
-    const taking = this.#takeOne(action, streamId, letter).finally(() => this.#takingOne.delete(taking));
+    const taking = this.#takeOne(action, streamId, letter, effects).finally(() => this.#takingOne.delete(taking));
     this.#takingOne.add(taking);
     return taking;
   }
@@ -112,7 +110,7 @@ export class LetterTaker {
     return neededOffsets;
   }
 
-  async #takeOne(action: Action, streamId: number, letter: StoredRecord): Promise<boolean> {
+  async #takeOne(action: Action, streamId: number, letter: StoredRecord, effects: Effects): Promise<boolean> {
     const { state, ledger } = this.context;
     const { reader, streamOptions } = this.deps;
     const { offset } = letter;
@@ -122,19 +120,24 @@ export class LetterTaker {
     const isInPlace = action === "redrive" && (deadLetterQueue?.allowsMoves !== true || isChild(letter));
     if (isInPlace || deadLetterQueue?.allowsMoves !== true) state.overrides.requireRoom(streamId);
     if (isInPlace) {
+      effects.noteStateChange();
       ledger.remove(streamId, [offset]);
       this.deps.intake.ingestNow(streamId, letter);
       ledger.noteTaken(1);
       if (deadLetterQueue !== null) await this.#withdrawRetried(deadLetterQueue, streamId, offset, WITHDRAW_ATTEMPTS_MAX);
     } else {
       const page: Letters = { streamId, from: offset, next: offset, listed: [letter], unknown: [], finished: [] };
-      if (deadLetterQueue !== null) await this.#moveOrDrop(action, deadLetterQueue, page);
+      if (deadLetterQueue !== null) {
+        effects.noteExternalChange();
+        await this.#moveOrDrop(action, deadLetterQueue, page);
+      }
+      effects.noteStateChange();
       if (this.#endLetters(action, page) > 0) ledger.noteTaken(1);
     }
     return true;
   }
 
-  async #takeAll(action: "redrive" | "purge"): Promise<number> {
+  async #takeAll(action: "redrive" | "purge", effects: Effects): Promise<number> {
     const { cluster, ledger, store } = this.context;
     const { appender, reader, streamOptions } = this.deps;
     const unstored = await appender.flush();
@@ -145,21 +148,26 @@ export class LetterTaker {
     const counted = ledger.count;
     const tails = await cluster.requireTails(name);
     const { taken, left } = await (deadLetterQueue === null
-      ? this.#passAll(action, tails)
-      : this.#takePages(action, deadLetterQueue, tails));
+      ? this.#passAll(action, tails, effects)
+      : this.#takePages(action, deadLetterQueue, tails, effects));
     if (name === this.#name) ledger.noteTaken(counted - left);
     if (unstored === 0) return taken;
     await store();
+    // `TrackedChange` makes this an unknown outcome if any letter was taken.
     throw unavailable(`the ${action} took ${taken} dead letters, and must be repeated for ${unstored} that are not stored yet: ${reason}`);
   }
 
   /** Takes the letters page by page, because the dead-letter queue must be asked about each, and must give each up. */
-  async #takePages(action: Action, deadLetterQueue: DeadLetterQueue, tails: Tails): Promise<TakenCounts> {
+  async #takePages(action: Action, deadLetterQueue: DeadLetterQueue, tails: Tails, effects: Effects): Promise<TakenCounts> {
     let taken = 0;
     let left = 0;
     let hasMetChild = false;
     if (action === "redrive") for (const streamId of tails.keys()) await this.#withdrawRedriven(deadLetterQueue, streamId);
     for await (const page of this.deps.reader.pages(deadLetterQueue, tails)) {
+      if (page.listed.length > 0) {
+        effects.noteStateChange();
+        effects.noteExternalChange();
+      }
       left += page.unknown.length;
       hasMetChild ||= page.listed.some(isChild);
       // The cursor ingests all letters that it passes, so none may be left. Moves after that would each need one of the limited overrides.
@@ -197,10 +205,11 @@ export class LetterTaker {
   }
 
   /** Takes the letters by moving the cursor over them, which costs the same for any number. */
-  async #passAll(action: "redrive" | "purge", tails: Tails): Promise<TakenCounts> {
+  async #passAll(action: "redrive" | "purge", tails: Tails, effects: Effects): Promise<TakenCounts> {
     const { state, ledger, nowMs } = this.context;
     const taken = await this.deps.reader.count();
     if (action === "redrive") {
+      if (taken > 0) effects.noteStateChange();
       for (const [streamId, tail] of tails) ledger.redriveBelow(streamId, tail, nowMs());
       this.deps.intake.noteMove();
       return { taken, left: 0 };
@@ -210,6 +219,7 @@ export class LetterTaker {
     if (tails.entries().some(([streamId, tail]) => !ledger.canPurgeBelow(streamId, tail))) {
       throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
     }
+    if (taken > 0) effects.noteStateChange();
     for (const [streamId, tail] of tails) ledger.purgeBelow(streamId, tail);
     endJobs(state, jobs, CAUSES.purge, nowMs());
     return { taken, left: 0 };
