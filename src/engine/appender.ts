@@ -7,7 +7,7 @@ import { STORE_QUIET_PERIOD_MS } from "../domain/limits.ts";
 import type { TrafficMeter } from "../domain/memory/memory-governor.ts";
 import type { DiskSpace } from "../io/disk/disk-space.ts";
 import type { Clock } from "../lib/clock.ts";
-import { messageOf, PicoError } from "../lib/errors.ts";
+import { messageOf, PicoError, unavailable } from "../lib/errors.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import { type Backlog, largeStateBytes } from "./log-cache/backlog.ts";
@@ -175,7 +175,9 @@ export class Appender {
     const { backlog } = this.#deps;
     if (!backlog.isFull || (mayUseReserve && backlog.hasReserve)) return;
     const { costBytes, costBytesMax } = backlog;
-    const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`);
+    const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`, {
+      details: { isOverload: true },
+    });
     this.#backlogOutage.failed(rejection);
     throw rejection;
   }
@@ -206,8 +208,4 @@ function stalled(): PicoError {
 
 function noResponse(): PicoError {
   return new PicoError("unknown_outcome", `a WAL write has had no response for ${WAL_STALL_MS / 1000} s`);
-}
-
-function unavailable(reason: string): PicoError {
-  return new PicoError("unavailable", `${reason}; try again`, { retryAfterSeconds: 1 });
 }

@@ -87,6 +87,11 @@ export function nodeStopping(): PicoError {
   return unavailable("this node is stopping", { details: { subcode: "node_stopping" } });
 }
 
+/** Whether a write was rejected because the upload backlog or a disk is full. */
+export function isOverload(error: unknown): boolean {
+  return isPicoError(error, "unavailable") && (error.details.isOverload === true || error.details.disk !== undefined);
+}
+
 /** Builds the error for an append to a stream that was closed at `tail`. */
 export function closedAt(tail: number): PicoError {
   return new PicoError("closed", `the stream is closed at ${tail} and accepts no more records`, { tail });

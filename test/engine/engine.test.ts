@@ -9,7 +9,7 @@ import { FileObjectStore } from "../../src/io/storage/file/file-object-store.ts"
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { InvariantError } from "../../src/lib/assert.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { PicoError } from "../../src/lib/errors.ts";
+import { isOverload, PicoError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { codeOf } from "../support/code-of.ts";
 import { holdUpload } from "../support/held-upload.ts";
@@ -159,6 +159,8 @@ describe("the engine", () => {
     const append = () => settled(codeOf(() => node.append("/a", "x".repeat(100))));
     for (let i = 0; i < 100; i++) await append();
     expect(await append()).toBe("unavailable");
+    const appendOnce = async () => node.append("/a", "x");
+    expect(await settled(appendOnce().catch(isOverload))).toBe(true);
     expect(node.engine.stats.isStalled).toBe(true);
     upload.letGo();
     await clock.advance(STORE_QUIET_PERIOD_MS);

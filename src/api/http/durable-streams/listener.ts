@@ -20,9 +20,11 @@ import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import type { RouteLookup } from "../proxy/resender.ts";
 import { rejectAdminPrefix } from "../routes/admin-prefix.ts";
 import { authorize, familyError, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
+import { findRoute } from "../routes/table.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
 import { durableStreamsTailEtag } from "../server/etag.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
@@ -68,7 +70,8 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     forwardHeaders: () => base.forwardHeaders,
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
-  const pipeline = new Pipeline(withHandovers(base, "durableStreams", protocol), {
+  const routeOf: RouteLookup = (exchange) => findRoute("durableStreams", exchange, base)?.route;
+  const pipeline = new Pipeline(withHandovers(base, "durableStreams", routeOf, protocol), {
     policy: originPolicyOf(base),
     clock,
     observer: observers?.durableStreams,

@@ -49,6 +49,8 @@ async function waitForPage(context: DurableStreamsContext, exchange: Exchange, r
       exchange.grant,
       streamId,
     );
+    // A repeated poll would resolve its position again, and skip the records appended meanwhile. The empty page gives the client an offset.
+    if (outcome === "moved" && isRelativePosition(request.from)) return empty;
     // Not a conflict: clients retry only after 429 and 5xx, and the retry is routed to the new owner.
     if (outcome === "moved") throw unavailable("the stream moved to another node while the read waited");
     const page = outcome === "deleted" ? null : await service.read({ ...request, from: empty.next });

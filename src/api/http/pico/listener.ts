@@ -4,6 +4,8 @@ import type { ProtocolContext } from "../pipeline/context.ts";
 import { withHandovers } from "../pipeline/handover-protocol.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { Pipeline } from "../pipeline/pipeline.ts";
+import type { RouteLookup } from "../proxy/resender.ts";
+import { findRoute } from "../routes/table.ts";
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
 import { openPicoContext } from "./context.ts";
 import { picoProtocol } from "./handler.ts";
@@ -12,7 +14,8 @@ export function createPicoListener(base: ProtocolContext): HttpListener {
   const context = openPicoContext(base);
   const { log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
-  const pipeline = new Pipeline(withHandovers(base, "pico", protocol), {
+  const routeOf: RouteLookup = (exchange) => findRoute("pico", exchange, base)?.route;
+  const pipeline = new Pipeline(withHandovers(base, "pico", routeOf, protocol), {
     policy: originPolicyOf(base),
     clock,
     observer: base.observers?.pico,

@@ -1,19 +1,31 @@
 /** Adds to a stream protocol what its requests need while a node stops or streams move. */
+import { isOverload } from "../../../lib/errors.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
-import { HANDOVER_HEADER } from "../proxy/headers.ts";
+import { HANDOVER_HEADER, OVERLOAD_HEADER, RELAYED_HEADER } from "../proxy/headers.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
-import { Resender } from "../proxy/resender.ts";
+import { Resender, type RouteLookup } from "../proxy/resender.ts";
 import { type Exchange, isReadinessProbe } from "../server/exchange.ts";
 import { refundRequest } from "../server/metering.ts";
 import type { ProtocolContext } from "./context.ts";
 import { ownedElsewhere } from "./owner-routing.ts";
 import type { PipelineProtocol } from "./pipeline.ts";
 
-export function withHandovers(context: ProtocolContext, listener: ListenerKind, protocol: PipelineProtocol): PipelineProtocol {
+export function withHandovers(
+  context: ProtocolContext,
+  listener: ListenerKind,
+  routeOf: RouteLookup,
+  protocol: PipelineProtocol,
+): PipelineProtocol {
   const { clock, handovers, holds, forwarder = null, stopping } = context;
   if (handovers === undefined || holds === undefined) return protocol;
 
   const beforeSend = (exchange: Exchange, response: Response): void => {
+    const isFromNode = exchange.forwarded !== null || exchange.headers[RELAYED_HEADER] !== undefined;
+    if (isFromNode && isOverload(exchange.error)) {
+      response.headers.set(OVERLOAD_HEADER, "true");
+      return;
+    }
+    if (!isFromNode && response.status === 503) response.headers.delete(OVERLOAD_HEADER);
     if (exchange.forwarded === null) {
       // A connection that is closed unannounced could lose the next request.
       if (stopping.aborted && forwarder !== null) response.headers.set("connection", "close");
@@ -35,7 +47,7 @@ export function withHandovers(context: ProtocolContext, listener: ListenerKind, 
       return protocol.reroute?.(exchange, error) ?? Promise.reject(error);
     }
   };
-  const resender = new Resender({ clock, handovers, holds, forwarder, listener, stopping }, serveHere);
+  const resender = new Resender({ clock, handovers, holds, forwarder, listener, routeOf, stopping }, serveHere);
   return {
     ...protocol,
     beforeSend,

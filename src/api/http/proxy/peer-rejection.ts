@@ -1,7 +1,9 @@
 /** Tells a node's own 503, after which a request has had no effect, from that of a gateway, which may have delivered the request. */
+
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { OVERLOAD_HEADER } from "./headers.ts";
 
 /** The codes of streams, of groups and of subscriptions. */
 const UNAVAILABLE_CODES: readonly unknown[] = ["unavailable", "coordinator_unavailable", "UNAVAILABLE"];
@@ -9,7 +11,10 @@ const UNAVAILABLE_CODES: readonly unknown[] = ["unavailable", "coordinator_unava
 /** The client gets `response` unless the request is repeated. */
 export class PeerRejection extends PicoError {
   constructor(readonly response: Response) {
-    super("unavailable", "another node has rejected the request", { retryAfterSeconds: Number(response.headers.get("retry-after")) });
+    super("unavailable", "another node has rejected the request", {
+      retryAfterSeconds: Number(response.headers.get("retry-after")),
+      isOverload: response.headers.has(OVERLOAD_HEADER),
+    });
   }
 }
 

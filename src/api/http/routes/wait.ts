@@ -38,6 +38,7 @@ const wait = routeOf(FAMILY)({
   path: "/_sys/wait",
   permission: onNamedStreams("view"),
   traffic: "read",
+  isPoll: true,
   summary: "Wait for records in many streams",
   description:
     "Responds once any position is not the tail of an open stream. A read then returns its records, its end or its error. " +

@@ -34,6 +34,14 @@ export function refundRequest(exchange: Exchange): void {
   openAccount?.withdraw(countedTraffic(exchange), traffic === "append" && isBodyUsed ? Number(headers["content-length"] ?? 0) : 0);
 }
 
+/** Takes back all that an admitted request has cost, and counts nothing more of it. Idempotent. */
+export function stopMetering(exchange: Exchange): void {
+  refundRequest(exchange);
+  endRequest(exchange);
+  // The body of an append is charged when it is read.
+  if (exchange.traffic === "append") exchange.traffic = "other";
+}
+
 /** Counts an admitted request as other traffic instead. Throws `rate_limited`, and then changes nothing. */
 export function readmitRequest(exchange: Exchange, traffic: Traffic): void {
   exchange.openAccount?.admit(traffic);

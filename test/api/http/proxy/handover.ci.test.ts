@@ -1,11 +1,15 @@
 /** Clients that retry nothing use real nodes while one stops or streams move. */
+
 import { expect, spyOn, test } from "bun:test";
 import { connect } from "node:http2";
 import { Engine } from "../../../../src/engine/engine.ts";
+import { unavailable } from "../../../../src/lib/errors.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
+import { Handovers } from "../../../../src/services/ownership/handovers.ts";
 import { RequestHolds } from "../../../../src/services/ownership/request-holds.ts";
 import { Receivers } from "../../../../src/services/queues/coordinator/receivers.ts";
-import { ok, ROOT, send, statusOf } from "../../../services/auth/secure-cluster.ts";
+import { Streams } from "../../../../src/services/streams/service/streams.ts";
+import { issue, ok, ROOT, send, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { MemoryNode } from "../../../support/memory-node.ts";
 import { startProxyCluster } from "./proxy-cluster.ts";
@@ -145,4 +149,40 @@ test("appends through every node succeed once while their stream keeps moving", 
   });
   await Promise.all([moved, ...cluster.nodes.map(write)]);
   expect(await tailOf(first, "/s")).toBe(count);
+}, 180_000);
+
+test("a request that comes back to the stopping node counts once against its token", async () => {
+  await using cluster = await startProxyCluster(2, { stopTimeoutSeconds: 150 });
+  const [owner, peer] = cluster.nodes;
+  await ok(ROOT, `${owner.pico}/s`, { method: "PUT" });
+  const token = await issue(owner, { streams: [{ prefix: "/" }], ops: ["append"], audiences: ["pico"], limits: { connections: 1 } });
+  using pauses = spyOn(RequestHolds.prototype, "pause");
+  await using stop = await stopUntil(owner, Engine.prototype);
+  const appended = ok(token, `${owner.pico}/s`, { method: "POST", body: "x" });
+  await Promise.race([appended, eventually("the append is held", async () => pauses.mock.calls.length > 0)]);
+  stop.resume();
+  await appended;
+  expect(await tailOf(peer, "/s")).toBe(1);
+}, 180_000);
+
+test("an overloaded owner's rejection is not repeated during an unrelated handover", async () => {
+  await using cluster = await startProxyCluster(2);
+  await ok(ROOT, `${cluster.nodes[0].pico}/s`, { method: "PUT" });
+  using _handover = spyOn(Handovers.prototype, "mayExplain").mockReturnValue(true);
+  using appends = spyOn(Streams.prototype, "append");
+  for (const { pico } of cluster.nodes) {
+    appends.mockImplementationOnce(() => Promise.reject(unavailable("the upload backlog is full", { details: { isOverload: true } })));
+    const { status, headers } = await send(ROOT, `${pico}/s`, { method: "POST", body: "x" });
+    expect([status, headers.has("pico-overload")]).toEqual([503, false]);
+  }
+}, 180_000);
+
+test("a poll from now whose stream moves returns the offset at which it began", async () => {
+  await using cluster = await startProxyCluster(1);
+  const [{ pico, durableStreams }] = cluster.nodes;
+  await ok(ROOT, `${pico}/s`, { method: "PUT" });
+  using _waits = spyOn(Streams.prototype, "wait").mockImplementation(() => post(`${pico}/s`, "x").then(() => "moved"));
+  const tail = (await send(ROOT, `${durableStreams}/s`, { method: "HEAD" })).headers.get("stream-next-offset");
+  const { status, headers } = await send(ROOT, `${durableStreams}/s?live=long-poll&offset=now`);
+  expect([status, headers.get("stream-next-offset")]).toEqual([204, tail]);
 }, 180_000);

@@ -1,11 +1,18 @@
 /** Which failures of a forwarded append are repeated. The owner is a stub, and the pauses take no real time. */
+
 import { expect, test } from "bun:test";
 import { createPicoListener } from "../../../../src/api/http/pico/listener.ts";
 import { RequestForwarder } from "../../../../src/api/http/proxy/forwarder.ts";
+import { PeerRejection } from "../../../../src/api/http/proxy/peer-rejection.ts";
+import { AVOID_PEER_MS, Resender } from "../../../../src/api/http/proxy/resender.ts";
+import { findRoute } from "../../../../src/api/http/routes/table.ts";
+import { openExchange } from "../../../../src/api/http/server/exchange.ts";
 import { ForwardHeaders } from "../../../../src/api/http/server/forward-headers.ts";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
+import { nodeStopping } from "../../../../src/lib/errors.ts";
 import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { HANDOVER_NOTICE_MS, Handovers } from "../../../../src/services/ownership/handovers.ts";
+import { OwnerDownError } from "../../../../src/services/ownership/owner-down.ts";
 import { HOLD_MS_MAX } from "../../../../src/services/ownership/request-holds.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { silentLog } from "../../../support/silent-log.ts";
@@ -19,13 +26,17 @@ const HANDOVER = { "pico-handover": "true" };
 const rejection = (headers = {}) => Response.json({ error: "unavailable" }, { status: 503, headers: { "retry-after": "1", ...headers } });
 
 /** Returns the client's status, and the number of times that the owner has received the whole body. */
-async function append(respond: (attempt: number) => Response, { commandVersion = COMMAND_VERSION, isServing = true, sizeBytes = 10 } = {}) {
+async function append(
+  respond: (attempt: number) => Response,
+  { commandVersion = COMMAND_VERSION, isServing = true, sizeBytes = 10, attemptMs = 0 } = {},
+) {
   let attempts = 0;
   using owner = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
     async fetch(request) {
       if ((await request.bytes()).length === sizeBytes) attempts += 1;
+      clock.stall(attemptMs);
       return respond(attempts);
     },
   });
@@ -81,4 +92,48 @@ test("a body that there is no room to keep is forwarded once", async () => {
 test("an older owner's rejection is repeated until its heartbeats can show whether it is stopping", async () => {
   expect((await append(() => rejection(), { commandVersion: 13 })).attempts).toBe(1 + HANDOVER_NOTICE_MS / PAUSE_MS);
   expect((await append(() => rejection(), { commandVersion: 13, isServing: false })).attempts).toBe(1 + HOLD_MS_MAX / PAUSE_MS);
+});
+
+test("an append that the owner has held for the whole time is not repeated", async () => {
+  expect(await append(() => rejection(HANDOVER), { attemptMs: HOLD_MS_MAX })).toEqual({ status: 503, attempts: 1 });
+});
+
+/** The node's only peer fails the first request with `error`. `post` returns a status, or the code of an error. */
+function stoppingNode(error: Error, olderVersion?: number) {
+  const clock = new ManualClock();
+  const peer = { kind: "elsewhere", address: "http://node-2", node: OWNER, olderVersion };
+  let attempts = 0;
+  const deps = {
+    clock,
+    handovers: { substitutes: (_, excluded) => (excluded.has(peer.address) ? [] : [peer]) },
+    holds: { pause: async () => true },
+    forwarder: { relay: async () => (attempts++ === 0 ? Promise.reject(error) : new Response()) },
+    routeOf: (exchange) => findRoute("pico", exchange, null)?.route,
+    stopping: AbortSignal.abort(),
+  };
+  const resender = new Resender(deps as never, () => Promise.reject(nodeStopping()));
+  const post = (path: string) =>
+    resender.serve(openExchange(new Request(`http://localhost${path}`, { method: "POST" }), null)).then(
+      ({ status }) => status,
+      ({ code }) => code,
+    );
+  return { clock, post };
+}
+
+test("a stopping node tries a peer again soon after a failed connection", async () => {
+  const { clock, post } = stoppingNode(new OwnerDownError("refused", OWNER, "unreachable"));
+  expect([await post("/s"), await post("/s")]).toEqual(["unavailable", "unavailable"]);
+  await clock.advance(AVOID_PEER_MS);
+  expect(await post("/s")).toBe(200);
+});
+
+test.each([
+  ["purge", "unknown_outcome"],
+  ["redrive", "unknown_outcome"],
+  ["messages/a/retry", "unknown_outcome"],
+  ["messages", 200],
+])("a relayed POST of %s that an older peer rejects ends with %p", async (route, outcome) => {
+  const path = `/_sys/queues/jobs/${route}`;
+  expect(await stoppingNode(new PeerRejection(rejection()), 13).post(path)).toBe(outcome);
+  expect(await stoppingNode(new PeerRejection(rejection())).post(path)).toBe(200);
 });

@@ -87,6 +87,10 @@ export interface Route<
    * forbid other members. @default true for DELETE and PATCH
    */
   readonly isDestructive?: boolean;
+  /** Whether a repeat would also act on jobs that have arrived or changed since. An older node's 503 is then not trusted. */
+  readonly isHarmfulToRepeat?: boolean;
+  /** Whether the request may wait for an event before it responds. Only a route other than a GET needs to say so. */
+  readonly isPoll?: boolean;
   /**
    * Returns the act for the audit log, which gets it once the handler has succeeded. `handler` means that only some requests are acts, and
    * that the handler passes those to `Call.audit`. `none` is for the everyday work of clients. A destructive route must have one of these.
