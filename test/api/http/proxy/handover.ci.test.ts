@@ -5,9 +5,11 @@ import { connect } from "node:http2";
 import { Engine } from "../../../../src/engine/engine.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
+import { Groups } from "../../../../src/services/groups/groups.ts";
 import { Handovers } from "../../../../src/services/ownership/handovers.ts";
 import { RequestHolds } from "../../../../src/services/ownership/request-holds.ts";
 import { Receivers } from "../../../../src/services/queues/coordinator/receivers.ts";
+import { Queues } from "../../../../src/services/queues/service/queues.ts";
 import { Streams } from "../../../../src/services/streams/service/streams.ts";
 import { issue, ok, ROOT, send, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -185,4 +187,16 @@ test("a poll from now whose stream moves returns the offset at which it began", 
   const tail = (await send(ROOT, `${durableStreams}/s`, { method: "HEAD" })).headers.get("stream-next-offset");
   const { status, headers } = await send(ROOT, `${durableStreams}/s?live=long-poll&offset=now`);
   expect([status, headers.get("stream-next-offset")]).toEqual([204, tail]);
+}, 180_000);
+
+test("a purge returns its count if the names of its readers cannot be checked afterwards", async () => {
+  await using cluster = await startProxyCluster(1);
+  const [node] = cluster.nodes;
+  await createAll(node);
+  using _readers = spyOn(Queues.prototype, "readersBehind").mockResolvedValue([{ kind: "group", name: "billing" }]);
+  using _lists = spyOn(Groups.prototype, "list").mockImplementation(() => Promise.reject(unavailable("the metadata log has stopped")));
+  expect(await post(`${node.pico}/_sys/queues/jobs/purge?readers=true`, {})).toEqual({
+    purged: 1,
+    readers: [{ kind: "group", name: null }],
+  });
 }, 180_000);

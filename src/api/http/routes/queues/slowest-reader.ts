@@ -1,4 +1,5 @@
 /** Shows the reader that keeps a queue from trimming. It may be another tenant's, so a token learns its name only if it could list it. */
+import { isPicoError } from "../../../../lib/errors.ts";
 import { type Grant, mayViewConsumers } from "../../../../services/auth/grant.ts";
 import type { GroupService } from "../../../../services/groups/core/group-service.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
@@ -30,6 +31,12 @@ export async function readerNameDocument(
 async function mayList(groups: GroupService, grant: Grant, reader: ReaderName): Promise<boolean> {
   if (!mayViewConsumers(grant)) return false;
   if (reader.kind === "subscription") return grant.coversPrefix(`${reader.root}/`);
-  const page = await groups.list(new GroupAccess(grant).listFilter(reader.name), null, 1);
-  return page.groups[0] === reader.name;
+  try {
+    const page = await groups.list(new GroupAccess(grant).listFilter(reader.name), null, 1);
+    return page.groups[0] === reader.name;
+  } catch (error) {
+    // A purge asks after it has taken effect, and would be repeated if it failed now.
+    if (isPicoError(error)) return false;
+    throw error;
+  }
 }
