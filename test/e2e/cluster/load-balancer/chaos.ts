@@ -23,6 +23,7 @@ import { jobs } from "./loads/jobs.ts";
 import { officialProducer } from "./loads/official-producer.ts";
 import { python } from "./loads/python.ts";
 import { plainAppends, sharedAppends, singleReads } from "./loads/streams.ts";
+import { tokens } from "./loads/tokens.ts";
 import { group, topicAppends } from "./loads/topics.ts";
 import { type Load, Traffic } from "./traffic.ts";
 
@@ -31,6 +32,7 @@ const LOADS: Readonly<Record<string, Load>> = {
   plainAppends,
   sharedAppends,
   singleReads,
+  tokens,
   officialProducer,
   topicAppends,
   group,
