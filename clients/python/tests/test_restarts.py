@@ -80,6 +80,12 @@ def test_a_chosen_timeout_is_kept(node, queue, freeze):
     assert timeouts == [30, 30, 30]
 
 
+def test_the_second_attempt_waits_in_full_if_it_may_be_the_last(node, queue, freeze):
+    timeouts = freeze("POST")
+    Client(node.url, retry_for=20).queue(queue.name).send(1)
+    assert timeouts == [12, 30, 30]
+
+
 def test_a_client_without_retries_waits_in_full(node, queue, freeze):
     timeouts = freeze("POST")
     with pytest.raises(PicoError):
@@ -111,7 +117,7 @@ def test_waiting_appends_keep_their_order_and_can_be_cancelled(start_proxy, pico
 
     async def start(call):
         tasks.append(asyncio.create_task(call))
-        await asyncio.to_thread(wait_until, lambda: len(proxy.requests) > 1 and len(stream._waiting.get()._calls) == len(tasks))
+        await asyncio.to_thread(wait_until, lambda: len(proxy.requests) > 1)
 
     async def main():
         for text in ("first", "cancelled", "second", "third"):
@@ -124,3 +130,68 @@ def test_waiting_appends_keep_their_order_and_can_be_cancelled(start_proxy, pico
         return await asyncio.gather(*tasks)
 
     assert asyncio.run(main()) == [0, 1, 2, None]
+
+
+@pytest.fixture
+def held(monkeypatch):
+    """Holds the append of "held", as a node does during a move, until the returned event is set."""
+    real_send = Connections.send
+    release = threading.Event()
+
+    def send(self, method, url, headers, body, timeout):
+        if b"held" in (body or b""):
+            release.wait(30)
+        return real_send(self, method, url, headers, body, timeout)
+
+    monkeypatch.setattr(Connections, "send", send)
+    yield release
+    release.set()
+
+
+def test_appends_and_a_close_stay_behind_a_held_append(pico, name, held):
+    stream = pico.stream(name)
+    stream.create()
+
+    async def main():
+        tasks = []
+        for text in ("held", "second", "third"):
+            await asyncio.sleep(0.05)
+            tasks.append(asyncio.create_task(stream.append_async(text)))
+        asyncio.get_running_loop().call_later(0.05, held.set)
+        await stream.close_async()
+        return await asyncio.gather(*tasks)
+
+    assert asyncio.run(main()) == [0, 1, 2]
+
+
+def test_retry_for_bounds_the_wait_behind_a_held_append(node, name, held):
+    stream = Client(node.url, retry_for=0.1).stream(name)
+    stream.create()
+
+    async def main():
+        first_append = asyncio.create_task(stream.append_async("held"))
+        await asyncio.sleep(0.05)
+        second_seq = await stream.append_async("second")
+        held.set()
+        return [await first_append, second_seq]
+
+    assert asyncio.run(main()) == [1, 0]
+
+
+def test_a_rejected_burst_is_retried_together(start_proxy, pico, name, monkeypatch):
+    count = 20
+    pico.stream(name).create()
+    stream = Client(start_proxy(first(count, STOPPING)).url).stream(name)
+    real_send = Connections.send
+    all_in_flight = threading.Barrier(count, timeout=20)
+
+    def send(*args):
+        all_in_flight.wait()
+        return real_send(*args)
+
+    async def main():
+        return await asyncio.gather(*(stream.append_async("a") for _ in range(count)))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Connections, "send", send)
+        assert sorted(asyncio.run(main())) == list(range(count))

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from typing import Any, ParamSpec, TypeVar, cast
 
 from ._appends import Appended, Appender
 from ._concurrency.loops import awaitable
@@ -18,6 +20,25 @@ from ._new_records import Binary, Headers, checked_items, encode_record, header_
 from ._paths import stream_name, stream_path
 from ._reader import Reader
 from ._waiting_appends import WaitingAppends
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _awaitable_in_order(method: Callable[P, T], *, is_close: bool = False) -> Callable[P, Coroutine[Any, Any, T]]:
+    """Like `awaitable`, but the call takes its place among the appends on the event loop, because threads start in any order."""
+    twin = awaitable(method)
+
+    @functools.wraps(twin)
+    async def ordered_twin(*args: P.args, **kwargs: P.kwargs) -> T:
+        if is_close:
+            # The task of the last append may have been created, but not have started yet.
+            await asyncio.sleep(0)
+        stream = cast("Stream", args[0])
+        with stream._waiting.get().call(is_close=is_close, loop=asyncio.get_running_loop()):
+            return await twin(*args, **kwargs)
+
+    return ordered_twin
 
 
 class Stream:
@@ -108,7 +129,7 @@ class Stream:
         """Closes the stream to appends, permanently. Readers that follow it end after its last record."""
         request = Request("POST", self._path, headers={"pico-closed": "true"})
         waiting = self._waiting.get()
-        with waiting.call():
+        with waiting.call(is_close=True):
             waiting.repeat(lambda: _require_stream_response(self._transport.attempt(request)))
 
     def delete(self) -> bool:
@@ -123,9 +144,9 @@ class Stream:
         return True
 
     create_async = awaitable(create)
-    append_async = awaitable(append)
-    append_many_async = awaitable(append_many)
-    close_async = awaitable(close)
+    append_async = _awaitable_in_order(append)
+    append_many_async = _awaitable_in_order(append_many)
+    close_async = _awaitable_in_order(close, is_close=True)
     delete_async = awaitable(delete)
 
 

@@ -1,28 +1,57 @@
-"""Keeps the appends of one handle in order while they wait for a node that has rejected one of them, as it does while it stops.
+"""Decides when each append of one handle is sent.
 
-- Normally each append is sent at once, whatever other threads and tasks have in flight.
-- From a rejection until no append is left, only the oldest is sent. New appends and a close wait behind the others.
-- A program that keeps appending faster than that would never catch up. Its appends overlap even without an outage, and so have no order
-  to keep. They are then all sent at once.
+While a stream moves, the nodes hold its requests without a sign, and then serve them in any order. So an append keeps its place only if it
+leaves after the earlier ones have ended.
+
+- An awaitable call waits for those in flight, unless they began in the same iteration of the event loop. A close always waits.
+- Blocking calls of different threads have no order, and wait only behind a backlog or after a rejection.
+- Waiting calls cost a round trip each. If they are too many for that, they are sent together, and have no order.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import contextvars
+import itertools
+import math
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from dataclasses import dataclass, field
+from typing import Literal, TypeVar
 
-from ._concurrency.scope import current_scope
+from ._concurrency.scope import Scope, current_scope
 from ._errors import PicoError
 from ._http.retries import retrying_for
 from ._http.transport import Transport
 
 T = TypeVar("T")
 
-#: After the outage, the backlog must be shorter each time that this many new appends have joined it.
-CATCH_UP_APPENDS = 100
+#: A node holds a request for up to 10 s. One that is silent for longer is probably frozen, and the next call may reach another.
+SILENCE_SECONDS_MAX = 15.0
+#: A longer backlog is sent at once. An append every 50 ms stays below this through a node's hold.
+BACKLOG_TURNS_MAX = 256
+#: The same, for calls that began together.
+BURST_TURNS_MAX = 16
+#: If the backlog has not shrunk for this many turns in a row, the program appends faster than one at a time allows.
+STALLED_TURNS_MAX = 8
+#: Its calls then overlap for at least this long, and until none is in flight.
+OVERLAP_SECONDS = 60.0
+
+
+@dataclass(eq=False)
+class _Call:
+    owner: WaitingAppends
+    number: int
+    is_close: bool
+    #: Shared by the calls of one iteration of an event loop. None for a blocking call.
+    burst: object | None
+    has_ended: bool = False
+    turn: threading.Event = field(default_factory=threading.Event)
+
+
+_current_call: contextvars.ContextVar[_Call] = contextvars.ContextVar("picomq_append")
 
 
 class WaitingAppends:
@@ -30,86 +59,149 @@ class WaitingAppends:
         self._transport = transport
         # A signal handler may append in the middle of its thread's own append.
         self._lock = threading.RLock()
-        #: The threads that are in a call, oldest first, each with the event that wakes it if it has had to wait.
-        self._calls: dict[int, threading.Event | None] = {}
-        self._is_taking_turns = False
-        #: The size of the backlog at the last check. None until the outage is over.
-        self._backlog: int | None = None
-        self._joined_count = 0
+        self._numbers = itertools.count()
+        #: The calls that are in flight, or pause before a retry.
+        self._active: set[_Call] = set()
+        self._waiting: set[_Call] = set()
+        self._burst: object | None = None
+        #: The burst that found the handle idle.
+        self._first_burst: object | None = None
+        #: `strict` follows a rejection or a close, and makes every call wait.
+        self._mode: Literal["normal", "strict", "overlapping"] = "normal"
+        self._overlap_until = -math.inf
+        self._last_backlog = 0
+        self._stalled_turns = 0
+        #: When an attempt last started or a call ended.
+        self._activity_at = 0.0
 
     @contextlib.contextmanager
-    def call(self) -> Iterator[None]:
-        """Holds this thread's place for the block. A nested call shares that place, or it would wait for itself."""
-        thread = threading.get_ident()
-        if thread in self._calls:
+    def call(self, *, is_close: bool = False, loop: asyncio.AbstractEventLoop | None = None) -> Iterator[None]:
+        """Holds a place for the block, without waiting. A nested call shares that place, or it would wait for itself."""
+        outer = _current_call.get(None)
+        if outer is not None and outer.owner is self:
             yield
             return
+        call = _Call(self, next(self._numbers), is_close, None if loop is None else self._join_burst(loop))
+        token = _current_call.set(call)
         try:
-            with self._lock:
-                self._calls[thread] = None
-                self._joined_count += 1
+            self._enter(call)
             yield
         finally:
-            with self._lock:
-                self._calls.pop(thread, None)
-                if not self._calls:
-                    self._end_turns()
-                elif (oldest := next(iter(self._calls.values()))) is not None:
-                    oldest.set()
+            self._leave(call)
+            # The garbage collector ends an abandoned task in another context.
+            with contextlib.suppress(ValueError):
+                _current_call.reset(token)
 
     def repeat(self, attempt: Callable[[], T]) -> T:
         """Like `Transport.repeat`, with each attempt in its turn. It must run within `call`."""
+        call = _current_call.get()
+        deadline = time.monotonic() + self._transport.retry_for
+        was_rejected = False
 
         def attempt_in_turn() -> T:
-            self._wait_for_turn()
-            is_in_turn = self._is_taking_turns
+            nonlocal was_rejected
+            if was_rejected:
+                self._requeue(call)
+                self._wait_for_turn(call, deadline)
+            self._activity_at = time.monotonic()
             try:
-                result = attempt()
+                return attempt()
             except PicoError as error:
-                if error.status == 503 and not error.outcome_unknown:
+                was_rejected = error.status == 503 and not error.outcome_unknown
+                if was_rejected:
                     with self._lock:
-                        self._is_taking_turns = True
-                        self._backlog = None
+                        self._mode = "strict"
+                        self._stalled_turns = 0
                 raise
-            if is_in_turn:
-                self._note_progress()
-            return result
 
+        self._wait_for_turn(call, deadline)
         # The wait counts, or else each append of the backlog would add the whole limit to a long outage.
-        started_at = time.monotonic()
-        self._wait_for_turn()
-        waited = time.monotonic() - started_at
-        return self._transport.repeat(attempt_in_turn, retrying_for(self._transport.retry_for - waited))
+        return self._transport.repeat(attempt_in_turn, retrying_for(deadline - time.monotonic()))
 
-    def _wait_for_turn(self) -> None:
-        thread = threading.get_ident()
+    def _join_burst(self, loop: asyncio.AbstractEventLoop) -> object:
+        burst = self._burst or object()
+        self._burst = burst
+        loop.call_soon(self._end_burst)
+        return burst
+
+    def _end_burst(self) -> None:
+        self._burst = None
+
+    def _enter(self, call: _Call) -> None:
         with self._lock:
-            if not self._is_taking_turns or next(iter(self._calls)) == thread:
+            if not self._active and not self._waiting:
+                self._first_burst = call.burst
+                self._mode = "overlapping" if time.monotonic() < self._overlap_until else "normal"
+                self._activate(call)
+            elif self._may_overlap(call):
+                self._activate(call)
+            else:
+                self._waiting.add(call)
+
+    def _may_overlap(self, call: _Call) -> bool:
+        if self._waiting or call.is_close or self._mode == "strict":
+            return False
+        return call.burst is None or call.burst is self._first_burst or self._mode == "overlapping"
+
+    def _activate(self, call: _Call) -> None:
+        self._waiting.discard(call)
+        self._active.add(call)
+        self._activity_at = time.monotonic()
+        if call.is_close:
+            self._mode = "strict"
+        call.turn.set()
+
+    def _requeue(self, call: _Call) -> None:
+        """Puts a rejected call back in its place, unless so many are in flight with it that they should be retried together."""
+        with self._lock:
+            if call.has_ended or len(self._active) > BURST_TURNS_MAX:
                 return
-            turn = self._calls[thread]
-            if turn is None or turn.is_set():
-                turn = self._calls[thread] = threading.Event()
-        scope = current_scope()
-        if scope is None:
-            turn.wait()
-            return
-        with scope.on_cancel(turn.set):
-            turn.wait()
+            call.turn.clear()
+            self._active.discard(call)
+            self._waiting.add(call)
+            self._advance()
+
+    def _leave(self, call: _Call) -> None:
+        with self._lock:
+            call.has_ended = True
+            self._waiting.discard(call)
+            if call in self._active:
+                self._active.remove(call)
+                self._activity_at = time.monotonic()
+            call.turn.set()
+            self._advance()
+
+    def _wait_for_turn(self, call: _Call, deadline: float) -> None:
+        scope = current_scope() or Scope()
+        with scope.on_cancel(call.turn.set):
+            while not call.turn.wait(self._seconds_left(deadline)):
+                with self._lock:
+                    if call in self._waiting and self._seconds_left(deadline) == 0:
+                        # The active calls are overdue, and lose their place.
+                        self._active.clear()
+                        self._advance()
         scope.raise_if_cancelled()
 
-    def _note_progress(self) -> None:
-        with self._lock:
-            if self._backlog is not None and self._joined_count < CATCH_UP_APPENDS:
-                return
-            if self._backlog is None or len(self._calls) < self._backlog:
-                self._backlog = len(self._calls)
-                self._joined_count = 0
-            else:
-                self._end_turns()
+    def _seconds_left(self, deadline: float) -> float:
+        return max(0.0, min(deadline, self._activity_at + SILENCE_SECONDS_MAX) - time.monotonic())
 
-    def _end_turns(self) -> None:
-        self._is_taking_turns = False
-        self._backlog = None
-        for turn in list(self._calls.values()):
-            if turn is not None:
-                turn.set()
+    def _advance(self) -> None:
+        if self._waiting and not self._active:
+            for call in self._next_turn():
+                self._activate(call)
+
+    def _next_turn(self) -> list[_Call]:
+        backlog = sorted(self._waiting, key=lambda call: call.number)
+        appends = list(itertools.takewhile(lambda call: not call.is_close, backlog))
+        left_count = len(appends) - 1
+        is_stalled = left_count > 0 and left_count >= self._last_backlog
+        self._stalled_turns = self._stalled_turns + 1 if is_stalled else 0
+        self._last_backlog = left_count
+
+        if self._stalled_turns >= STALLED_TURNS_MAX or left_count > BACKLOG_TURNS_MAX:
+            self._mode = "overlapping"
+            self._overlap_until = time.monotonic() + OVERLAP_SECONDS
+            self._stalled_turns = 0
+            return appends
+        burst = [call for call in appends if call.burst is not None and call.burst is appends[0].burst]
+        return burst if len(burst) > BURST_TURNS_MAX else backlog[:1]

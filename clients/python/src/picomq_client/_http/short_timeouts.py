@@ -4,7 +4,8 @@ A frozen node never responds, and the retry can reach another. A late delete, ch
 wait in full.
 
 The cause may also be a slow link or a slow store. So the second attempt gets twice the time, and the third the full timeout. A producer
-keeps the longer timeout for as long as its batches need it.
+keeps the longer timeout for as long as its batches need it. If `retry_for` leaves no room for a third attempt,
+the second gets the full timeout.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ from .messages import Request
 RESPONSE_SECONDS = 12.0
 UPLOAD_BYTES_PER_SECOND = 256 * 1024
 SHORT_ATTEMPTS = 2
+#: With less time for retries, none may be left after a second short attempt.
+THIRD_ATTEMPT_SECONDS = 30
 #: A request that comes this long after the last slow one is no retry of it.
 REMEMBER_SECONDS = 60
 REMEMBERED_MAX = 10_000
@@ -34,7 +37,8 @@ class _SlowRequest:
 
 
 class ShortTimeouts:
-    def __init__(self) -> None:
+    def __init__(self, retry_for: float) -> None:
+        self._short_attempts = SHORT_ATTEMPTS if retry_for >= THIRD_ATTEMPT_SECONDS else 1
         self._slow_requests: dict[str, _SlowRequest] = {}
 
     @contextlib.contextmanager
@@ -49,7 +53,7 @@ class ShortTimeouts:
         timeout_count = known.timeout_count if known is not None and started_at - known.noted_at < REMEMBER_SECONDS else 0
         first_timeout = RESPONSE_SECONDS + len(request.body or b"") / UPLOAD_BYTES_PER_SECOND
         try:
-            yield first_timeout * 2**timeout_count if timeout_count < SHORT_ATTEMPTS else math.inf
+            yield first_timeout * 2**timeout_count if timeout_count < self._short_attempts else math.inf
         except ConnectionFailure as failure:
             if isinstance(failure.root, TimeoutError):
                 self._remember(key, timeout_count + 1)

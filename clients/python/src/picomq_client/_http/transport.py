@@ -46,7 +46,7 @@ class Transport:
         self.url = _checked_url(url)
         self.timeout = TIMEOUT_SECONDS_DEFAULT if timeout is None else timeout
         #: None if the caller has chosen a timeout, or if no retry would follow a short one.
-        self._short_timeouts = ShortTimeouts() if timeout is None and retry_for > 0 else None
+        self._short_timeouts = ShortTimeouts(retry_for) if timeout is None and retry_for > 0 else None
         self.retry_for = retry_for
         self._token = token if token is None or callable(token) else _checked_token(token)
         self._tls = TlsOptions(ssl_context, ca_file)
