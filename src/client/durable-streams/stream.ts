@@ -34,7 +34,7 @@ import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { ProducerOptions } from "../producer/options.ts";
 import { Producer } from "../producer/producer.ts";
-import { WaitingAppends } from "../producer/waiting-appends.ts";
+import { kindOfAppend, WaitingAppends } from "../producer/waiting-appends.ts";
 import { checkMessage, joinJson } from "./bodies.ts";
 import { DurableLiveSource } from "./live-source.ts";
 import { type DurablePage, isJsonType } from "./page.ts";
@@ -112,7 +112,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 
   readonly #transport: Transport;
-  readonly #appends: WaitingAppends;
+  readonly #appends: WaitingAppends<HttpResponse>;
   readonly #path: string;
   #contentType: string | null;
 
@@ -226,11 +226,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * data or invalid JSON), `unknown_outcome`. With `producer`, also `fenced` and `sequence_gap`.
    */
   async append(data: BytesInput, options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
-    rejectRecordInOptions(options);
-    const body = toBytes(data);
-    const contentType = await this.#typeOf(options.signal);
-    const request = { ...this.#appendRequest(body, contentType, options), isRepeatable: options.producer !== undefined };
-    return readAppend(await this.#appends.send(request, () => this.#transport.attempt(request)), body.length, options.producer);
+    return this.#post(toBytes(data), "bytes", options);
   }
 
   /**
@@ -242,8 +238,19 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    */
   async appendJson<Value>(values: readonly Value[] | Value, options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
     const encoded = listOfValues(values).map((value) => encodeJson(value));
-    checkJson(await this.#typeOf(options.signal), true);
-    return this.append(joinJson(encoded), options);
+    return this.#post(toBytes(joinJson(encoded)), "values", options);
+  }
+
+  async #post(body: Uint8Array<ArrayBuffer>, content: "bytes" | "values", options: DurableAppendOptions): Promise<AppendResult<string>> {
+    rejectRecordInOptions(options);
+    const { producer, signal } = options;
+    const isRepeatable = producer !== undefined;
+    const attempt = this.#typeOf(signal).then((contentType) => {
+      if (content === "values") checkJson(contentType, true);
+      const request = { ...this.#appendRequest(body, contentType, options), isRepeatable };
+      return () => this.#transport.attempt(request);
+    });
+    return readAppend(await this.#appends.send({ kind: kindOfAppend(options), isRepeatable, signal }, attempt), body.length, producer);
   }
 
   /**
@@ -252,7 +259,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    */
   async close(options: CallOptions & { readonly producer?: ProducerStamp } = {}): Promise<AppendResult<string>> {
     const request = { ...this.#appendRequest(undefined, undefined, { ...options, close: true }), isRepeatable: true };
-    return readAppend(await this.#appends.send(request, () => this.#transport.attempt(request)), 0, options.producer);
+    return readAppend(await this.#appends.send({ ...request, kind: "close" }, () => this.#transport.attempt(request)), 0, options.producer);
   }
 
   /**

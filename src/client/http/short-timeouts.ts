@@ -3,17 +3,21 @@
  * responds, and the retry can reach another. A late delete, change of settings or redrive could undo later work, so those wait in full.
  *
  * The cause may also be a slow link or a slow store. So the second attempt gets twice the time, and the third the full timeout. A producer
- * keeps the longer timeout for as long as its batches need it.
+ * keeps the longer timeout for as long as its batches need it. If the retry limits leave no room for a third attempt, the second
+ * gets the full timeout.
  */
 import { LONG_POLL_SECONDS_DEFAULT } from "../../domain/limits.ts";
 import { MIB } from "../../lib/units.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../wire/header-names.ts";
 import type { ClientClock } from "../core/environment.ts";
+import type { RetryOptions } from "../core/retry.ts";
 
 /** A node holds a request for up to 10 s while its stream moves or fails over. */
 const RESPONSE_MS = 12_000;
 const UPLOAD_MS_PER_MIB = 4000;
 const SHORT_ATTEMPTS = 2;
+/** With less time for retries, none may be left after a second short attempt. */
+const THIRD_ATTEMPT_MS = 30_000;
 /** A request that comes this long after the last slow one is no retry of it. */
 const REMEMBER_MS = 60_000;
 const REMEMBERED_MAX = 10_000;
@@ -43,10 +47,12 @@ interface SlowRequest {
 
 export class ShortTimeouts {
   readonly #clock: ClientClock;
+  readonly #shortAttempts: number;
   /** The oldest is first. */
   readonly #slowRequests = new Map<string, SlowRequest>();
 
-  constructor(clock: ClientClock) {
+  constructor(clock: ClientClock, { attemptsMax = Number.POSITIVE_INFINITY, totalMs = Number.POSITIVE_INFINITY }: RetryOptions) {
+    this.#shortAttempts = attemptsMax > SHORT_ATTEMPTS && totalMs >= THIRD_ATTEMPT_MS ? SHORT_ATTEMPTS : 1;
     this.#clock = clock;
   }
 
@@ -58,7 +64,7 @@ export class ShortTimeouts {
     const known = this.#slowRequests.get(key);
     const timeoutCount = known !== undefined && startMs - known.notedMs < REMEMBER_MS ? known.timeoutCount : 0;
     return {
-      durationMs: timeoutCount < SHORT_ATTEMPTS ? Math.min(shortTimeoutMs(request, timeoutCount), fullMs) : fullMs,
+      durationMs: timeoutCount < this.#shortAttempts ? Math.min(shortTimeoutMs(request, timeoutCount), fullMs) : fullMs,
       noteExpired: () => this.#remember(key, timeoutCount + 1),
       noteSuccess: () => {
         if (known === undefined) return;

@@ -157,7 +157,7 @@ export class Transport {
     this.timeoutMs = options.timeoutMs ?? CLIENT_TIMEOUT_MS;
     const mayRetry = allowsRetries(this.retry);
     this.#silenceMs = options.silenceMs ?? (mayRetry ? CLIENT_SILENCE_MS : CLIENT_SILENCE_WITHOUT_RETRIES_MS);
-    this.#shortTimeouts = mayRetry && options.timeoutMs === undefined ? new ShortTimeouts(this.seams.clock) : null;
+    this.#shortTimeouts = mayRetry && options.timeoutMs === undefined ? new ShortTimeouts(this.seams.clock, this.retry) : null;
     this.#toError = toError;
   }
 

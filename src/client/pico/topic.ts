@@ -134,8 +134,10 @@ export class PicoTopic extends TopicHandle {
 
   async #post(records: readonly NewRecord[], options: TopicAppendOptions): Promise<TopicAppendResult> {
     const body = toBytes(encodePicoBinaryAppend(records));
-    const request = { ...(await this.#appendRequest(options)), body };
-    const response = await this.appends.send(request, () => this.#transport.attempt(request));
+    // The appends overlap, so that a slow partition holds up no other.
+    const terms = { kind: "overlapping", isRepeatable: options.producer !== undefined, signal: options.signal } as const;
+    const attempt = this.#appendRequest(options).then((request) => () => this.#transport.attempt({ ...request, body }));
+    const response = await this.appends.send(terms, attempt);
     return readOutcome(() => readTopicAppend(response));
   }
 

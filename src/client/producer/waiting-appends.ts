@@ -1,106 +1,171 @@
 /**
- * Retries the appends of one handle that a node has rejected without any effect, as it does while it stops, and keeps them in order.
- *
- * - Normally each append is sent at once, whatever else is in flight.
- * - From a rejection until no append is left, only the oldest is sent. New appends and a close wait behind the others.
- * - A program that keeps appending faster than that would never catch up. Its appends overlap even without an outage, and so have no order
- *   to keep. They are then all sent at once.
+ * Sends the appends of one handle, each in its turn (see `append-order.ts`), and retries those that a node has rejected without any effect,
+ * as it does while it stops.
  */
 import { checkSignal } from "../core/arguments/option-names.ts";
+import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { unlessAborted } from "../core/errors/abort.ts";
 import { isStreamError } from "../core/errors/stream-error.ts";
+import { hasSubcode } from "../core/errors/subcodes.ts";
 import { CLIENT_RETRY_TOTAL_MS } from "../core/limits.ts";
 import { allowsRetries, type RetryBudget } from "../core/retry.ts";
 import { isBriefRejection } from "../http/error-response.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
+import { AppendOrder, type OrderedCall } from "./append-order.ts";
 
-/** After the outage, the backlog must be shorter each time that this many new appends have joined it. */
-const CATCH_UP_APPENDS = 100;
+/** Any other rejection of a combined request may be due to its size, or to one of its appends. */
+const WHOLE_STREAM_CODES: readonly string[] = ["closed", "not_found", "unavailable", "transport"];
 
-type AppendTerms = Pick<HttpRequest, "isRepeatable" | "signal">;
+type Records = readonly Uint8Array[];
+type Attempt<Result> = () => Promise<Result>;
 
-interface Call {
-  /** Ends the call's wait for its turn. Null if it has not waited. */
+export interface AppendTerms extends Pick<HttpRequest, "isRepeatable" | "signal"> {
+  readonly kind: OrderedCall["kind"];
+  /** Set if the append may be combined with others. */
+  readonly records?: Records | null;
+}
+
+/** Stores the records of several appends as one batch. */
+export interface AppendCombiner<Result> {
+  /** Returns how many of the first appends fit. Null stands for one that must be sent alone. */
+  count(appends: readonly (Records | null)[]): number;
+  /** Makes one attempt, and returns the result of each append. */
+  attempt(appends: readonly Records[], signal: AbortSignal): Promise<readonly Result[]>;
+}
+
+interface Call<Result> extends OrderedCall {
+  readonly signal: AbortSignal | undefined;
+  records: Records | null;
+  /** The call's part of a combined request, from the moment that it is sent. */
+  combined: Promise<Result> | null;
+  /** Ends the call's wait for its turn. */
   wake: (() => void) | null;
 }
 
-export class WaitingAppends {
-  readonly #transport: Transport;
-  /** The calls that have not ended, oldest first. */
-  readonly #calls = new Set<Call>();
-  #isTakingTurns = false;
-  /** The size of the backlog at the last check, and the appends that have joined since. Null until the outage is over. */
-  #catchUp: { readonly backlog: number; joinedCount: number } | null = null;
+/** An append with a producer's sequence cannot be stored out of order, so it need not wait. */
+export function kindOfAppend({
+  close,
+  producer,
+}: {
+  readonly close?: boolean | undefined;
+  readonly producer?: unknown;
+}): OrderedCall["kind"] {
+  if (close === true) return "close";
+  return producer === undefined ? "append" : "overlapping";
+}
 
-  constructor(transport: Transport) {
+export class WaitingAppends<Result> {
+  readonly #transport: Transport;
+  readonly #combiner: AppendCombiner<Result> | null;
+  /** Null if no call may wait for another: retries are off, or they may belong to different requests of a Cloudflare Worker. */
+  readonly #order: AppendOrder<Call<Result>> | null = null;
+  #nextNumber = 0;
+  /** The calls that have not ended. */
+  #callCount = 0;
+  /** True from a rejection until no call is left. */
+  #isInOutage = false;
+
+  constructor(transport: Transport, combiner: AppendCombiner<Result> | null = null) {
     this.#transport = transport;
+    this.#combiner = combiner;
+    if (HAS_ISOLATED_REQUESTS || !allowsRetries(transport.retry)) return;
+    this.#order = new AppendOrder<Call<Result>>(transport.seams.clock, {
+      countCombinable: (calls) => combiner?.count(calls.map(({ records, signal }) => (signal?.aborted ? null : records))) ?? 1,
+      start: (calls) => this.#start(calls),
+    });
   }
 
-  /** Calls `attempt` in its turn, and again for as long as that is safe and within the retry limits. */
-  async send<T>({ isRepeatable, signal }: AppendTerms, attempt: () => Promise<T>): Promise<T> {
-    const call: Call = { wake: null };
-    this.#calls.add(call);
-    if (this.#catchUp !== null) this.#catchUp.joinedCount += 1;
-    let budget: RetryBudget | null = null;
-    let waitedMs: number | null = null;
+  /**
+   * Calls `attempt` in its turn, and again for as long as that is safe and within the retry limits. A call that must first look something
+   * up passes a promise, and keeps its place meanwhile.
+   */
+  async send(terms: AppendTerms, attempt: Attempt<Result> | Promise<Attempt<Result>>): Promise<Result> {
+    const { kind, isRepeatable, signal, records = null } = terms;
+    const { totalMs = CLIENT_RETRY_TOTAL_MS } = this.#transport.retry;
+    const { clock } = this.#transport.seams;
+    const startMs = clock.monotonicMs();
+    const deadlineMs = startMs + totalMs;
+    const call: Call<Result> = { number: this.#nextNumber++, kind, deadlineMs, signal, records, burst: null, combined: null, wake: null };
+    this.#callCount += 1;
     try {
-      for (;;) {
-        if (this.#isTakingTurns) waitedMs = await this.#waitForTurn(call, signal);
-        try {
-          const result = await (isRepeatable ? this.#transport.repeat(attempt, signal) : attempt());
-          if (this.#isTakingTurns && waitedMs !== null) this.#noteProgress();
-          return result;
-        } catch (error) {
-          if (isRepeatable || !this.#shouldRetry(error)) throw error;
-          this.#isTakingTurns = true;
-          this.#catchUp = null;
-          // The wait counts, or else each append of the backlog would add the whole limit to a long outage.
-          const { totalMs = CLIENT_RETRY_TOTAL_MS } = this.#transport.retry;
-          budget ??= this.#transport.budget({ totalMs: totalMs - (waitedMs ?? 0) });
-          await budget.again(error, signal);
-        }
-      }
+      const turn = this.#order?.enter(call) === false ? this.#waitForTurn(call) : null;
+      if (turn === null && typeof attempt === "function") return await this.#repeat(call, attempt, isRepeatable, totalMs);
+      const [prepared] = await Promise.all([attempt, turn]);
+      // The wait counts, or else each append of a backlog would add the whole limit to a long outage.
+      return await this.#repeat(call, prepared, isRepeatable, deadlineMs - clock.monotonicMs());
     } finally {
-      this.#calls.delete(call);
-      if (this.#calls.size === 0) this.#endTurns();
-      else if (this.#isTakingTurns) this.#oldest?.wake?.();
+      this.#order?.leave(call);
+      this.#callCount -= 1;
+      if (this.#callCount === 0) this.#isInOutage = false;
     }
   }
 
-  get #oldest(): Call | undefined {
-    return this.#calls.values().next().value;
+  async #repeat(call: Call<Result>, attempt: Attempt<Result>, isRepeatable: boolean, totalMs: number): Promise<Result> {
+    let budget: RetryBudget | null = null;
+    for (;;) {
+      try {
+        return await (call.combined ?? attempt());
+      } catch (error) {
+        const isRejected = this.#isPassingRejection(error);
+        if (isRejected) {
+          this.#isInOutage = true;
+          this.#order?.noteRejection();
+        }
+        if (isRejected || isRepeatable) {
+          budget ??= this.#transport.budget({ totalMs });
+          await budget.again(error, call.signal);
+          if (!isRejected) continue;
+        } else if (call.combined !== null && maySucceedAlone(error)) call.records = null;
+        else throw error;
+        await this.#waitForTurn(call, budget?.isOutcomeUnknown);
+      }
+    }
   }
 
-  /** A refused connection is retried only after some node has responded, so that an append to a wrong address fails at once. */
-  #shouldRetry(error: unknown): boolean {
+  /**
+   * A program should hear of overload at once, so that it can shed load. A refused connection is retried only after some node has
+   * responded, so that an append to a wrong address fails at once too.
+   */
+  #isPassingRejection(error: unknown): boolean {
     if (!isStreamError(error) || !error.isRetryable || error.isOutcomeUnknown || !allowsRetries(this.#transport.retry)) return false;
-    if (error.code !== "transport") return isBriefRejection(error);
+    if (error.code !== "transport") return isBriefRejection(error) && !hasSubcode(error, "overloaded");
     const wasRedirected = error.address !== null && error.address !== this.#transport.origin;
-    return this.#isTakingTurns || wasRedirected;
+    return this.#isInOutage || wasRedirected;
   }
 
-  /** Returns how long the call has waited, in milliseconds. */
-  async #waitForTurn(call: Call, signal: AbortSignal | undefined): Promise<number> {
-    if (call === this.#oldest) return 0;
-    const { clock } = this.#transport.seams;
-    const startMs = clock.monotonicMs();
+  async #waitForTurn(call: Call<Result>, isOutcomeUnknown = false): Promise<void> {
+    if (this.#order === null) return;
+    const signal = checkSignal(call);
+    call.combined = null;
     const turn = new Promise<void>((resolve) => {
       call.wake = resolve;
     });
-    await unlessAborted(turn, checkSignal({ signal }), (aborted) => this.#transport.abortReason(aborted, false));
-    return clock.monotonicMs() - startMs;
+    this.#order.wait(call);
+    await unlessAborted(turn, signal, (aborted) => this.#transport.abortReason(aborted, isOutcomeUnknown || call.combined !== null));
   }
 
-  #noteProgress(): void {
-    this.#catchUp ??= { backlog: this.#calls.size, joinedCount: 0 };
-    if (this.#catchUp.joinedCount < CATCH_UP_APPENDS) return;
-    if (this.#calls.size < this.#catchUp.backlog) this.#catchUp = { backlog: this.#calls.size, joinedCount: 0 };
-    else this.#endTurns();
+  #start(calls: readonly Call<Result>[]): void {
+    if (calls.length > 1 && this.#combiner !== null) this.#combine(calls, this.#combiner);
+    for (const { wake } of calls) wake?.();
   }
 
-  #endTurns(): void {
-    this.#isTakingTurns = false;
-    this.#catchUp = null;
-    for (const { wake } of this.#calls) wake?.();
+  /** The request goes on for as long as one of the calls needs it. */
+  #combine(calls: readonly Call<Result>[], combiner: AppendCombiner<Result>): void {
+    const controller = new AbortController();
+    const appends = calls.map(({ records }) => records ?? []);
+    const results = combiner.attempt(appends, controller.signal);
+    for (const [index, call] of calls.entries()) {
+      const result = results.then(
+        (all) => all[index] as Result,
+        // Each call gets an error of its own, because a program may add to it.
+        (error: unknown) => Promise.reject(isStreamError(error) ? error.with({}) : error),
+      );
+      call.combined = unlessAborted(result, call.signal, (aborted) => this.#transport.abortReason(aborted, true));
+    }
+    void Promise.allSettled(calls.map(({ combined }) => combined)).then(() => controller.abort());
   }
+}
+
+function maySucceedAlone(error: unknown): boolean {
+  return isStreamError(error) && !error.isOutcomeUnknown && !WHOLE_STREAM_CODES.includes(error.code);
 }

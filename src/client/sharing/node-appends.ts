@@ -52,6 +52,10 @@ export class NodeAppends {
     return this.#route.isUsable;
   }
 
+  probe(): void {
+    this.#route.probe();
+  }
+
   /** Returns null if the append found no company, or its request failed without any effect. The caller must then use `sendAlone`. */
   share(append: Append): Promise<AppendOutcome | null> {
     let entry: Entry;

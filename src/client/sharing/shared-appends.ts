@@ -34,6 +34,17 @@ export class SharedAppends {
     return address === null ? this.#sendUnshared(append) : this.#sendAt(this.#nodeAt(address), append);
   }
 
+  /**
+   * Whether the records of several calls may be sent as one batch. Without a token, something on the way may add credentials for each
+   * caller, which only a probe shows.
+   */
+  mayCombine(): boolean {
+    if (this.#transport.hasToken) return true;
+    const node = this.#nodeAt(this.#transport.base);
+    node.probe();
+    return node.isSharing;
+  }
+
   async #sendAt(node: NodeAppends, append: Append): Promise<Stored | HttpResponse> {
     const outcome = node.isSharing ? await node.share(append) : null;
     if (outcome !== null && "declined" in outcome) {

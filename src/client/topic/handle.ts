@@ -16,7 +16,7 @@ import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";
 import { requestRoute } from "../http/missing-route.ts";
 import { checkSettingsApplied, getSettings, patchSettings, readSettingHeaders, settingHeaders } from "../http/stream-settings.ts";
-import type { HttpRequest, Transport } from "../http/transport.ts";
+import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
 import { WaitingAppends } from "../producer/waiting-appends.ts";
 import { readLayout, type TopicLayout } from "./layout.ts";
 import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape, toTopicSettings } from "./settings.ts";
@@ -75,7 +75,7 @@ export class TopicHandle {
   }
 
   /** @internal */
-  protected readonly appends: WaitingAppends;
+  protected readonly appends: WaitingAppends<HttpResponse>;
   readonly #transport: Transport;
   readonly #names: ProtocolHeaders;
   readonly #path: string;
@@ -182,7 +182,7 @@ export class TopicHandle {
   async close({ signal }: CallOptions = {}): Promise<void> {
     const headers = { [this.#names.closed]: "true" };
     const request = { method: "POST", path: this.#path, headers, isRepeatable: true, signal } as const;
-    await this.appends.send(request, () => this.#transport.attempt(request));
+    await this.appends.send({ ...request, kind: "close" }, () => this.#transport.attempt(request));
   }
 
   /** Deletes the topic. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */

@@ -94,6 +94,8 @@ test.each([
   [{ timeoutMs: 40_000 }, [40, 40, 40]],
   [{ timeoutMs: 2000 }, [2, 2, 2]],
   [{ retry: { attemptsMax: 1 } }, [65]],
+  [{ retry: { attemptsMax: 2 } }, [12, 65]],
+  [{ retry: { totalMs: 10_000 } }, [12, 65]],
 ])("with %j, a send is abandoned after %j s", async (options, expected) => {
   const scene = new Scene(options);
   expect(await scene.timeoutsOf(sendJob(scene))).toEqual(expected);

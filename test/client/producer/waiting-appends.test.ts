@@ -72,6 +72,24 @@ describe.each(["stream", "topic", "Durable Streams"])("a plain append (%s)", (ki
     expect(sent).toEqual(["a", "a"]);
   });
 
+  test.each([
+    ["an overloaded node", failure(503, { error: "unavailable" }, { ...RETRY_AFTER, "pico-subcode": "overloaded" })],
+    ["a full disk of 0.7.0", failure(503, { error: "unavailable", message: "the disk of /data is too full for this write; free some" })],
+  ])("fails at once at %s", async (_name, reply) => {
+    const { append, advance } = setUp(kind, [reply]);
+    const outcome = append("a");
+    await advance(5000);
+    expect(await outcome).toMatchObject({ code: "unavailable", isRetryable: true, isOutcomeUnknown: false });
+  });
+
+  test("is not overtaken by a close that follows at once", async () => {
+    const { handle, sent, append, advance } = setUp(kind, [stopping, stopping]);
+    const calls = Promise.all([append("a"), handle.close()]);
+    await advance(500);
+    await calls;
+    expect(sent).toEqual(["a", "a", "a", "close"]);
+  });
+
   test("keeps its place before later appends and a close, although its rejection comes last", async () => {
     const late = Promise.withResolvers<Response>();
     const { handle, sent, append, advance } = setUp(kind, [() => late.promise, stopping, stopping]);

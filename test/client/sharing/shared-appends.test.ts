@@ -54,15 +54,15 @@ describe("requests", () => {
     expect((await stream.head()).tail).toBe(323);
   });
 
-  test("a stuck request holds up the next for at most 10 ms", async () => {
+  test("a stuck request holds up other streams for at most 10 ms", async () => {
     const sharing = await SharingClient.probed(node.pico);
-    const [left, right] = await sharing.newStreams(2);
+    const [left, right, third, fourth] = await sharing.newStreams(4);
     const held = holdNext(sharing);
     const stuck = Promise.all([left.append("stuck"), right.append("stuck")]);
     await held.arrived;
-    const early = left.append("later");
+    const early = third.append("later");
     await quiet();
-    const late = right.append("later");
+    const late = fourth.append("later");
     await sharing.clock.advance(10);
     await Promise.all([early, late]);
     expect(sharing.takeKinds()).toEqual(["shared 2", "shared 2"]);

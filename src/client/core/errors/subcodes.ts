@@ -14,8 +14,9 @@ const RELEASED_ERRORS = {
   auth_off: { code: "bad_request", message: /without --auth required/ },
   no_stream: { code: "not_found", message: /^there is no stream \S+$/ },
   no_queue: { code: "not_found", message: /^there is no queue / },
-  // This subcode came after 0.7.0.
+  // These subcodes came after 0.7.0.
   node_stopping: { code: "unavailable", message: /^(the|this) node is stopping(; try again)?$/ },
+  overloaded: { code: "unavailable", message: /upload backlog is full|the disk of .* full|request bodies (are )?in flight/ },
 } as const satisfies Partial<Record<ErrorSubcode, ReleasedError>>;
 
 export function hasSubcode(error: unknown, subcode: keyof typeof RELEASED_ERRORS): boolean {
