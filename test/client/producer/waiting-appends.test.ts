@@ -2,13 +2,14 @@
 import { describe, expect, test } from "bun:test";
 import type { RetryOptions } from "../../../src/client/core/retry.ts";
 import { DurableStreamsClient, type Fetch, PicoClient } from "../../../src/client/index.ts";
-import { nodeStopping } from "../../../src/lib/errors.ts";
+import { nodeStopping, unavailable } from "../../../src/lib/errors.ts";
 import { rejectionHeadersOf, toRejection } from "../../../src/wire/error-table.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 type Reply = () => Response | Promise<Response>;
 
 const RETRY_AFTER = { "retry-after": "1" };
+const OVERLOAD = unavailable("busy", { details: { isOverload: true } });
 const stored: Reply = () =>
   new Response(null, { headers: { "pico-start-seq": "0", "pico-next-seq": "1", "pico-producer-seq": "0", "stream-next-offset": "1" } });
 const stopping = failure(503, { error: "unavailable" }, rejectionHeadersOf(toRejection(nodeStopping())));
@@ -73,7 +74,7 @@ describe.each(["stream", "topic", "Durable Streams"])("a plain append (%s)", (ki
   });
 
   test.each([
-    ["an overloaded node", failure(503, { error: "unavailable" }, { ...RETRY_AFTER, "pico-subcode": "overloaded" })],
+    ["an overloaded node", failure(503, { error: "unavailable" }, rejectionHeadersOf(toRejection(OVERLOAD)))],
     ["a full disk of 0.7.0", failure(503, { error: "unavailable", message: "the disk of /data is too full for this write; free some" })],
   ])("fails at once at %s", async (_name, reply) => {
     const { append, advance } = setUp(kind, [reply]);
