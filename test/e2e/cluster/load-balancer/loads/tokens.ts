@@ -21,9 +21,11 @@ export async function tokens(traffic: Traffic): Promise<void> {
       isGraceful &&= traffic.phase.isGraceful;
       appends.push(stream.append(token).catch((error) => failures.push(error)));
     }
+    const lastPhase = traffic.phase;
     await stream.close();
     await Promise.all(appends);
-    if (!isGraceful || !traffic.phase.isGraceful) return;
+    // An append may fail if its node dies or freezes before it responds.
+    if (!isGraceful || traffic.phase !== lastPhase) return;
     const stored = await Array.fromAsync(stream.records({ live: "off" }), (record) => record.text());
     if (failures.length > 0) problems.push(`${stream.name}: ${failures.length} appends failed, the first with ${failures[0]}`);
     else if (stored.join() !== expected.join()) problems.push(`${stream.name} has ${stored.join()}`);
