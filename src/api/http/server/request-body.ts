@@ -294,7 +294,9 @@ export class RequestBodies {
   #assertRoom(exchange: Exchange, count: number): void {
     const bytesMax = this.#bytesInFlightMax * (exchange.traffic === "settle" ? 1 + SETTLE_RESERVE_SHARE : 1);
     if (this.#bytesInFlight + count > bytesMax) {
-      throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
+      throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`, {
+        details: { subcode: "overloaded" },
+      });
     }
     if (!this.#shares.allows(holderOf(exchange), count, bytesMax - this.#bytesInFlight)) throw shareUsedUp();
   }
@@ -315,7 +317,9 @@ async function* slicesOf(body: Uint8Array): AsyncGenerator<Uint8Array> {
 }
 
 function shareUsedUp(): PicoError {
-  return unavailable("the token's request bodies in flight have used up its share of this node's memory");
+  return unavailable("the token's request bodies in flight have used up its share of this node's memory", {
+    details: { subcode: "overloaded" },
+  });
 }
 
 function tooLarge(limit: number, size: number): PicoError {
