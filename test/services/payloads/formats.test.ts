@@ -82,5 +82,6 @@ test("WAL segments and data objects get their new versions only with a reference
     return [segment[13] ?? 0, object.at(-13) ?? 0];
   };
   expect(await versionsAfter(() => node.appendBatch("/s", [{ key: "k", body: "inline" }]))).toEqual([1, 1]);
-  expect(await versionsAfter(() => node.store("/s", "large"))).toEqual([3, 2]);
+  // A reference alone needs an object of version 2, but its block is also compressed.
+  expect(await versionsAfter(() => node.store("/s", "large"))).toEqual([3, 4]);
 });

@@ -21,7 +21,7 @@ const withHeaders = (count: number): TestEntry => ({
 });
 
 function decode(body: Uint8Array): TestEntry[] {
-  return runInline(appendEntrySteps(body, null)).map(({ entry: { batch, ...terms }, records }) => {
+  return runInline(appendEntrySteps(body, null)).map(({ entry: { batch, encoded: _encoded, ...terms }, records }) => {
     if (records === null) throw new Error("the batch exceeds a limit");
     // The packer must accept no batch that the decoder rejects.
     return { ...terms, records: records instanceof PackedRecords ? decodePicoBinaryBatch(batch) : records };
@@ -61,7 +61,10 @@ test("random entries are read as they were written", () => {
   const random = new SeededRandom(1);
   for (let i = 0; i < 500; i++) {
     const entries = drawEntries(random);
-    expect(decode(encodeAppendEntries(entries))).toEqual(entries);
+    const body = encodeAppendEntries(entries);
+    expect(decode(body)).toEqual(entries);
+    const forwarded = runInline(appendEntrySteps(body, null)).map(({ entry }) => entry.encoded.toHex());
+    expect(forwarded).toEqual(entries.map((entry) => encodeAppendEntries([entry]).subarray(1).toHex()));
   }
 }, 60_000);
 
