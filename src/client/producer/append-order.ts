@@ -16,9 +16,10 @@ const SILENCE_MS_MAX = 15_000;
 const BACKLOG_TURNS_MAX = 256;
 /** The same, for the calls of one burst. */
 const BURST_TURNS_MAX = 16;
-/** If the backlog has not shrunk for this many turns in a row, the program appends faster than one at a time allows. */
-const STALLED_TURNS_MAX = 8;
-/** Its calls then overlap for at least this long, and until none is in flight. */
+/** A backlog's progress is checked after this time or this many turns, whichever comes first. */
+const CHECK_MS = 250;
+const CHECK_TURNS = 16;
+/** If a program appends faster than one at a time allows, its calls overlap for at least this long, and until none is in flight. */
 const OVERLAP_MS = 60_000;
 
 const bursts = /* @__PURE__ */ new Burst<object>(() => ({}));
@@ -28,6 +29,7 @@ export interface OrderedCall {
   readonly number: number;
   /** `overlapping` is an append that waits only behind a backlog, or after a rejection. */
   readonly kind: "append" | "overlapping" | "close";
+  readonly startMs: number;
   /** When the call stops waiting for others. */
   readonly deadlineMs: number;
   /** Set by `enter`. */
@@ -52,8 +54,9 @@ export class AppendOrder<Call extends OrderedCall> {
   /** `strict` follows a rejection or a close, and makes every call wait. */
   #mode: "normal" | "strict" | "overlapping" = "normal";
   #overlapUntilMs = Number.NEGATIVE_INFINITY;
-  #lastBacklog = 0;
-  #stalledTurns = 0;
+  /** How long the backlog's oldest call had waited at the last check, and the turns since. */
+  #lastCheck: { readonly atMs: number; readonly waitMs: number; turns: number } | null = null;
+  #lastStallMs = Number.NEGATIVE_INFINITY;
   /** When an active call last started, ended or was rejected. */
   #activityMs = 0;
   #alarm: { readonly dueMs: number; readonly timer: ClientTimer } | null = null;
@@ -70,6 +73,7 @@ export class AppendOrder<Call extends OrderedCall> {
     const nowMs = this.#clock.monotonicMs();
     if (this.#active.size === 0) {
       this.#firstBurst = call.burst;
+      this.#lastCheck = null;
       this.#mode = nowMs < this.#overlapUntilMs ? "overlapping" : "normal";
     } else if (!this.#mayOverlap(call)) return false;
     this.#activate(call, nowMs);
@@ -78,6 +82,8 @@ export class AppendOrder<Call extends OrderedCall> {
 
   /** Queues a new call, or a rejected one in its old place. */
   wait(call: Call): void {
+    // A call that has lost its place may be rejected after all others have ended.
+    if (this.#active.size === 0 && this.#waiting.size === 0) this.#advanceSoon();
     this.#waiting.add(call);
     this.#deactivate(call);
     if (this.#active.size > 0) this.#setAlarm(call);
@@ -85,7 +91,7 @@ export class AppendOrder<Call extends OrderedCall> {
 
   noteRejection(): void {
     this.#mode = "strict";
-    this.#stalledTurns = 0;
+    this.#lastCheck = null;
     this.#activityMs = this.#clock.monotonicMs();
   }
 
@@ -110,8 +116,12 @@ export class AppendOrder<Call extends OrderedCall> {
   #deactivate(call: Call): void {
     if (!this.#active.delete(call) || this.#waiting.size === 0) return;
     this.#activityMs = this.#clock.monotonicMs();
-    // The callers that have just got their results may have more to append.
-    if (this.#active.size === 0) void afterMicrotasks().then(() => this.#advance());
+    if (this.#active.size === 0) this.#advanceSoon();
+  }
+
+  /** The callers that have just got their results may have more to append. */
+  #advanceSoon(): void {
+    void afterMicrotasks().then(() => this.#advance());
   }
 
   #advance(): void {
@@ -124,7 +134,7 @@ export class AppendOrder<Call extends OrderedCall> {
       }
       // Any that are left are overdue, and lose their place.
       this.#active.clear();
-      for (const calls of this.#takeTurn(backlog)) {
+      for (const calls of this.#takeTurn(oldest, backlog)) {
         for (const call of calls) this.#activate(call, this.#clock.monotonicMs());
         this.#sender.start(calls);
       }
@@ -132,24 +142,40 @@ export class AppendOrder<Call extends OrderedCall> {
   }
 
   /** Removes the next calls from the backlog, and returns them by request. */
-  #takeTurn(backlog: Call[]): Call[][] {
+  #takeTurn(oldest: Call, backlog: Call[]): Call[][] {
     const closeIndex = backlog.findIndex(({ kind }) => kind === "close");
     if (closeIndex === 0) return [backlog.splice(0, 1)];
     const appends = closeIndex < 0 ? backlog : backlog.slice(0, closeIndex);
     const count = Math.max(1, this.#sender.countCombinable(appends));
     const leftCount = appends.length - count;
-    this.#stalledTurns = leftCount > 0 && leftCount >= this.#lastBacklog ? this.#stalledTurns + 1 : 0;
-    this.#lastBacklog = leftCount;
-
-    if (this.#stalledTurns >= STALLED_TURNS_MAX || leftCount > count * BACKLOG_TURNS_MAX) {
+    if (leftCount === 0) this.#lastCheck = null;
+    else if (!this.#checkProgress(oldest) || leftCount > count * BACKLOG_TURNS_MAX) {
       this.#mode = "overlapping";
       this.#overlapUntilMs = this.#clock.monotonicMs() + OVERLAP_MS;
-      this.#stalledTurns = 0;
       return backlog.splice(0, appends.length).map((call) => [call]);
     }
-    const burstCount = appends.filter(({ burst }) => burst === appends[0]?.burst).length;
+    const burstCount = appends.filter(({ burst }) => burst === oldest.burst).length;
     if (burstCount > count * BURST_TURNS_MAX) return backlog.splice(0, burstCount).map((call) => [call]);
     return [backlog.splice(0, count)];
+  }
+
+  /**
+   * Counts a turn, and returns false if the handle is not catching up. After a node's hold, the waits get shorter from call to call. They
+   * may fail to do so once, because of another hold.
+   */
+  #checkProgress(oldest: Call): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    const last = this.#lastCheck;
+    if (last !== null) {
+      last.turns += 1;
+      if (last.turns < CHECK_TURNS && nowMs - last.atMs < CHECK_MS) return true;
+    }
+    const waitMs = nowMs - oldest.startMs;
+    this.#lastCheck = { atMs: nowMs, waitMs, turns: 0 };
+    if (last === null || waitMs < last.waitMs) return true;
+    const isFirstStall = nowMs - this.#lastStallMs > OVERLAP_MS;
+    this.#lastStallMs = nowMs;
+    return isFirstStall;
   }
 
   #dueMs({ deadlineMs }: Call): number {

@@ -13,7 +13,7 @@ import { isBriefRejection } from "../http/error-response.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import { AppendOrder, type OrderedCall } from "./append-order.ts";
 
-/** Any other rejection of a combined request may be due to its size, or to one of its appends. */
+/** Any other lasting rejection of a combined request may be due to its size, or to one of its appends. */
 const WHOLE_STREAM_CODES: readonly string[] = ["closed", "not_found", "unavailable", "transport"];
 
 type Records = readonly Uint8Array[];
@@ -85,7 +85,8 @@ export class WaitingAppends<Result> {
     const { clock } = this.#transport.seams;
     const startMs = clock.monotonicMs();
     const deadlineMs = startMs + totalMs;
-    const call: Call<Result> = { number: this.#nextNumber++, kind, deadlineMs, signal, records, burst: null, combined: null, wake: null };
+    const number = this.#nextNumber++;
+    const call: Call<Result> = { number, kind, startMs, deadlineMs, signal, records, burst: null, combined: null, wake: null };
     this.#callCount += 1;
     try {
       const turn = this.#order?.enter(call) === false ? this.#waitForTurn(call) : null;
@@ -167,5 +168,5 @@ export class WaitingAppends<Result> {
 }
 
 function maySucceedAlone(error: unknown): boolean {
-  return isStreamError(error) && !error.isOutcomeUnknown && !WHOLE_STREAM_CODES.includes(error.code);
+  return isStreamError(error) && !error.isOutcomeUnknown && !error.isRetryable && !WHOLE_STREAM_CODES.includes(error.code);
 }

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { DurableStreamsClient, type Fetch, PicoClient } from "../../../src/client/index.ts";
 import { sleep } from "../../../src/lib/clock.ts";
+import { PICO_HEADERS } from "../../../src/wire/header-names.ts";
 import { MANY_APPENDS_PATH } from "../../../src/wire/many-streams.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
@@ -14,6 +15,9 @@ class Scene {
   holdsMs: number[] = [];
   roundTripMs = 10;
   isStopping = false;
+  /** The node gives these after the holds of the first requests. Null lets a request pass. */
+  rejections: (Response | null)[] = [];
+  extraHeaders: Record<string, string> = {};
 
   constructor(kind: string, ownOptions = {}) {
     const seams = { clock: this.clock, fetch: this.#fetch, random: { fraction: () => 0.5 } };
@@ -24,13 +28,17 @@ class Scene {
 
   readonly #fetch: Fetch = async (url, { body }) => {
     if (url.endsWith(MANY_APPENDS_PATH)) return new Response(null, { status: 404 });
-    if (this.isStopping) return Response.json({ error: "unavailable" }, { status: 503, headers: { "retry-after": "1" } });
+    if (this.isStopping) return rejectionOf(503, "unavailable");
+    const rejection = this.rejections.shift();
     await sleep(this.clock, this.holdsMs.shift() ?? this.roundTripMs);
+    if (rejection) return rejection;
     const names = new TextDecoder().decode(body).match(/(?<=<)\w+(?=>)/g) ?? ["close"];
     if (names.includes("bad")) return Response.json({ error: "bad_request", message: "invalid record" }, { status: 400 });
     const start = String(this.stored.length);
     const next = String(this.stored.push(...names));
-    return new Response(null, { headers: { "pico-start-seq": start, "pico-next-seq": next, "stream-next-offset": next } });
+    return new Response(null, {
+      headers: { "pico-start-seq": start, "pico-next-seq": next, "stream-next-offset": next, ...this.extraHeaders },
+    });
   };
 
   /** Appends a record every 50 ms, and returns the calls, each of which resolves with its result or its error. */
@@ -47,6 +55,10 @@ class Scene {
     await this.clock.advance(0);
     await this.clock.advance(durationMs);
   }
+}
+
+function rejectionOf(status: number, error: string, headers = {}): Response {
+  return Response.json({ error }, { status, headers: { "retry-after": "1", ...headers } });
 }
 
 function numbers(count: number): string[] {
@@ -131,4 +143,64 @@ test.each(["topic", "Durable Streams"])("appends that come faster than one at a 
   await scene.write(numbers(60));
   await scene.advance(scene.roundTripMs);
   expect(scene.stored).toHaveLength(60);
+});
+
+test.each([
+  ["over Durable Streams", "Durable Streams", 0, {}],
+  ["with create", "stream", 0, { create: true }],
+  ["of large records", "stream", 90_000, {}],
+])("a spike of appends %s takes at most eight slow round trips", async (_name, kind, sizeBytes, options) => {
+  const scene = new Scene(kind);
+  scene.roundTripMs = 100;
+  for (const name of numbers(30)) {
+    void scene.handle.append(`<${name}>`.padEnd(sizeBytes), options);
+    await scene.advance(1);
+  }
+  await scene.advance(8 * scene.roundTripMs);
+  expect(scene.stored).toHaveLength(30);
+});
+
+test("an append that is rejected after another has passed it is retried, and the handle goes on", async () => {
+  const scene = new Scene("stream");
+  scene.holdsMs = [20_000];
+  scene.rejections = [rejectionOf(503, "unavailable")];
+  await scene.write(["a", "b"]);
+  await scene.advance(22_000);
+  await scene.write(["c"]);
+  expect(scene.stored).toEqual(["b", "a", "c"]);
+});
+
+test.each([
+  ["is partly stored", rejectionOf(400, "bad_request", { "pico-partial": "true" }), true],
+  ["exceeds a rate", rejectionOf(429, "capacity_exceeded"), false],
+])("a combined batch that %s is not sent again singly", async (_name, rejection, isOutcomeUnknown) => {
+  const scene = new Scene("stream");
+  scene.holdsMs = [200];
+  scene.rejections = [null, rejection];
+  const calls = await scene.write(["a", "b", "c"]);
+  await scene.advance(500);
+  expect(await Promise.all(calls)).toMatchObject([{ start: 0 }, { isOutcomeUnknown }, { isOutcomeUnknown }]);
+});
+
+test("appends to a stream that has become a topic are not combined", async () => {
+  const scene = new Scene("stream");
+  scene.holdsMs = [150];
+  scene.extraHeaders = { [PICO_HEADERS.topicVersion]: "1" };
+  await scene.write(["a", "b", "c"]);
+  await scene.advance(scene.roundTripMs);
+  expect(scene.stored).toEqual(["a", "b"]);
+});
+
+test.each(["stream", "Durable Streams"])("a caller may reuse its buffer while its append waits (%s)", async (kind) => {
+  const scene = new Scene(kind);
+  const buffer = Buffer.alloc(3);
+  for (const name of numbers(3)) {
+    buffer.write(`<${name}>`);
+    void scene.handle.append(buffer);
+    buffer.fill(0);
+    await scene.advance(1);
+  }
+  await scene.advance(3 * scene.roundTripMs);
+  expect(scene.stored).toEqual(numbers(3));
+  expect(scene.clock.timerCount).toBe(0);
 });

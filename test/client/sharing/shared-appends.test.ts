@@ -54,6 +54,24 @@ describe("requests", () => {
     expect((await stream.head()).tail).toBe(323);
   });
 
+  test.each(["stream", "topic"])("appends that have waited get their own positions and keys in a JSON %s", async (kind) => {
+    const client = new PicoClient({ url: node.pico, token: ROOT });
+    const name = `/waited-${kind}`;
+    await client[kind](name).create({ contentType: "application/json", ...(kind === "topic" ? { partitions: 4 } : {}) });
+    const stream = client.stream(name);
+    const keys = ["a", "b", "c", "d", "e"];
+    const appends = [];
+    for (const key of keys) {
+      appends.push(stream.appendJson([[key, key]], { key }));
+      // This ends the burst, but lets no response arrive.
+      for (let turn = 0; turn < 50; turn++) await undefined;
+    }
+    const results = await Promise.all(appends);
+    const records = await Array.fromAsync(client[kind](name).records({ live: "off" }));
+    const stored = records.map((record) => [new TextDecoder().decode(record.key), record.json(), record.seq]);
+    expect(stored.sort()).toEqual(keys.map((key, index) => [key, [key, key], results[index].start]));
+  });
+
   test("a stuck request holds up other streams for at most 10 ms", async () => {
     const sharing = await SharingClient.probed(node.pico);
     const [left, right, third, fourth] = await sharing.newStreams(4);
