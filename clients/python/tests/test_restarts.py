@@ -3,10 +3,11 @@
 import asyncio
 import json
 import threading
+from types import SimpleNamespace
 
 import pytest
 
-from picomq_client import Client, PicoError
+from picomq_client import Client, PicoError, _waiting_appends
 from picomq_client._http import retries
 from picomq_client._http.connections import ConnectionFailure, Connections
 from support.proxy import PASS, first, respond
@@ -194,4 +195,52 @@ def test_a_rejected_burst_is_retried_together(start_proxy, pico, name, monkeypat
 
     with monkeypatch.context() as patch:
         patch.setattr(Connections, "send", send)
+        assert sorted(asyncio.run(main())) == list(range(count))
+
+
+def test_a_blocking_call_on_the_event_loop_does_not_wait_for_that_loop(node, name, held, monkeypatch):
+    monkeypatch.setattr(_waiting_appends, "SILENCE_SECONDS_MAX", 3600)
+    stream = Client(node.url, retry_for=3600).stream(name)
+    stream.create()
+
+    async def main():
+        append = asyncio.create_task(stream.append_async("held"))
+        await asyncio.sleep(0)
+        held.set()
+        closing = threading.Thread(target=stream.close, daemon=True)
+        closing.start()
+        closing.join(20)
+        return closing.is_alive(), await append
+
+    assert asyncio.run(main()) == (False, 0)
+
+
+def test_a_spike_of_appends_to_a_slow_store_soon_overlaps(pico, name, monkeypatch):
+    count = 20
+    stream = pico.stream(name)
+    stream.create()
+    real_send = Connections.send
+    all_called = threading.Event()
+    rest_in_flight = threading.Barrier(count - 7, timeout=20)
+    single_requests = []
+
+    def send(*args):
+        all_called.wait(30)
+        if len(single_requests) < 7:
+            single_requests.append(args)
+        else:
+            rest_in_flight.wait()
+        return real_send(*args)
+
+    async def main():
+        tasks = []
+        for _ in range(count):
+            tasks.append(asyncio.create_task(stream.append_async("a")))
+            await asyncio.sleep(0.001)
+        all_called.set()
+        return await asyncio.gather(*tasks)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Connections, "send", send)
+        patch.setattr(_waiting_appends, "time", SimpleNamespace(monotonic=lambda: 0.1 * len(single_requests)))
         assert sorted(asyncio.run(main())) == list(range(count))

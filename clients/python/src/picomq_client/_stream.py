@@ -27,7 +27,15 @@ T = TypeVar("T")
 
 def _awaitable_in_order(method: Callable[P, T], *, is_close: bool = False) -> Callable[P, Coroutine[Any, Any, T]]:
     """Like `awaitable`, but the call takes its place among the appends on the event loop, because threads start in any order."""
-    twin = awaitable(method)
+
+    @awaitable
+    @functools.wraps(method)
+    def twin(*args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            return method(*args, **kwargs)
+        finally:
+            # This cannot be left to the event loop, where a blocking call may be waiting for its turn.
+            cast("Stream", args[0])._waiting.get().end_call()
 
     @functools.wraps(twin)
     async def ordered_twin(*args: P.args, **kwargs: P.kwargs) -> T:

@@ -34,9 +34,10 @@ SILENCE_SECONDS_MAX = 15.0
 BACKLOG_TURNS_MAX = 256
 #: The same, for calls that began together.
 BURST_TURNS_MAX = 16
-#: If the backlog has not shrunk for this many turns in a row, the program appends faster than one at a time allows.
-STALLED_TURNS_MAX = 8
-#: Its calls then overlap for at least this long, and until none is in flight.
+#: A backlog's progress is checked after this time or this many turns, whichever comes first.
+CHECK_SECONDS = 0.25
+CHECK_TURNS = 16
+#: If a program appends faster than one at a time allows, its calls overlap for at least this long, and until none is in flight.
 OVERLAP_SECONDS = 60.0
 
 
@@ -47,8 +48,17 @@ class _Call:
     is_close: bool
     #: Shared by the calls of one iteration of an event loop. None for a blocking call.
     burst: object | None
+    started_at: float
     has_ended: bool = False
     turn: threading.Event = field(default_factory=threading.Event)
+
+
+@dataclass
+class _Check:
+    at: float
+    #: How long the backlog's oldest call had waited.
+    wait: float
+    turns_since: int = 0
 
 
 _current_call: contextvars.ContextVar[_Call] = contextvars.ContextVar("picomq_append")
@@ -69,8 +79,8 @@ class WaitingAppends:
         #: `strict` follows a rejection or a close, and makes every call wait.
         self._mode: Literal["normal", "strict", "overlapping"] = "normal"
         self._overlap_until = -math.inf
-        self._last_backlog = 0
-        self._stalled_turns = 0
+        self._last_check: _Check | None = None
+        self._last_stall_at = -math.inf
         #: When an attempt last started or a call ended.
         self._activity_at = 0.0
 
@@ -81,7 +91,7 @@ class WaitingAppends:
         if outer is not None and outer.owner is self:
             yield
             return
-        call = _Call(self, next(self._numbers), is_close, None if loop is None else self._join_burst(loop))
+        call = _Call(self, next(self._numbers), is_close, None if loop is None else self._join_burst(loop), time.monotonic())
         token = _current_call.set(call)
         try:
             self._enter(call)
@@ -91,6 +101,10 @@ class WaitingAppends:
             # The garbage collector ends an abandoned task in another context.
             with contextlib.suppress(ValueError):
                 _current_call.reset(token)
+
+    def end_call(self) -> None:
+        """Gives up the place of the enclosing `call` before its block ends."""
+        self._leave(_current_call.get())
 
     def repeat(self, attempt: Callable[[], T]) -> T:
         """Like `Transport.repeat`, with each attempt in its turn. It must run within `call`."""
@@ -111,7 +125,7 @@ class WaitingAppends:
                 if was_rejected:
                     with self._lock:
                         self._mode = "strict"
-                        self._stalled_turns = 0
+                        self._last_check = None
                 raise
 
         self._wait_for_turn(call, deadline)
@@ -131,6 +145,7 @@ class WaitingAppends:
         with self._lock:
             if not self._active and not self._waiting:
                 self._first_burst = call.burst
+                self._last_check = None
                 self._mode = "overlapping" if time.monotonic() < self._overlap_until else "normal"
                 self._activate(call)
             elif self._may_overlap(call):
@@ -194,14 +209,30 @@ class WaitingAppends:
         backlog = sorted(self._waiting, key=lambda call: call.number)
         appends = list(itertools.takewhile(lambda call: not call.is_close, backlog))
         left_count = len(appends) - 1
-        is_stalled = left_count > 0 and left_count >= self._last_backlog
-        self._stalled_turns = self._stalled_turns + 1 if is_stalled else 0
-        self._last_backlog = left_count
-
-        if self._stalled_turns >= STALLED_TURNS_MAX or left_count > BACKLOG_TURNS_MAX:
+        if left_count <= 0:
+            self._last_check = None
+        elif not self._check_progress(appends[0]) or left_count > BACKLOG_TURNS_MAX:
             self._mode = "overlapping"
             self._overlap_until = time.monotonic() + OVERLAP_SECONDS
-            self._stalled_turns = 0
             return appends
         burst = [call for call in appends if call.burst is not None and call.burst is appends[0].burst]
         return burst if len(burst) > BURST_TURNS_MAX else backlog[:1]
+
+    def _check_progress(self, oldest: _Call) -> bool:
+        """Counts a turn, and returns False if the handle is not catching up.
+
+        After a node's hold, the waits get shorter from call to call. They may fail to do so once, because of another hold.
+        """
+        now = time.monotonic()
+        last = self._last_check
+        if last is not None:
+            last.turns_since += 1
+            if last.turns_since < CHECK_TURNS and now - last.at < CHECK_SECONDS:
+                return True
+        wait = now - oldest.started_at
+        self._last_check = _Check(now, wait)
+        if last is None or wait < last.wait:
+            return True
+        is_first_stall = now - self._last_stall_at > OVERLAP_SECONDS
+        self._last_stall_at = now
+        return is_first_stall
