@@ -5,7 +5,9 @@ import { Coordinator } from "../../../src/services/queues/coordinator/coordinato
 import { Outputs } from "../../../src/services/queues/jobs/outputs.ts";
 import { LetterAppender } from "../../../src/services/queues/letters/appender.ts";
 import { Intake } from "../../../src/services/queues/messages/intake.ts";
+import { MustRunFlag } from "../../../src/services/queues/messages/must-run-flag.ts";
 import { Steps } from "../../../src/services/queues/steps/steps.ts";
+import { quiet } from "../../support/manual-clock.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
 
@@ -90,4 +92,18 @@ test.each([
   using _failing = spyOn(Intake.prototype, "lookAhead").mockImplementation(() => Promise.reject(unavailable("it has moved")));
   for (const path of ["/purge", "/redrive", `${job}/retry`]) expect((await elsewhere.fetch("POST", path)).status, path).toBe(status);
   expect((await elsewhere.fetch("DELETE", job)).status).toBe(503);
+});
+
+test("a stored cancel whose later step fails still waits for the flag that gets its ending recorded after a crash", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { finishedJobs: "/finished" });
+  const ref = await queue.post({ output: true });
+  const events: string[] = [];
+  using _failing = spyOn(Outputs.prototype, "catchUp").mockImplementationOnce(() => Promise.reject(unavailable("it has moved")));
+  using _slowFlag = spyOn(MustRunFlag.prototype, "setFor").mockImplementationOnce(async () => {
+    for (let turn = 0; turn < 100; turn++) await quiet();
+    events.push("flag");
+  });
+  expect(await queue.call("DELETE", `/messages/${ref}`)).toMatchObject({ changed: true });
+  expect(events).toEqual(["flag"]);
 });
