@@ -176,7 +176,7 @@ export class Appender {
     if (!backlog.isFull || (mayUseReserve && backlog.hasReserve)) return;
     const { costBytes, costBytesMax } = backlog;
     const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`, {
-      details: { isOverload: true },
+      details: { subcode: "overloaded" },
     });
     this.#backlogOutage.failed(rejection);
     throw rejection;

@@ -87,9 +87,9 @@ export function nodeStopping(): PicoError {
   return unavailable("this node is stopping", { details: { subcode: "node_stopping" } });
 }
 
-/** Whether a write was rejected because the upload backlog or a disk is full. */
+/** Whether a write was rejected because the upload backlog, a disk or the memory for requests is full. */
 export function isOverload(error: unknown): boolean {
-  return isPicoError(error, "unavailable") && (error.details.isOverload === true || error.details.disk !== undefined);
+  return isPicoError(error, "unavailable") && error.details.subcode === "overloaded";
 }
 
 /** Builds the error for an append to a stream that was closed at `tail`. */

@@ -99,7 +99,6 @@ export function rejectionHeadersOf({ status, errorCode, details }: Rejection): R
   const headers: Record<string, string> = {};
   if (status === 503 || errorCode === "rate_limited") headers["retry-after"] = String(details.retryAfterSeconds ?? 1);
   if (errorCode === "rate_limited") headers[LIMIT_HEADER] = String(details.limit);
-  if (status === 503 && (details.isOverload === true || details.disk !== undefined)) headers[SUBCODE_HEADER] = "overloaded";
   if (typeof details.subcode === "string") headers[SUBCODE_HEADER] = details.subcode;
   return headers;
 }

@@ -126,7 +126,7 @@ export class DiskSpace {
     const path = this.#accounts.find((account) => account.allowedBytes("data") <= 0 && account.holdsReserve)?.disk.path;
     if (path === undefined) return;
     const message = `this node is still starting, and the disk of ${path} is full; if this lasts, free or add disk space`;
-    throw new PicoError("unavailable", message, { retryAfterSeconds: 1, disk: path });
+    throw new PicoError("unavailable", message, { retryAfterSeconds: 1, subcode: "overloaded", disk: path });
   }
 
   /** Throws `unavailable` if the write would not fit now. */

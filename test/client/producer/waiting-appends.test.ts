@@ -9,7 +9,7 @@ import { ManualClock } from "../../support/manual-clock.ts";
 type Reply = () => Response | Promise<Response>;
 
 const RETRY_AFTER = { "retry-after": "1" };
-const OVERLOAD = unavailable("busy", { details: { isOverload: true } });
+const OVERLOAD = unavailable("busy", { details: { subcode: "overloaded" } });
 const stored: Reply = () =>
   new Response(null, { headers: { "pico-start-seq": "0", "pico-next-seq": "1", "pico-producer-seq": "0", "stream-next-offset": "1" } });
 const stopping = failure(503, { error: "unavailable" }, rejectionHeadersOf(toRejection(nodeStopping())));

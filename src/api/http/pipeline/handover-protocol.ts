@@ -1,7 +1,7 @@
 /** Adds to a stream protocol what its requests need while a node stops or streams move. */
 import { isOverload } from "../../../lib/errors.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
-import { HANDOVER_HEADER, OVERLOAD_HEADER, RELAYED_HEADER } from "../proxy/headers.ts";
+import { HANDOVER_HEADER } from "../proxy/headers.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import { Resender, type RouteLookup } from "../proxy/resender.ts";
 import { type Exchange, isReadinessProbe } from "../server/exchange.ts";
@@ -20,17 +20,12 @@ export function withHandovers(
   if (handovers === undefined || holds === undefined) return protocol;
 
   const beforeSend = (exchange: Exchange, response: Response): void => {
-    const isFromNode = exchange.forwarded !== null || exchange.headers[RELAYED_HEADER] !== undefined;
-    if (isFromNode && isOverload(exchange.error)) {
-      response.headers.set(OVERLOAD_HEADER, "true");
-      return;
-    }
-    if (!isFromNode && response.status === 503) response.headers.delete(OVERLOAD_HEADER);
     if (exchange.forwarded === null) {
       // A connection that is closed unannounced could lose the next request.
       if (stopping.aborted && forwarder !== null) response.headers.set("connection", "close");
       return;
     }
+    if (isOverload(exchange.error)) return;
     // The peer channel has its rejections in the body.
     const mayBeRejection = response.status === 503 || exchange.rawPath === PEER_PATH;
     if (!mayBeRejection || (!handovers.isSeenHere && ownedElsewhere(exchange.error) === null)) return;

@@ -27,8 +27,6 @@ const HANDLED_HERE: ReadonlySet<string> = new Set(["host", "expect", "origin", N
 export const RELAYED_HEADER = "pico-relayed";
 /** Marks a response to another node while this one stops or sees streams move. */
 export const HANDOVER_HEADER = "pico-handover";
-/** Marks a 503 that another node should not repeat even during a handover (`isOverload`). */
-export const OVERLOAD_HEADER = "pico-overload";
 
 /**
  * The headers that make a relayed request look as it did here. It has no cluster secret, so a peer of any version checks it and routes it

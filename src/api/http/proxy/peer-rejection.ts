@@ -3,7 +3,7 @@
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { OVERLOAD_HEADER } from "./headers.ts";
+import { SUBCODE_HEADER } from "../../../wire/header-names.ts";
 
 /** The codes of streams, of groups and of subscriptions. */
 const UNAVAILABLE_CODES: readonly unknown[] = ["unavailable", "coordinator_unavailable", "UNAVAILABLE"];
@@ -13,7 +13,7 @@ export class PeerRejection extends PicoError {
   constructor(readonly response: Response) {
     super("unavailable", "another node has rejected the request", {
       retryAfterSeconds: Number(response.headers.get("retry-after")),
-      isOverload: response.headers.has(OVERLOAD_HEADER),
+      ...(response.headers.get(SUBCODE_HEADER) === "overloaded" ? { subcode: "overloaded" } : {}),
     });
   }
 }

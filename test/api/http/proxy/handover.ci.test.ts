@@ -173,9 +173,9 @@ test("an overloaded owner's rejection is not repeated during an unrelated handov
   using _handover = spyOn(Handovers.prototype, "mayExplain").mockReturnValue(true);
   using appends = spyOn(Streams.prototype, "append");
   for (const { pico } of cluster.nodes) {
-    appends.mockImplementationOnce(() => Promise.reject(unavailable("the upload backlog is full", { details: { isOverload: true } })));
+    appends.mockImplementationOnce(() => Promise.reject(unavailable("the upload backlog is full", { details: { subcode: "overloaded" } })));
     const { status, headers } = await send(ROOT, `${pico}/s`, { method: "POST", body: "x" });
-    expect([status, headers.has("pico-overload")]).toEqual([503, false]);
+    expect([status, headers.get("pico-subcode")]).toEqual([503, "overloaded"]);
   }
 }, 180_000);
 
