@@ -1,5 +1,6 @@
 /** The checks before a node registers. They find every obstacle first, and then refuse the start once, or log what it accepts. */
 import { isPicoError } from "../../lib/errors.ts";
+import { isBelowFloor } from "../../metadata/commands/floor.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { findStoreObstacles, hasWalLocation, startRefusal } from "../consistency/consistency-check.ts";
 import { acceptMissingObjects } from "../consistency/missing-objects.ts";
@@ -31,7 +32,11 @@ export async function checkStart(deps: RegistrationDeps, oldNodes: OldNodeWatch)
     ...(await findUnsharedStores(deps)),
   ];
   // An ordinary start leaves this to the recovery, so that it reads the WAL only once. A hole is then its only obstacle.
-  if (acceptsMissing || obstacles.some(({ kind }) => kind !== "late_objects")) obstacles.push(...(await findLostSegments(deps)));
+  // That would be too late after a node from below the floor, because registering shuts its release out.
+  const predecessor = metadata.view.currentRegistration(nodeId);
+  const followsOldNode = predecessor !== null && isBelowFloor(predecessor);
+  const hasOtherObstacle = obstacles.some(({ kind }) => kind !== "late_objects");
+  if (acceptsMissing || hasOtherObstacle || followsOldNode) obstacles.push(...(await findLostSegments(deps)));
   if (!acceptsMissing && obstacles.length > 0) throw startRefusal(obstacles);
   if (!acceptsMissing) return [];
   await acceptUnsharedStores(deps);

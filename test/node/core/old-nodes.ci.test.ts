@@ -5,7 +5,7 @@ import { FLOOR_VERSION } from "../../../src/metadata/commands/floor.ts";
 import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { nodeMarkerKey } from "../../../src/node/core/shared-store-check.ts";
-import { bodies, create, NodeGroup, nameOf, ownerOf } from "../../services/ownership/node-group.ts";
+import { append, bodies, create, NodeGroup, nameOf, ownerOf } from "../../services/ownership/node-group.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
@@ -202,6 +202,19 @@ test("while the database rejects writes, silence fences no node", async () => {
   await group.clock.advance(2 * failoverTimeoutMs);
   for (const sql of group.connections) sql.faultOf = () => null;
   expect(await resultOf(group, starting)).toMatchObject(REFUSAL);
+});
+
+test("a start that is refused for a hole in the old run's WAL does not raise the log", async () => {
+  using group = new NodeGroup();
+  const old = await startOld(group, 1);
+  for (const body of ["a", "b", "c", "d"]) await append(old, "/1", body);
+  old.abandon();
+  const { objects } = await group.store.list("c/wal/", { after: null, limit: 100 });
+  await group.store.delete([objects.at(-3).key]);
+
+  const node = await group.open(1);
+  expect(await resultOf(group, node.start(NO_ADDRESSES))).toMatchObject({ message: expect.stringContaining("missing") });
+  expect(node.metadata.view.commandVersion).toBeLessThan(FLOOR_VERSION);
 });
 
 test("a start that is rejected for its --node-epoch does not raise the log", async () => {
