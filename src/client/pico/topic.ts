@@ -9,9 +9,10 @@ import { readOutcome } from "../core/errors/stream-error.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream/stream-handle.ts";
 import { pathOf } from "../core/stream/stream-path.ts";
-import type { HttpRequest, Transport } from "../http/transport.ts";
+import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
+import { WaitingAppends } from "../producer/waiting-appends.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { TopicHandle } from "../topic/handle.ts";
 import { lookUpShape } from "../topic/look-up-shape.ts";
@@ -99,11 +100,14 @@ export class PicoTopic extends TopicHandle {
     });
   }
 
+  readonly #appends: WaitingAppends<HttpResponse>;
   readonly #transport: Transport;
 
   /** Use `PicoClient.topic` instead of calling this constructor. @internal */
   constructor(transport: Transport, name: string) {
-    super(transport, PICO_HEADERS, name);
+    const appends = new WaitingAppends<HttpResponse>(transport);
+    super(transport, PICO_HEADERS, name, appends);
+    this.#appends = appends;
     this.#transport = transport;
   }
 
@@ -137,7 +141,7 @@ export class PicoTopic extends TopicHandle {
     // The appends overlap, so that a slow partition holds up no other.
     const terms = { kind: "overlapping", isRepeatable: options.producer !== undefined, signal: options.signal } as const;
     const attempt = this.#appendRequest(options).then((request) => () => this.#transport.attempt({ ...request, body }));
-    const response = await this.appends.send(terms, attempt);
+    const response = await this.#appends.send(terms, attempt);
     return readOutcome(() => readTopicAppend(response));
   }
 

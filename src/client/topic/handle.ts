@@ -74,8 +74,7 @@ export class TopicHandle {
     });
   }
 
-  /** @internal */
-  protected readonly appends: WaitingAppends<HttpResponse>;
+  readonly #appends: WaitingAppends<HttpResponse>;
   readonly #transport: Transport;
   readonly #names: ProtocolHeaders;
   readonly #path: string;
@@ -85,9 +84,10 @@ export class TopicHandle {
     names: ProtocolHeaders,
     /** The topic's name, with a leading slash and without percent-encoding. */
     readonly name: string,
+    appends: WaitingAppends<HttpResponse> = new WaitingAppends(transport),
   ) {
     this.#transport = transport;
-    this.appends = new WaitingAppends(transport);
+    this.#appends = appends;
     this.#names = names;
     this.#path = pathOf(name);
   }
@@ -182,7 +182,7 @@ export class TopicHandle {
   async close({ signal }: CallOptions = {}): Promise<void> {
     const headers = { [this.#names.closed]: "true" };
     const request = { method: "POST", path: this.#path, headers, isRepeatable: true, signal } as const;
-    await this.appends.send({ ...request, kind: "close" }, () => this.#transport.attempt(request));
+    await this.#appends.send({ ...request, kind: "close" }, () => this.#transport.attempt(request));
   }
 
   /** Deletes the topic. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
