@@ -24,8 +24,11 @@ async function work(value, { idempotencyKey }) {
 export { work as sendEmail, work as charge };
 
 export async function* incomingOrders() {
+  // A real source keeps the process alive, which a listener for a signal does not.
+  const timer = setInterval(() => {}, 1000);
   console.log("started");
   await terminated;
+  clearInterval(timer);
   for (let order = 0; order < ${ORDER_COUNT}; order++) yield { customer: "c" + order };
 }
 `;
