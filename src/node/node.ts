@@ -524,6 +524,7 @@ class Node implements RunningNode {
   }
 
   async #stopGracefully(timeoutMs: number): Promise<void> {
+    const startMs = systemClock.monotonicMs();
     this.#stopping.abort();
     // The admin listener stays up to report on the shutdown. Only its stream requests are awaited.
     this.#picoMount?.close();
@@ -544,6 +545,8 @@ class Node implements RunningNode {
     // whereas a 503 makes them retry, and by then another node serves the stream.
     await core.stop(timeoutMs);
     await sleep(systemClock, Math.min(END_NOTICE_MS, deadlineMs));
+    // The other half of the timeout is for the listeners.
+    await this.#handovers?.awaitSilentPeers(startMs + deadlineMs - systemClock.monotonicMs());
     await stopListeners();
   }
 

@@ -6,7 +6,7 @@
 
 import { sameRegistration } from "../../domain/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { COMMAND_VERSION, supports } from "../../metadata/commands/features.ts";
 import { type EventSource, type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
@@ -16,9 +16,11 @@ import type { ListenerKind, RouteElsewhere } from "./router.ts";
 
 /** The time within which every node learns of a change, from the command log or from heartbeats. */
 export const HANDOVER_NOTICE_MS = 3000;
+/** A peer repeats a rejected request several times a second, so after this silence it has found the new owner. */
+export const PEER_SILENCE_MS = 2000;
 
 export interface HandoversDeps {
-  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly clock: Clock;
   readonly metadata: EventSource;
   readonly liveness: Pick<OwnerLiveness, "isServing" | "silentForMs">;
   readonly reachability: Pick<Reachability, "hasFailedToReach" | "hasReached">;
@@ -29,6 +31,7 @@ export interface HandoversDeps {
 export class Handovers {
   #seenAtMs = Number.NEGATIVE_INFINITY;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
+  #rejectedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: HandoversDeps) {
     onOwnershipEvent(deps.metadata, (event) => {
@@ -45,6 +48,25 @@ export class Handovers {
   /** Records that a peer's response has reported a handover. */
   noteReport(): void {
     this.#reportedAtMs = this.deps.clock.monotonicMs();
+  }
+
+  /** Records that this node has rejected a request that a peer has forwarded. */
+  noteRejection(): void {
+    this.#rejectedAtMs = this.deps.clock.monotonicMs();
+  }
+
+  /**
+   * Waits while peers keep forwarding requests to this stopping node, as one does whose view lags. A write that meets a closing connection
+   * has an unknown outcome, and cannot be repeated.
+   */
+  async awaitSilentPeers(waitMsMax: number): Promise<void> {
+    const { clock } = this.deps;
+    const endMs = clock.monotonicMs() + waitMsMax;
+    for (;;) {
+      const leftMs = Math.min(endMs, this.#rejectedAtMs + PEER_SILENCE_MS) - clock.monotonicMs();
+      if (leftMs <= 0) return;
+      await sleep(clock, leftMs);
+    }
   }
 
   /** Whether a handover may be why a request has been rejected ever since `firstRejectedAtMs`. */

@@ -30,6 +30,7 @@ export function withHandovers(
     const mayBeRejection = response.status === 503 || exchange.rawPath === PEER_PATH;
     if (!mayBeRejection || (!handovers.isSeenHere && ownedElsewhere(exchange.error) === null)) return;
     response.headers.set(HANDOVER_HEADER, "true");
+    if (response.status === 503) handovers.noteRejection();
     // The peer repeats the request, which must not use up the limits of its token.
     refundRequest(exchange);
   };
