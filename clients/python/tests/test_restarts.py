@@ -215,7 +215,7 @@ def test_a_blocking_call_on_the_event_loop_does_not_wait_for_that_loop(node, nam
     assert asyncio.run(main()) == (False, 0)
 
 
-def test_a_spike_of_appends_to_a_slow_store_soon_overlaps(pico, name, monkeypatch):
+def test_a_spike_of_uncombined_appends_to_a_slow_store_soon_overlaps(pico, name, monkeypatch):
     count = 20
     stream = pico.stream(name)
     stream.create()
@@ -235,7 +235,7 @@ def test_a_spike_of_appends_to_a_slow_store_soon_overlaps(pico, name, monkeypatc
     async def main():
         tasks = []
         for _ in range(count):
-            tasks.append(asyncio.create_task(stream.append_async("a")))
+            tasks.append(asyncio.create_task(stream.append_async("a", create=True)))
             await asyncio.sleep(0.001)
         all_called.set()
         return await asyncio.gather(*tasks)

@@ -73,6 +73,7 @@ class Appended:
     timestamp_ms: int | None
     #: The position of each record of a batch that went to several segments. The server lists them only for the jobs of a queue.
     positions: Sequence[Position] | None = None
+    is_topic: bool = False
 
 
 class _Stamps:
@@ -189,13 +190,14 @@ class Appender:
 
 
 def _read_appended(stamp: Stamp, response: Response) -> Appended:
-    has_several_parts = len(response.body) > 0 and "pico-topic-version" in response.headers
+    is_topic = "pico-topic-version" in response.headers
+    has_several_parts = len(response.body) > 0 and is_topic
     if has_several_parts:
-        return Appended(stamp, 0, None, None, _read_positions(response))
+        return Appended(stamp, 0, None, None, _read_positions(response), is_topic=True)
     if "pico-next-seq" not in response.headers:
         raise response.malformed("is not that of an append")
     segment = response.number("pico-segment") or response.number("pico-partition") or 0
-    return Appended(stamp, segment, response.number("pico-start-seq"), response.number("pico-timestamp"))
+    return Appended(stamp, segment, response.number("pico-start-seq"), response.number("pico-timestamp"), is_topic=is_topic)
 
 
 def _read_positions(response: Response) -> list[Position] | None:

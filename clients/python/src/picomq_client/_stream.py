@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, TypeVar, cast
 
-from ._appends import Appended, Appender
+from ._appends import Appender
 from ._concurrency.loops import awaitable
 from ._concurrency.per_process import PerProcess
 from ._durations import Seconds, checked_seconds
@@ -19,7 +19,7 @@ from ._json import encode_json
 from ._new_records import Binary, Headers, checked_items, encode_record, header_list, split_into_batches
 from ._paths import stream_name, stream_path
 from ._reader import Reader
-from ._waiting_appends import WaitingAppends
+from ._waiting_appends import Repeat, WaitingAppends
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -88,13 +88,13 @@ class Stream:
             create: Creates the stream if there is none, with the content type that fits the value.
 
         Returns:
-            The record's sequence number, or None after a retry, whose response does not have it.
+            The record's sequence number, or None if the response does not have it, as after a retry.
 
         Raises:
             PicoError: With the code `closed` after a close. Its `outcome_unknown` says whether the record may be stored.
         """
         record = encode_record(_encode_body(value), key, header_list(headers))
-        return self._append_batch([record], _creating_headers(value) if create else None)
+        return self._append_batch([record], _creating_headers(value) if create else None, is_whole_call=True)
 
     def append_many(self, values: Iterable[object], *, key: str | bytes | None = None, create: bool = False) -> None:
         """Appends a record for each value, in order, with up to 1,000 in a request. If any value is invalid, none is appended."""
@@ -103,15 +103,23 @@ class Stream:
         with self._waiting.get().call():
             for index, batch in enumerate(split_into_batches(records)):
                 try:
-                    self._append_batch(batch, _creating_headers(items[0]) if create else None)
+                    self._append_batch(batch, _creating_headers(items[0]) if create else None, is_whole_call=len(batch) == len(records))
                 except PicoError as error:
                     error.outcome_unknown = error.outcome_unknown or index > 0
                     raise
 
-    def _append_batch(self, records: Sequence[bytes], headers: Mapping[str, str] | None) -> int | None:
+    def _append_batch(self, records: Sequence[bytes], headers: Mapping[str, str] | None, *, is_whole_call: bool) -> int | None:
         waiting = self._waiting.get()
+
+        def store(batch: Sequence[bytes], repeat: Repeat) -> int | None:
+            appended = self._appender.append(self._path, batch, lambda appended: appended, headers=headers, repeat=repeat)
+            waiting.is_plain_stream = not appended.is_topic
+            return appended.first_seq
+
         with waiting.call():
-            return self._appender.append(self._path, records, _first_seq, headers=headers, repeat=waiting.repeat)
+            if is_whole_call and headers is None:
+                return waiting.append(records, store)
+            return store(records, waiting.repeat)
 
     def read(self, start: int | str | None = None, *, follow: bool = False, last: int | None = None) -> Reader:
         """Returns an iterator over the records, for `for` or `async for`. It sends no request until it is iterated.
@@ -156,10 +164,6 @@ class Stream:
     append_many_async = _awaitable_in_order(append_many)
     close_async = _awaitable_in_order(close, is_close=True)
     delete_async = awaitable(delete)
-
-
-def _first_seq(appended: Appended) -> int | None:
-    return appended.first_seq
 
 
 def _encode_body(value: object) -> bytes:

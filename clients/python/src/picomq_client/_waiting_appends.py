@@ -5,7 +5,8 @@ leaves after the earlier ones have ended.
 
 - An awaitable call waits for those in flight, unless they began in the same iteration of the event loop. A close always waits.
 - Blocking calls of different threads have no order, and wait only behind a backlog or after a rejection.
-- Waiting calls cost a round trip each. If they are too many for that, they are sent together, and have no order.
+- The oldest waiting call is next. It takes along the awaitable calls behind it that can be combined with it into one batch.
+- Calls that cannot be combined cost a round trip each. If they are too many for that, they are sent together, and have no order.
 """
 
 from __future__ import annotations
@@ -17,20 +18,24 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, TypeVar
 
+from ._appends import Appended
+from ._combined_appends import CombinedBatch, Part, count_fitting
 from ._concurrency.scope import Scope, current_scope
 from ._errors import PicoError
-from ._http.retries import retrying_for
+from ._http.retries import RetryRule, retrying_for
 from ._http.transport import Transport
 
 T = TypeVar("T")
 
+Repeat = Callable[[Callable[[], Appended]], Appended]
+
 #: A node holds a request for up to 10 s. One that is silent for longer is probably frozen, and the next call may reach another.
 SILENCE_SECONDS_MAX = 15.0
-#: A longer backlog is sent at once. An append every 50 ms stays below this through a node's hold.
+#: A backlog that needs more round trips is sent at once. An append every 50 ms stays below this through a node's hold.
 BACKLOG_TURNS_MAX = 256
 #: The same, for calls that began together.
 BURST_TURNS_MAX = 16
@@ -49,6 +54,12 @@ class _Call:
     #: Shared by the calls of one iteration of an event loop. None for a blocking call.
     burst: object | None
     started_at: float
+    #: False once the call is known to need a request of its own.
+    may_combine: bool
+    #: Set once the call's thread has encoded its records.
+    part: Part | None = None
+    batch: CombinedBatch | None = None
+    is_retry: bool = False
     has_ended: bool = False
     turn: threading.Event = field(default_factory=threading.Event)
 
@@ -67,6 +78,8 @@ _current_call: contextvars.ContextVar[_Call] = contextvars.ContextVar("picomq_ap
 class WaitingAppends:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
+        #: What the last response has shown. In a topic, a combined batch could span partitions, and give its appends no positions.
+        self.is_plain_stream = False
         # A signal handler may append in the middle of its thread's own append.
         self._lock = threading.RLock()
         self._numbers = itertools.count()
@@ -91,7 +104,8 @@ class WaitingAppends:
         if outer is not None and outer.owner is self:
             yield
             return
-        call = _Call(self, next(self._numbers), is_close, None if loop is None else self._join_burst(loop), time.monotonic())
+        burst = None if loop is None else self._join_burst(loop)
+        call = _Call(self, next(self._numbers), is_close, burst, time.monotonic(), may_combine=loop is not None and not is_close)
         token = _current_call.set(call)
         try:
             self._enter(call)
@@ -106,31 +120,85 @@ class WaitingAppends:
         """Gives up the place of the enclosing `call` before its block ends."""
         self._leave(_current_call.get())
 
+    def append(self, records: Sequence[bytes], store: Callable[[Sequence[bytes], Repeat], int | None]) -> int | None:
+        """Stores all records of the enclosing `call` in its turn, alone or with others, and returns the first one's sequence number."""
+        call = _current_call.get()
+        if not call.may_combine:
+            return store(records, self.repeat)
+
+        def send_batch(combined: Sequence[bytes], rule: RetryRule) -> int | None:
+            return store(combined, lambda attempt: self._transport.repeat(lambda: self._attempt(attempt), rule))
+
+        part = Part(records, time.monotonic() + self._transport.retry_for)
+        call.part = part
+        self._wait_for_turn(call, part.deadline)
+        if (batch := self._combine_with_backlog(call)) is not None:
+            batch.start(send_batch)
+        if call.batch is not None:
+            if part.wait():
+                return part.first_seq
+            self._requeue(call)
+        return store(records, lambda attempt: self._repeat_until(part.deadline, attempt))
+
     def repeat(self, attempt: Callable[[], T]) -> T:
         """Like `Transport.repeat`, with each attempt in its turn. It must run within `call`."""
+        return self._repeat_until(time.monotonic() + self._transport.retry_for, attempt)
+
+    def _repeat_until(self, deadline: float, attempt: Callable[[], T]) -> T:
         call = _current_call.get()
-        deadline = time.monotonic() + self._transport.retry_for
+        # Records that have been sent under their own stamp could be stored again under that of a batch.
+        call.may_combine = False
         was_rejected = False
 
         def attempt_in_turn() -> T:
             nonlocal was_rejected
-            if was_rejected:
+            # If many calls are in flight, they are retried together.
+            if was_rejected and len(self._active) <= BURST_TURNS_MAX:
+                call.is_retry = True
                 self._requeue(call)
                 self._wait_for_turn(call, deadline)
-            self._activity_at = time.monotonic()
             try:
-                return attempt()
+                return self._attempt(attempt)
             except PicoError as error:
-                was_rejected = error.status == 503 and not error.outcome_unknown
-                if was_rejected:
-                    with self._lock:
-                        self._mode = "strict"
-                        self._last_check = None
+                was_rejected = _is_rejection(error)
                 raise
 
         self._wait_for_turn(call, deadline)
         # The wait counts, or else each append of the backlog would add the whole limit to a long outage.
         return self._transport.repeat(attempt_in_turn, retrying_for(deadline - time.monotonic()))
+
+    def _attempt(self, attempt: Callable[[], T]) -> T:
+        self._activity_at = time.monotonic()
+        try:
+            return attempt()
+        except PicoError as error:
+            if _is_rejection(error):
+                with self._lock:
+                    self._mode = "strict"
+                    self._last_check = None
+            raise
+
+    def _combine_with_backlog(self, first: _Call) -> CombinedBatch | None:
+        """Gives the turn of `first` to the next calls too, if they can share its request, and returns their new batch."""
+        with self._lock:
+            if first.batch is not None or self._active != {first}:
+                return None
+            encoded = list(itertools.takewhile(lambda call: call.part is not None, [first, *self._backlog()]))
+            calls = encoded[: self._count_in_request(encoded)]
+            if len(calls) == 1:
+                return None
+            batch = CombinedBatch([call.part for call in calls if call.part is not None])
+            for call in calls:
+                call.batch = batch
+                call.may_combine = False
+                self._activate(call)
+            return batch
+
+    def _count_in_request(self, calls: Sequence[_Call]) -> int:
+        """Returns how many of the first calls one request can take."""
+        if not self.is_plain_stream:
+            return 1
+        return max(1, count_fitting(call.part for call in itertools.takewhile(lambda call: call.may_combine, calls)))
 
     def _join_burst(self, loop: asyncio.AbstractEventLoop) -> object:
         burst = self._burst or object()
@@ -167,9 +235,9 @@ class WaitingAppends:
         call.turn.set()
 
     def _requeue(self, call: _Call) -> None:
-        """Puts a rejected call back in its place, unless so many are in flight with it that they should be retried together."""
+        """Puts a rejected call back in its place."""
         with self._lock:
-            if call.has_ended or len(self._active) > BURST_TURNS_MAX:
+            if call.has_ended:
                 return
             call.turn.clear()
             self._active.discard(call)
@@ -179,6 +247,8 @@ class WaitingAppends:
     def _leave(self, call: _Call) -> None:
         with self._lock:
             call.has_ended = True
+            if call.batch is not None and call.part is not None:
+                call.batch.abandon(call.part)
             self._waiting.discard(call)
             if call in self._active:
                 self._active.remove(call)
@@ -205,18 +275,25 @@ class WaitingAppends:
             for call in self._next_turn():
                 self._activate(call)
 
+    def _backlog(self) -> list[_Call]:
+        return sorted(self._waiting, key=lambda call: call.number)
+
     def _next_turn(self) -> list[_Call]:
-        backlog = sorted(self._waiting, key=lambda call: call.number)
+        backlog = self._backlog()
+        if backlog[0].is_retry:
+            # It goes alone, which says nothing about how many requests the others need.
+            return backlog[:1]
         appends = list(itertools.takewhile(lambda call: not call.is_close, backlog))
-        left_count = len(appends) - 1
+        count = self._count_in_request(appends)
+        left_count = len(appends) - count
         if left_count <= 0:
             self._last_check = None
-        elif not self._check_progress(appends[0]) or left_count > BACKLOG_TURNS_MAX:
+        elif not self._check_progress(appends[0]) or left_count > count * BACKLOG_TURNS_MAX:
             self._mode = "overlapping"
             self._overlap_until = time.monotonic() + OVERLAP_SECONDS
             return appends
         burst = [call for call in appends if call.burst is not None and call.burst is appends[0].burst]
-        return burst if len(burst) > BURST_TURNS_MAX else backlog[:1]
+        return burst if len(burst) > count * BURST_TURNS_MAX else backlog[:1]
 
     def _check_progress(self, oldest: _Call) -> bool:
         """Counts a turn, and returns False if the handle is not catching up.
@@ -236,3 +313,7 @@ class WaitingAppends:
         is_first_stall = now - self._last_stall_at > OVERLAP_SECONDS
         self._last_stall_at = now
         return is_first_stall
+
+
+def _is_rejection(error: PicoError) -> bool:
+    return error.status == 503 and not error.outcome_unknown

@@ -1,0 +1,130 @@
+"""Combines the waiting appends of one stream into one batch, which is stored whole or not at all.
+
+The batch has one stamp, so its records never change between attempts. It is sent by a thread of its own, for as long as a caller waits.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import copy
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from ._concurrency.scope import Scope, current_scope, entered
+from ._concurrency.threads import start_in_thread
+from ._errors import PicoError
+from ._http.retries import RetryRule
+from ._new_records import BATCH_RECORDS_MAX
+
+COMBINED_BYTES_MAX = 256 * 1024
+#: Any other lasting rejection of a batch may be due to its size, or to one of its appends.
+WHOLE_STREAM_CODES = ("closed", "not_found", "transport")
+
+#: Stores records under one stamp, and returns the sequence number of the first.
+SendBatch = Callable[[Sequence[bytes], RetryRule], int | None]
+
+
+@dataclass(eq=False)
+class Part:
+    """One call's records, and what has become of them in a batch."""
+
+    records: Sequence[bytes]
+    #: When the call stops retrying.
+    deadline: float
+    is_stored: bool = False
+    first_seq: int | None = None
+    error: BaseException | None = None
+    ended: threading.Event = field(default_factory=threading.Event)
+
+    def wait(self) -> bool:
+        """Returns True once the records are stored, or False if they certainly are not, and should be sent alone."""
+        scope = current_scope() or Scope()
+        with scope.on_cancel(self.ended.set):
+            self.ended.wait()
+        scope.raise_if_cancelled()
+        if self.error is not None:
+            raise self.error
+        return self.is_stored
+
+
+def count_fitting(parts: Iterable[Part | None]) -> int:
+    """Returns how many of the first parts fit into one batch. None stands for one that is not encoded yet, and counts as empty."""
+    count = 0
+    record_count = 0
+    size_bytes = 0
+    for part in parts:
+        if part is not None:
+            record_count += len(part.records)
+            size_bytes += sum(len(record) for record in part.records)
+        if record_count > BATCH_RECORDS_MAX or size_bytes > COMBINED_BYTES_MAX:
+            break
+        count += 1
+    return count
+
+
+class CombinedBatch:
+    def __init__(self, parts: Sequence[Part]) -> None:
+        self._parts = parts
+        self._needed_parts = set(parts)
+        self._scope = Scope()
+
+    def start(self, send: SendBatch) -> None:
+        context = contextvars.copy_context()
+        try:
+            start_in_thread(lambda: context.run(self._run, send))
+        except RuntimeError:
+            # The process can start no more threads, so each call sends its records on its own.
+            self._end()
+
+    def abandon(self, part: Part) -> None:
+        """Notes that the part's caller has gone. The last one cancels the request."""
+        self._needed_parts.discard(part)
+        if not self._needed_parts:
+            self._scope.cancel()
+
+    def _run(self, send: SendBatch) -> None:
+        try:
+            with entered(self._scope):
+                seq = send([record for part in self._parts for record in part.records], self._should_retry)
+        except PicoError as error:
+            if error.outcome_unknown or error.is_temporary or error.code in WHOLE_STREAM_CODES:
+                for part in self._open_parts():
+                    part.error = _own_error(error, outcome_unknown=error.outcome_unknown)
+        except BaseException as error:
+            for part in self._open_parts():
+                part.error = error
+        else:
+            for part in self._parts:
+                part.is_stored = True
+                part.first_seq = seq
+                seq = None if seq is None else seq + len(part.records)
+        self._end()
+
+    def _should_retry(self, error: PicoError, _elapsed: float, next_pause: float) -> bool:
+        """Each call fails at its own deadline. If the batch goes on for the others, it may yet store that call's records."""
+        retry_at = time.monotonic() + next_pause
+        parts = self._open_parts()
+        overdue = [part for part in parts if part.deadline < retry_at]
+        if not error.is_temporary or len(overdue) == len(parts):
+            return False
+        for part in overdue:
+            part.error = _own_error(error, outcome_unknown=True)
+            part.ended.set()
+        return True
+
+    def _open_parts(self) -> list[Part]:
+        return [part for part in self._parts if not part.ended.is_set()]
+
+    def _end(self) -> None:
+        for part in self._parts:
+            part.ended.set()
+
+
+def _own_error(error: PicoError, *, outcome_unknown: bool) -> PicoError:
+    """Each call gets a copy, because raising an exception changes it."""
+    own = copy.copy(error)
+    own.__cause__ = error.__cause__
+    own.outcome_unknown = outcome_unknown
+    return own
