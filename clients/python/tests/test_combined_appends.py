@@ -192,3 +192,9 @@ def test_appends_to_a_topic_are_not_combined(backlog, node, header, fault):
     assert all(isinstance(seq, int) for seq in backlog.run(TEXTS))
     assert set(backlog.record_counts) == {1}
     assert sorted(backlog.stored()) == sorted(TEXTS)
+
+
+def test_callers_that_may_have_different_tokens_share_no_request(backlog, name):
+    backlog.stream = Client(backlog.proxy.url, token=lambda: "", retry_for=600).stream(name)
+    assert backlog.run(TEXTS) == [1, 2, 3]
+    assert backlog.record_counts == [1, 1, 1, 1]

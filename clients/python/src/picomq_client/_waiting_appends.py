@@ -105,7 +105,9 @@ class WaitingAppends:
             yield
             return
         burst = None if loop is None else self._join_burst(loop)
-        call = _Call(self, next(self._numbers), is_close, burst, time.monotonic(), may_combine=loop is not None and not is_close)
+        # A token function may give each caller a token of its own.
+        may_combine = loop is not None and not is_close and not self._transport.has_token_function
+        call = _Call(self, next(self._numbers), is_close, burst, time.monotonic(), may_combine)
         token = _current_call.set(call)
         try:
             self._enter(call)

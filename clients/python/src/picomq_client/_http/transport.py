@@ -48,6 +48,7 @@ class Transport:
         #: None if the caller has chosen a timeout, or if no retry would follow a short one.
         self._short_timeouts = ShortTimeouts(retry_for) if timeout is None and retry_for > 0 else None
         self.retry_for = retry_for
+        self.has_token_function = callable(token)
         self._token = token if token is None or callable(token) else _checked_token(token)
         self._tls = TlsOptions(ssl_context, ca_file)
         self._connections = PerProcess(functools.partial(Connections, self._tls, proxy))
