@@ -147,8 +147,14 @@ export async function startTransfer(node: NodeCore, name: string, toNodeId: numb
 }
 
 /** The node then finds that the target of a transfer has stopped taking streams at the last moment, and only releases the stream. */
-export function preventHandOvers({ liveness, metadata }: NodeCore): void {
-  // The transfer asks `liveness`, and the release asks the heartbeats.
-  Object.assign(liveness, { takesStreams: () => true });
-  Object.assign(metadata.heartbeatMonitor, { takesStreams: () => false });
+export function preventHandOvers({ liveness, streams }: NodeCore): void {
+  let isReleasing = false;
+  liveness.takesStreams = () => !isReleasing;
+  const release = streams.release.bind(streams);
+  streams.release = (...parameters) => {
+    isReleasing = true;
+    return release(...parameters).finally(() => {
+      isReleasing = false;
+    });
+  };
 }
