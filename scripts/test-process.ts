@@ -46,6 +46,8 @@ const TUNED_ENVIRONMENT = {
   BUN_GC_TIMER_DISABLE: "1",
   BUN_JSC_percentCPUPerMBForEdenTimer: "0.00001",
   BUN_JSC_percentCPUPerMBForFullTimer: "0.00001",
+  // The allocator keeps the pages that it has freed, which saves page faults.
+  MIMALLOC_PURGE_DELAY: "-1",
 };
 /** MinIO, promtool and the type checker are written in Go. With more room for garbage, they need less CPU time. */
 const GO_ENVIRONMENT = { GOGC: "400" };
