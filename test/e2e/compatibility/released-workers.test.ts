@@ -6,7 +6,7 @@ import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { program } from "../cluster/test-node.ts";
-import { extractRelease, isReleaseThere, SIXTH_RELEASE } from "./release.ts";
+import { extractRelease, isReleaseThere, LAST_RELEASE, SIXTH_RELEASE } from "./release.ts";
 
 const DAY_MS = 86_400_000;
 const TEST_MS = 300_000;
@@ -47,12 +47,14 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
     async (nodes) => {
       const ages = nodes.split(" and ");
       using release = await extractRelease(SIXTH_RELEASE);
+      // Only nodes of the last release can share a cluster with new ones.
+      using peerRelease = ages.length > 1 ? await extractRelease(LAST_RELEASE) : null;
       await using folder = await makeTemporaryFolder();
       await using cluster = await PostgresCluster.start({
         metadata: server().url(await server().makeDatabase()),
         storage: `1@file://${folder.path}`,
         size: ages.length,
-        program: (nodeId) => (ages[nodeId - 1] === "old" ? release.program : program),
+        program: (nodeId) => (ages[nodeId - 1] === "old" ? (peerRelease ?? release).program : program),
         flagsOf: () => ["--wal", "meta?allowUnsafe=true"],
       });
       const clients = [PicoClient, (await import(join(release.checkout, "src/client/index.ts"))).PicoClient];
@@ -72,7 +74,7 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
         const job = queue.job(await queue.send("order"));
         await queue.work((message) => message.step("charge", () => Promise.reject("declined")), { untilEmpty: true, onError() {} });
         const { state, error, failedStep } = await job.describe();
-        expect([state, error, failedStep]).toEqual(["dead", "declined", nodes === "new" ? "charge" : undefined]);
+        expect([state, error, failedStep]).toEqual(["dead", "declined", nodes === "old" ? undefined : "charge"]);
       }
     },
     TEST_MS,
