@@ -187,7 +187,7 @@ test.each([
 ] as const)("a long poll of %s whose stream moves while it waits gets a retryable error", async (_, create, status, retryAfter) => {
   const stream = new FakeStream("/s");
   const { fetch } = start(create, { stream });
-  const poll = fetch("/s?offset=now&seq=now&live=long-poll");
+  const poll = fetch("/s?offset=-1&seq=now&live=long-poll");
   await eventually(() => stream.waitCount >= 1);
   stream.isMoved = true;
   stream.wake();

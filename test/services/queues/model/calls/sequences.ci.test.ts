@@ -69,8 +69,8 @@ const ignoreHeader = () =>
     Jobs.prototype,
     "cancelIf",
     (cancelIf) =>
-      function (origin) {
-        return cancelIf.call(this, origin, () => true);
+      function (origin, _isWanted, effects) {
+        return cancelIf.call(this, origin, () => true, effects);
       },
   );
 
