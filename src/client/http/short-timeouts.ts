@@ -18,7 +18,7 @@ const UPLOAD_MS_PER_MIB = 4000;
 const SHORT_ATTEMPTS = 2;
 /** With less time for retries, none may be left after a second short attempt. */
 const THIRD_ATTEMPT_MS = 30_000;
-/** A request that comes this long after the last slow one is no retry of it. */
+/** A request that comes this long after the last slow one is not a retry of it. */
 const REMEMBER_MS = 60_000;
 const REMEMBERED_MAX = 10_000;
 const LONG_POLL_PARAMETER = /[?&]live=long-poll(&|$)/;

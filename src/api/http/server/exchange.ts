@@ -175,7 +175,7 @@ export function requestedName({ grant, rawPath }: Exchange, name: string): strin
 
 export const READY_PATH = "/_sys/ready";
 
-/** A probe does not wait for the start, and is not counted, because its 503 is no failed request. */
+/** A probe does not wait for the start, and is not counted, because its 503 is not a failed request. */
 export function isReadinessProbe({ rawPath }: Exchange): boolean {
   return rawPath === READY_PATH;
 }
