@@ -3,7 +3,7 @@ import { parseStrictU64 } from "./integers.ts";
 
 const TIMESTAMP = /^(\d{4})-(\d{2})-(\d{2})T(\d{2}):(\d{2}):(\d{2})(?:\.(\d{1,100}))?(Z|[+-]\d{2}:\d{2})$/;
 /** The last millisecond of the year 9999. */
-const TIMESTAMP_MS_MAX = 253_402_300_799_999;
+export const TIMESTAMP_MS_MAX = 253_402_300_799_999;
 
 /** Parses a UTC timestamp that ends in `Z`, or plain Unix milliseconds. Returns Unix milliseconds, or null if invalid. */
 export function parsePicoTimestamp(text: string): number | null {

@@ -12,7 +12,7 @@ import { restoreToFile } from "../../node/ops/restore/to-file.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
-import { parseTime } from "../streams/read-flags.ts";
+import { parseTimeSpan } from "../streams/read-flags.ts";
 import {
   describeCopy,
   logToStderr,
@@ -105,12 +105,10 @@ async function restoreBackup(call: CommandCall, place: StorageSettings): Promise
   return 0;
 }
 
-/** A time without a fraction includes its whole second, so that 02:00:07Z selects the generation of 02:00:07.250Z. */
+/** A time includes all of its second, minute or day, so that 02:00:07Z, 02:00Z and the date each find a generation of 02:00:07.250Z. */
 export function readMoment({ values, self }: CommandCall): number | null {
   const given = values.text("--at");
-  if (given === null) return null;
-  const hasWholeSeconds = given.text.includes(":") && !given.text.includes(".");
-  return parseTime(given, self.clock.nowMs()) + (hasWholeSeconds ? 999 : 0);
+  return given === null ? null : parseTimeSpan(given, self.clock.nowMs()).lastMs;
 }
 
 /** Throws `settings`, and any error of `restoreToFile`. */

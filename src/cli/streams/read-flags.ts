@@ -2,7 +2,8 @@
 
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatTimestamp, parsePicoTimestamp, parseTimestamp } from "../../wire/rfc3339.ts";
+import { type GivenTime, parseGivenTime } from "../../services/values/given-time.ts";
+import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
@@ -24,7 +25,7 @@ export const LAST_FLAG = defineCallFlag("--last", "NUMBER", "start this many rec
 export const SINCE_FLAG = defineCallFlag(
   "--since",
   "TIME",
-  "start at this time: a duration ago, such as 5m; RFC 3339, such as 2030-01-31T09:00:00Z; or Unix milliseconds",
+  "start at this time: a duration ago, such as 5m; a date in UTC; a time with its zone, such as 2030-01-31T09:00Z; or Unix milliseconds",
   null,
 );
 
@@ -54,24 +55,32 @@ export function readStart(values: FlagValues, nowMs: number): ReadStart {
   return since === null ? null : { since: parseTime(since, nowMs) };
 }
 
-/** Parses a duration ago, an RFC 3339 time or Unix milliseconds. Throws `settings`. */
+/** Returns the start of the time that `parseTimeSpan` reads. Throws `settings`. */
 export function parseTime(given: RawValue, nowMs: number): number {
+  return parseTimeSpan(given, nowMs).firstMs;
+}
+
+/** Parses a duration ago, a date, a time with its zone or Unix milliseconds. Throws `settings`. */
+export function parseTimeSpan(given: RawValue, nowMs: number): GivenTime {
   const agoMs = parseDuration(given.text.replace(/^-/, ""));
-  if (agoMs !== null) return Math.max(0, Math.floor(nowMs) - agoMs);
-  const isNumber = /^\d+$/.test(given.text);
-  // RFC 3339 also allows lower case, and a space in place of the T.
-  const ms = isNumber ? parsePicoTimestamp(given.text) : parseTimestamp(given.text.toUpperCase().replace(" ", "T"));
-  if (ms === null) {
-    throw invalidFlagValue(
-      given,
-      "is not a time; use a duration such as 5m or 2d, a time with its zone such as 2030-01-31T09:00:00Z, or Unix milliseconds",
-    );
+  if (agoMs !== null) {
+    const ms = Math.max(0, Math.floor(nowMs) - agoMs);
+    return { firstMs: ms, lastMs: ms };
   }
-  if (isNumber && ms > 0 && ms < PLAUSIBLE_UNIX_MS_MIN) {
-    const remedy = `if it is Unix seconds, write ${ms}000; if it is a duration, add a unit, as in 5m`;
+  const time = parseGivenTime(given.text);
+  if (time === "no_zone") {
+    throw invalidFlagValue(given, "could be in any zone; use a time with its zone, by adding Z for UTC or an offset such as +01:00");
+  }
+  if (time === "invalid") {
+    const forms = "a duration such as 5m or 2d, a date such as 2030-01-31, a time with its zone such as 2030-01-31T09:00:00Z";
+    throw invalidFlagValue(given, `is not a time; use ${forms}, or Unix milliseconds`);
+  }
+  const ms = time.firstMs;
+  if (/^\s*\d+\s*$/.test(given.text) && ms > 0 && ms < PLAUSIBLE_UNIX_MS_MIN) {
+    const remedy = `if it is Unix seconds, write ${ms}000; if it is a duration, add a unit, as in 5m; write a date as in 2030-01-31`;
     throw invalidFlagValue(given, `is ${formatTimestamp(ms)} as Unix milliseconds; ${remedy}`);
   }
-  return ms;
+  return time;
 }
 
 /** Throws `settings`, or `unsupported` for a format that the protocol cannot fill. */

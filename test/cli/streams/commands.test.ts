@@ -126,7 +126,7 @@ describe("where a read starts", () => {
     for (const command of ["read", "tail"]) {
       expect(await outputOf(`${command} /starts --last 2`)).toBe("1\tb\n2\tc\n");
       expect(await outputOf(`${command} /starts --last 0`)).toBe("");
-      for (const since of ["1h", "9999w", "0", ms, withOffset(ms)]) {
+      for (const since of ["1h", "9999w", "0", "2001-01-01", ms, withOffset(ms), withOffset(ms).replace("+01:00", "+0100")]) {
         expect(await outputOf(`${command} /starts --raw --since ${since}`)).toBe("a\nb\nc\n");
       }
       for (const since of [ms + 1, withOffset(ms + 1)]) expect(await outputOf(`${command} /starts --since ${since}`)).toBe("");

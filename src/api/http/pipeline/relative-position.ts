@@ -1,21 +1,23 @@
 /** The read parameters `since` and `last`, which mean the same in both protocols. */
 import { PicoError } from "../../../lib/errors.ts";
 import type { LastPosition, SincePosition } from "../../../services/streams/read-position.ts";
+import { parseGivenTime } from "../../../services/values/given-time.ts";
 import { TextField } from "../../../wire/field-schemas.ts";
 import { parseStrictU64, toCount } from "../../../wire/integers.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
-import { parsePicoTimestamp, parseTimestamp } from "../../../wire/rfc3339.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 
 /** For the OpenAPI document. The values are checked when they are parsed. */
 export const RELATIVE_POSITION_FIELDS = {
-  since: TextField("Starts at the first record at or after this time, given in RFC 3339 or in Unix milliseconds."),
+  since: TextField("Starts at the first record at or after this time, given in RFC 3339, as a date in UTC or in Unix milliseconds."),
   last: TextField("Starts this many records before the tail."),
 };
 
-const TIME_FORMATS = "a time from 1970 on, in RFC 3339 (2030-01-31T12:00:00Z) or in Unix milliseconds";
+const TIME_FORMATS = "a time from 1970 on, in RFC 3339 (2030-01-31T12:00:00Z), as a date in UTC (2030-01-31) or in Unix milliseconds";
 /** Ten digits are the years 2001 to 2286 in seconds, but the first months of 1970 in milliseconds. */
 const UNIX_SECONDS = /^([1-9]\d{9})(?:\.(\d+))?$/;
+/** A space between a time of day and its offset is a `+` that the client did not escape. */
+const UNESCAPED_PLUS = /^([\d/-]+[T ]\d[\d:.,]* ?) (?=\d\d)/i;
 const DURATION = /^(?:now)?[ -]?(?:[\d.]{1,20} ?(?:ms|[smhdw]|sec|min|(?:second|minute|hour|day|week)s?)){1,5}(?: ago)?$/i;
 
 /** Returns null if the query has neither parameter. Throws `bad_request` if it has both, one with any of `rivals`, or an invalid value. */
@@ -38,21 +40,14 @@ function parseLast(text: string): number {
 }
 
 export function parseTimeParameter(name: string, text: string): number {
-  const [, seconds, fraction = ""] = UNIX_SECONDS.exec(text) ?? [];
+  const [, seconds, fraction = ""] = UNIX_SECONDS.exec(text.trim()) ?? [];
   if (seconds !== undefined) {
     const unixMs = seconds + fraction.padEnd(3, "0").slice(0, 3);
     throw invalidField("parameter", name, `in Unix milliseconds, not seconds (send ${unixMs})`, text);
   }
-  const sinceMs = parsePicoTimestamp(text) ?? parseTimestamp(normalizeTime(text));
-  if (sinceMs !== null) return sinceMs;
+  const time = parseGivenTime(text.replace(UNESCAPED_PLUS, "$1+"));
+  if (time === "no_zone") throw invalidField("parameter", name, "a time with its zone, as in RFC 3339 (add Z for UTC)", text);
+  if (time !== "invalid") return time.firstMs;
   const hint = DURATION.test(text) ? ", not a duration (subtract it from the current time)" : "";
   throw invalidField("parameter", name, TIME_FORMATS + hint, text);
-}
-
-/** RFC 3339 allows lower case, and a space for the `T`. A space before the zone is a `+` that the client did not escape. */
-function normalizeTime(text: string): string {
-  return text
-    .toUpperCase()
-    .replace(/^(.{10}) /, "$1T")
-    .replace(/ (\d\d:\d\d)$/, "+$1");
 }

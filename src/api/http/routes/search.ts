@@ -38,7 +38,7 @@ const search = routeOf(FAMILY)({
       description: "For a stream of finished jobs: also counts the jobs whose own body `text` or a condition on `.body` cannot read.",
       schema: OneOf(["jobs"], "What the records are"),
     },
-    since: { description: "Only records from this time on, in RFC 3339 or Unix milliseconds.", schema: t.String() },
+    since: { description: "Only records from this time on, in RFC 3339, as a date in UTC or in Unix milliseconds.", schema: t.String() },
     until: { description: "Only records before this time.", schema: t.String() },
     partition: { description: "Only this partition.", schema: t.Integer({ minimum: 0 }) },
     segment: { description: "Only this segment.", schema: t.Integer({ minimum: 0 }) },

@@ -20,6 +20,10 @@ test.each([
   ["2030-01-31T14:00:00%2B02:00", NOON_MS],
   ["2030-01-31T14:00:00+02:00", NOON_MS],
   ["2030-01-31+14:00:00+02:00", NOON_MS],
+  ["2030-01-31T14:00:00+0200", NOON_MS],
+  ["2030-01-31+14:00:00++0200", NOON_MS],
+  ["2030-01-31T14:00%2B02", NOON_MS],
+  ["2030-01-31", Date.UTC(2030, 0, 31)],
 ])("since=%s is a time", (text, sinceMs) => {
   expect(parse(`since=${text}`)).toEqual({ sinceMs });
 });
@@ -40,7 +44,7 @@ test.each([
   ["since=now-5m", "not a duration"],
   ["since=2+days+ago", "not a duration"],
   ["since=1896091200000000", 'in Unix milliseconds; it is "1896091200000000"'],
-  ["since=2030-01-31", "in RFC 3339 (2030-01-31T12:00:00Z)"],
+  ["since=31.01.2030", "in RFC 3339 (2030-01-31T12:00:00Z)"],
   ["since=2030-01-31T12:00:00", "in RFC 3339"],
   ["since=2030-02-30T12:00:00Z", "in RFC 3339"],
   ["since=1969-12-31T23:59:59Z", "from 1970 on"],

@@ -34,6 +34,7 @@ test("an archive remembers --keep, copies only what is new, and restores each of
   expect(await site.readRestored(bodies)).toEqual(["one", "two", "three"]);
   expect(await site.readRestored(bodies, "--at", earlier)).toEqual(["one", "two"]);
   expect(await site.restore(site.newPath(), "--at", newest.replace(/\.\d+/, ""))).toStartWith(`0 restored the cluster as of ${newest}`);
+  expect(await site.restore(site.newPath(), "--at", newest.slice(0, 10))).toStartWith(`0 restored the cluster as of ${newest}`);
   expect(await site.restore(site.newPath(), "--at", deleted)).toMatch(/^1 .*is later than --at/);
   expect(await site.backUp("--keep", "1")).toContain("1 generation, and keeps 1");
   expect(filesIn(site.archive, "**/snapshot/**")).toHaveLength(2);
