@@ -102,6 +102,33 @@ describe("CSV", () => {
   });
 
   test.each([
+    ["a comment", "# exported on Monday\n"],
+    ["comments with delimiters", "# users, by name\n# one; two, three\n#\ttab, comma\n"],
+    ["a title and a blank line", "Users\n\n"],
+    ["a title of two lines", "Users, by name\nExported: 2030-01-31\n\n"],
+  ])("%s above a single column is skipped with a note", async (_, title) => {
+    expect(await importFile("a.csv", `${title}name\nAda\nBob\n`)).toMatchObject({
+      records: ['null {"name":"Ada"}', 'null {"name":"Bob"}'],
+      errors: expect.stringContaining("skipped line 1"),
+    });
+  });
+
+  test.each([
+    ["Users", "name\nAda\nBob"],
+    ["Name", "\nAda\nBob\nCy"],
+    ["Amount", "\nNA\n1\n2"],
+    ["#tag", "news\n#sport"],
+    ["# depth", "1.5\n2.5"],
+  ])("%j stays the header of a single column if it may be one, with a note", async (name, rest) => {
+    const content = `${name}\n${rest}\n`;
+    const { records, errors } = await importFile("a.csv", content);
+    const values = rest.trim().split("\n");
+    expect(records).toEqual(values.map((value) => `null ${JSON.stringify({ [name]: value })}`));
+    expect(errors).toContain(`took line 1, "${name}", as the name of the only column`);
+    expect((await importFile("a.csv", content, "--header-line 1")).errors).not.toContain("took line");
+  });
+
+  test.each([
     ["one column", "name\nAda\nBob\n", ['{"name":"Ada"}', '{"name":"Bob"}']],
     ["one column of lists", "tags\na;b\nc;d\n", ['{"tags":"a;b"}', '{"tags":"c;d"}']],
     ["a blank line below the header, and trailing commas", "a,b\n\nx,y,\nz,w,\n", ['{"a":"x","b":"y"}', '{"a":"z","b":"w"}']],

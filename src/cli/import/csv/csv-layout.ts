@@ -1,8 +1,9 @@
 /** Finds the delimiter and the header of a CSV file in its first lines. Pure. */
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
-import type { ReadOptions } from "../input/reader.ts";
+import type { ReadContext } from "../input/reader.ts";
 import { type CsvDialect, type CsvRow, csvRows } from "./csv-rows.ts";
+import { COLUMN_NAME, findSingleHeader, isComment } from "./single-column.ts";
 
 /** In order of preference. A comma is last because it is the most likely to occur inside cells, as in `1,5;2,5`. */
 const DELIMITERS = ["\t", ";", "|", ","];
@@ -10,8 +11,6 @@ const DELIMITERS = ["\t", ";", "|", ","];
 const DELIMITER_LINE = /^"?sep=(.)"?\s*$/i;
 /** A title and the notes below it have at most this many lines. */
 const TITLE_LINES_MAX = 20;
-/** A first line like this is more likely the header of a single column than a title. */
-const COLUMN_NAME = /^[a-z_]\w*$/;
 
 export interface CsvLayout extends CsvDialect {
   /** The line of the header, or of the first row if there is no header. */
@@ -28,22 +27,29 @@ interface Candidate extends CsvLayout {
 }
 
 /** `sample` holds the first lines of the file. */
-export function detectLayout(sample: readonly Uint8Array[], options: ReadOptions, escapeCharacter: CsvDialect["escape"]): CsvLayout {
+export function detectLayout(sample: readonly Uint8Array[], context: ReadContext, escapeCharacter: CsvDialect["escape"]): CsvLayout {
+  const { options, isLegacy } = context;
   const declared = DELIMITER_LINE.exec(utf8Decoder.decode(sample[0]))?.[1];
   const firstLine = options.headerLine ?? (declared === undefined ? 1 : 2);
   const given = options.delimiter ?? declared;
   const hasTitle = options.headerLine === null && options.columns === null;
+  const chooseHeader = (rows: readonly CsvRow[]): CsvRow | undefined => {
+    if (!hasTitle) return undefined;
+    if (isLegacy) return hasOneColumn(rows) ? undefined : findHeader(rows);
+    const table = rows.filter((row) => !isComment(row));
+    return hasOneColumn(table.length > 1 ? table : rows) ? findSingleHeader(rows, TITLE_LINES_MAX + 1) : findHeader(rows);
+  };
   const candidates = (given === undefined ? DELIMITERS : [given]).map((delimiter) =>
-    tryDelimiter(sample, firstLine, { delimiter, escape: escapeCharacter, isPadded: false }, hasTitle),
+    tryDelimiter(sample, firstLine, { delimiter, escape: escapeCharacter, isPadded: false }, chooseHeader),
   );
   // Without any evidence, the file has a single column, and a later comma is an error.
   return candidates.reduce((best, next) => (next.score > best.score || best.score === 0 ? next : best));
 }
 
-function tryDelimiter(sample: readonly Uint8Array[], from: number, dialect: CsvDialect, hasTitle: boolean): Candidate {
+function tryDelimiter(sample: readonly Uint8Array[], from: number, dialect: CsvDialect, chooseHeader: typeof findHeader): Candidate {
   const { delimiter } = dialect;
   const rows = sampleRows(sample, from, dialect);
-  const header = (hasTitle ? findHeader(rows) : undefined) ?? rows[0];
+  const header = chooseHeader(rows) ?? rows[0];
   const firstLine = header?.line ?? from;
   const names = header?.cells ?? [];
   const isPadded =
@@ -73,7 +79,6 @@ function sampleRows(sample: readonly Uint8Array[], from: number, dialect: CsvDia
 function findHeader(rows: readonly CsvRow[]): CsvRow | undefined {
   const usedWidth = commonWidth(rows.map(({ line, cells }) => ({ line, cells: cells.slice(0, cells.findLastIndex(isFilled) + 1) })));
   const width = commonWidth(rows);
-  if (width < 2 && rows.filter(({ cells }) => cells.length > 1).length < 2) return undefined;
   const top = rows.filter(({ line }) => line <= TITLE_LINES_MAX + 1);
   const [first, second] = top;
   const isLoneName = first?.cells.length === 1 && COLUMN_NAME.test(first.cells[0] ?? "");
@@ -83,6 +88,10 @@ function findHeader(rows: readonly CsvRow[]): CsvRow | undefined {
   const firstFull = top.findIndex((row) => !isNarrow(row));
   const afterGap = top.slice(0, firstFull + 1).findLastIndex((row, at) => at > 0 && row.line > lastLineOf(top[at - 1] ?? row) + 1);
   return top.slice(Math.max(0, afterGap)).find((row) => !isTitle(row));
+}
+
+function hasOneColumn(rows: readonly CsvRow[]): boolean {
+  return commonWidth(rows) < 2 && rows.filter(({ cells }) => cells.length > 1).length < 2;
 }
 
 function lastLineOf({ line, cells }: CsvRow): number {

@@ -9,6 +9,7 @@ import type { FileRow, ReadContext } from "../input/reader.ts";
 import { textLines } from "../input/text-lines.ts";
 import { type CsvLayout, detectLayout } from "./csv-layout.ts";
 import { type CsvRow, csvRows } from "./csv-rows.ts";
+import { COLUMN_NAME } from "./single-column.ts";
 import { checkSparkHeader, hasBackslashEscapes } from "./spark-csv.ts";
 import { detectQuoting } from "./tsv-quoting.ts";
 import { findFirstRowMisfit } from "./unit-row.ts";
@@ -38,11 +39,11 @@ export function* readCsv(file: InputFile, context: ReadContext): Generator<FileR
 
 function chooseLayout(file: InputFile, context: ReadContext, sample: readonly Uint8Array[]): CsvLayout {
   const { options } = context;
-  const plain = detectLayout(sample, options, null);
+  const plain = detectLayout(sample, context, null);
   if (options.quoting === "none") return plain;
-  const withBackslashes = () => detectLayout(sample, options, "\\");
+  const withBackslashes = () => detectLayout(sample, context, "\\");
   if (hasBackslashEscapes(file, context, () => withBackslashes().delimiter)) return withBackslashes();
-  const quoted = detectLayout(sample, options, '"');
+  const quoted = detectLayout(sample, context, '"');
   const isTsv = plain.delimiter === "\t" || (plain.width === 1 && TSV_NAME.test(context.name));
   if (!isTsv || options.quoting === "double" || context.isLegacy) return quoted;
   const trial = { ...context, options: { ...options, keyColumn: null }, sparkHeaders: new Map(), note: () => {}, advance: () => {} };
@@ -71,6 +72,7 @@ function* readRows(file: InputFile, context: ReadContext, layout: CsvLayout): Ge
   const isGuessed = columns === null && headerLine === null;
   const names = readNames(header, isGuessed);
   if (isGuessed) checkSparkHeader(listOf(names), context);
+  if (isGuessed && keyColumn === null) noteDoubtfulHeader(header.line, names, context);
   const keyIndex = keyColumn === null || isKeyInPath(names, keyColumn, context) ? null : findColumn(names, keyColumn, header.line);
   const prefixes = names.map((name, at) => `${JSON.stringify(name || unnamedColumn(at))}:`);
   const usedUnnamed = new Set<number>();
@@ -111,6 +113,14 @@ function* readRows(file: InputFile, context: ReadContext, layout: CsvLayout): Ge
   }
   if (last !== null && TOTAL_CELL.test(last.cells.join("\n").trim()))
     context.note(`line ${last.line} looks like a total, but counts as a record`);
+}
+
+/** In a single column, the width of a line cannot tell the header from a title or a value. */
+function noteDoubtfulHeader(line: number, [name = "", ...others]: readonly string[], context: ReadContext): void {
+  if (others.length > 0 || COLUMN_NAME.test(name)) return;
+  context.note(
+    `took line ${line}, ${quote(name)}, as the name of the only column; if it is a title or a value, pass --header-line or --columns`,
+  );
 }
 
 function noteUnitRow(firstRows: readonly CsvRow[], names: readonly string[], context: ReadContext): void {

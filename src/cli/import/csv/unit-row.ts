@@ -3,7 +3,7 @@ import type { CsvRow } from "./csv-rows.ts";
 
 /** A number, date or time, also with a currency, an exponent or a percent sign. */
 const TYPED_CELL = /^[-+−(]?\p{Sc}?\s?[-.,]?\p{Nd}[\p{Nd}．.,:/'’TZ\s+-]*(?:e[-+]?\d+)?(?:[%)\p{Sc}]|[AP]M)?$/iu;
-const MISSING_CELL = /^(?:|-+|\?|#?n\/?a|nan|-?inf(?:inity)?|nat|null|none|\\N)$/i;
+export const MISSING_CELL = /^(?:|-+|\?|#?n\/?a|nan|-?inf(?:inity)?|nat|null|none|\\N)$/i;
 
 export interface Misfit {
   readonly line: number;
