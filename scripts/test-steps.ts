@@ -105,7 +105,7 @@ const processes: Stage = [
   secondTierTests("the outbox guide in pg, Drizzle and psycopg", ["test/e2e/interop/outbox"], 7, 5),
   secondTierTests("topics on real processes", ["test/e2e/cluster/topics"], 13, 5),
   secondTierTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 26, 8),
-  secondTierTests("tables in PyIceberg", ["test/e2e/interop/tables"], 5, 8),
+  secondTierTests("tables in PyIceberg", ["test/e2e/interop/tables"], 60, 8),
   // One per round, and one for the final check of the directory. Chaos and store faults kill nodes on Postgres and MinIO.
   program("3 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "3", "--postgres-wal"], 4, 6),
   secondTierTests("power cuts on ext4 and XFS", ["test/e2e/systems/power-cut"], 5, 5),

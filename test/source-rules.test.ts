@@ -198,6 +198,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/import/input",
   "cli/import/csv",
   "cli/import/parquet",
+  "cli/import/tables",
   "cli/import",
   "cli/bench",
   "cli/server",

@@ -75,7 +75,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   };
   const notice = new OutageNotice(self, readRetryMs(values), progress);
   const topic = openPicoTopic(settings, name, notice);
-  const { sources, unreadable } = await findSources(operands, self.workingDirectory, note);
+  const found = await findSources(operands, self.workingDirectory, note);
   const { partitions } = await lookUpShape(topic);
   const stopping = new AbortController();
   const { signal } = stopping;
@@ -90,7 +90,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   const run = new ImportRun({ scanner, topic, partitions, progress, note, beforeRepeat, signal });
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
-    const files = await checkTableFiles(sources, { clock: self.clock, signal, note });
+    const files = await checkTableFiles(found, { clock: self.clock, signal, note });
     await run.run(await inExportOrder(files, scanner, note), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
   } catch (error) {
     progress.clear();
@@ -106,6 +106,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   }
   progress.clear();
   self.errors.write(`records=${run.recordCount} appended=${run.appendedCount}\n`);
+  const { unreadable } = found;
   if (unreadable.length === 0) return 0;
   throw new Error(
     `the rows of ${formatCount(unreadable.length, "skipped file")}, such as ${unreadable[0]}, are missing; ` +

@@ -1,24 +1,21 @@
 /** Turns the FILE operands into a list of files. */
 import fs from "node:fs/promises";
-import { basename, dirname, join, normalize, resolve, sep } from "node:path";
+import { basename, dirname, join, resolve, sep } from "node:path";
 import { listDirectory, statPath } from "../../io/storage/file/path-info.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { formatOfName, hasFormatExtension, isDataName, showsFormat } from "./file-format.ts";
+import { compareNames, HIDDEN_NAME, type Partitions, partitionsOf } from "./input/file-names.ts";
+import { DELTA_LOG } from "./tables/delta-log.ts";
+import { tableAt } from "./tables/find-table.ts";
+import { ICEBERG_METADATA } from "./tables/iceberg-metadata.ts";
 
-/** What Hive, Spark, DuckDB and pyarrow write for a null value in a directory's name. */
-const NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__";
 /** Checksums and markers that Spark, Hadoop and Dask put beside a table's files. */
 const MARKER_NAME = /^(?:_SUCCESS|_metadata|_common_metadata|_(?:started|committed)_\d+|\..+\.crc|\.DS_Store)$/;
-/** By the same convention, these are unfinished or no part of the table. A partition's column may start with `_`. */
-export const HIDDEN_NAME = /^(?:\.|_[^=]*$)/;
 /** A data file of one of the server's tables. After a merge, the files that it has replaced stay for hours. */
 const TABLE_FILE = /[\\/]_iceberg[\\/][^\\/]+[\\/][0-9a-f]+-\d+[\\/]data[\\/]/;
 const PATTERN_CHARACTERS = /[*?[{]/;
 const MARKERS_LISTED_MAX = 3;
-export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
-
-type Partitions = readonly (readonly [column: string, value: string | null])[];
 
 export interface Source {
   /** As the user would write it. */
@@ -41,6 +38,8 @@ export interface FoundSources {
   readonly sources: readonly Source[];
   /** The files in directories that seem to hold rows, but in a format that cannot be read. */
   readonly unreadable: readonly string[];
+  /** The Delta and Iceberg tables whose metadata lies among the operands, as absolute paths. Their data files may all be elsewhere. */
+  readonly tableRoots: readonly string[];
 }
 
 /** A directory or a pattern contributes its files in the order of their names, with numbers by value. Throws `settings`. */
@@ -52,11 +51,18 @@ export async function findSources(
   const sources = new Map<string, Source>();
   const unreadable: string[] = [];
   const markers: string[] = [];
+  const tableRoots: string[] = [];
+  const skip = async (name: string): Promise<void> => {
+    const path = resolve(workingDirectory, name);
+    if (await isTableMetadata(path)) tableRoots.push(dirname(path));
+    else note(`${name}: skipped, because a name that starts with . or _ is hidden; name it to import it`);
+  };
   const visit = async (name: string, operand: string | null): Promise<void> => {
     const path = resolve(workingDirectory, name);
     const info = await statPath(path);
     if (info?.kind === "file" && MARKER_NAME.test(basename(name))) markers.push(name);
-    else if (operand !== null && HIDDEN_NAME.test(basename(name))) note(`${name}: ${describeHidden(name)}`);
+    else if (operand !== null && HIDDEN_NAME.test(basename(name))) await skip(name);
+    else if (basename(path) === ICEBERG_METADATA && (await isTableMetadata(path))) await skip(name);
     else if (info?.kind === "directory") {
       for (const entry of [...(await listDirectory(path))].sort().sort(compareNames)) await visit(join(name, entry), operand ?? name);
     } else if (operand !== null && formatOfName(name) === null && !(info?.kind === "file" && (await showsFormat(path)))) {
@@ -77,21 +83,21 @@ export async function findSources(
     }
   };
   for (const operand of operands) {
-    const countBefore = sources.size;
-    for (const name of await expand(operand, workingDirectory, note)) await visit(name, null);
+    const countBefore = sources.size + tableRoots.length;
+    for (const name of await expand(operand, workingDirectory, skip)) await visit(name, null);
     // A shell may have expanded a pattern to a table's markers and hidden directories.
-    if (sources.size === countBefore && !HIDDEN_NAME.test(basename(operand))) throw noFiles(operand);
+    if (sources.size + tableRoots.length === countBefore && !HIDDEN_NAME.test(basename(operand))) throw noFiles(operand);
   }
-  if (sources.size === 0) throw noFiles(operands[0] ?? "");
+  if (sources.size + tableRoots.length === 0) throw noFiles(operands[0] ?? "");
   if (markers.length > 0) {
     const names = `${markers.slice(0, MARKERS_LISTED_MAX).join(", ")}${markers.length > MARKERS_LISTED_MAX ? " and more" : ""}`;
     note(`skipped ${formatCount(markers.length, "marker or checksum file")}: ${names}`);
   }
-  return { sources: [...sources.values()], unreadable };
+  return { sources: [...sources.values()], unreadable, tableRoots };
 }
 
 /** Expands a pattern that was quoted, or that the shell left as it is. A match inside a matching directory is part of that directory. */
-async function expand(operand: string, cwd: string, note: (text: string) => void): Promise<readonly string[]> {
+async function expand(operand: string, cwd: string, skip: (name: string) => Promise<void>): Promise<readonly string[]> {
   if (!PATTERN_CHARACTERS.test(operand) || (await statPath(resolve(cwd, operand))) !== null) return [operand];
   const start = operand.slice(0, operand.search(PATTERN_CHARACTERS)).replace(/[^\\/]*$/, "");
   if ((await statPath(resolve(cwd, start)))?.kind !== "directory") return [operand];
@@ -102,16 +108,17 @@ async function expand(operand: string, cwd: string, note: (text: string) => void
     const steps = match.split(sep);
     if (steps.some((_, at) => matches.has(steps.slice(0, at).join(sep)))) continue;
     const name = join(start, match);
-    if (steps.some((step) => HIDDEN_NAME.test(step) && !MARKER_NAME.test(step))) note(`${name}: ${describeHidden(name)}`);
+    if (steps.some((step) => HIDDEN_NAME.test(step) && !MARKER_NAME.test(step))) await skip(name);
     else names.push(name);
   }
   return matches.size === 0 ? [operand] : names;
 }
 
-function describeHidden(name: string): string {
-  return basename(name) === "_delta_log"
-    ? "skipped, because it is the log of a Delta table"
-    : "skipped, because a name that starts with . or _ is hidden; name it to import it";
+/** Whether the path is the log of a Delta table, or the metadata directory of an Iceberg table. */
+async function isTableMetadata(path: string): Promise<boolean> {
+  const name = basename(path);
+  if (name !== DELTA_LOG && name !== ICEBERG_METADATA) return false;
+  return (await tableAt(dirname(path)))?.kind === (name === DELTA_LOG ? "delta" : "iceberg");
 }
 
 /** Earlier versions took from a directory only files with a format's extension, and only the columns in directories below the operand. */
@@ -129,26 +136,8 @@ export function streamDirectoryOf({ name }: Source): string {
   return dirname(name).replace(/(^|[\\/])date=[^\\/]*$/, "");
 }
 
-function partitionsOf(fileName: string): Partitions {
-  return dirname(normalize(fileName))
-    .split(/[\\/]/)
-    .flatMap((directory): Partitions => {
-      const [, column, value = ""] = /([^=]+)=(.*)$/s.exec(directory) ?? [];
-      return column === undefined ? [] : [[percentDecoded(column), value === NULL_PARTITION ? null : percentDecoded(value)]];
-    });
-}
-
 function noFiles(operand: string): PicoError {
   return invalidOperand(operand, "has no .parquet, .jsonl, .json or .csv files; check the path");
-}
-
-/** Not every program escapes `%`. */
-export function percentDecoded(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
 }
 
 export function invalidOperand(name: string, problem: string): PicoError {

@@ -1,115 +1,200 @@
 /**
- * Keeps an import from appending what a Delta or Iceberg table has in its directory besides its rows: deleted rows, earlier copies of
- * rewritten ones, unfinished writes and metadata. A file that the user has named may be wanted as it is, so it only gets a note.
+ * Lets an import read a Delta or Iceberg table only if the table's metadata proves that this gives its current rows: the files are exactly
+ * the current ones, and each is plain (`tables/plain-file.ts`). Any other table needs a query engine. A file that the user has named may be
+ * wanted as it is, so it only gets a note.
+ *
+ * The check never changes a record, because a stream recognises the files of earlier imports by their records.
  */
-import fs from "node:fs/promises";
-import { dirname, join, relative, sep } from "node:path";
-import { listDirectory } from "../../io/storage/file/path-info.ts";
-import { isPicoError } from "../../lib/errors.ts";
-import { DELTA_LOG, readDeltaLog } from "./delta-log.ts";
-import { hasOnlyCurrentRows, ICEBERG_DATA, ICEBERG_METADATA, metadataNamesOf, newestMetadata } from "./iceberg-metadata.ts";
+import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
+import { resolveLinks, statPath } from "../../io/storage/file/path-info.ts";
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { HIDDEN_NAME, partitionsOf } from "./input/file-names.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import type { RecordScannerDeps } from "./record-scanner.ts";
-import { HIDDEN_NAME, type Source } from "./sources.ts";
+import type { ReadOptions } from "./input/reader.ts";
+import { RecordScanner, type RecordScannerDeps } from "./record-scanner.ts";
+import type { FoundSources, Source } from "./sources.ts";
+import { DELTA_LOG } from "./tables/delta-log.ts";
+import { readDeltaTable } from "./tables/delta-table.ts";
+import { type Table, tableAt } from "./tables/find-table.ts";
+import { ICEBERG_DATA, ICEBERG_METADATA, newestMetadata } from "./tables/iceberg-metadata.ts";
+import { readIcebergTable } from "./tables/iceberg-table.ts";
+import { findMisreading } from "./tables/plain-file.ts";
+import type { TableContents } from "./tables/table-contents.ts";
+
+/** The flags of the import describe the user's rows, and not a table's log. */
+const LOG_OPTIONS: ReadOptions = {
+  format: null,
+  encoding: null,
+  keyColumn: null,
+  delimiter: null,
+  quoting: null,
+  headerLine: null,
+  columns: null,
+};
 
 export interface TableCheckDeps extends RecordScannerDeps {
   readonly note: (text: string) => void;
 }
 
-interface DeltaTable {
-  readonly kind: "delta";
-  readonly root: string;
+/** What the operands name of one table. */
+interface Selection {
+  readonly table: Table;
+  /** Their paths lie below the table's root. */
+  readonly files: Source[];
+  /** The directory operands in which the files were found, as absolute paths. */
+  readonly directories: Set<string>;
+  /** Whether the user means all rows of the table. */
+  isWhole: boolean;
 }
-
-interface IcebergTable {
-  readonly kind: "iceberg";
-  readonly root: string;
-  readonly metadataNames: readonly string[];
-}
-
-type Table = DeltaTable | IcebergTable;
 
 /** Returns the sources to import, in their order. Throws `InvalidFile`. */
-export async function checkTableFiles(sources: readonly Source[], deps: TableCheckDeps): Promise<Source[]> {
-  const tables = new Map<string, Table | null>();
-  const located: Source[] = [];
-  for (const source of sources) {
-    // A symbolic link may lead into a table, or out of one.
-    const path = (await findTable(dirname(source.path), tables)) === null ? await fs.realpath(source.path) : source.path;
-    await findTable(dirname(path), tables);
-    located.push({ ...source, path });
-  }
+export async function checkTableFiles(found: FoundSources, deps: TableCheckDeps): Promise<Source[]> {
   const skipped = new Set<string>();
   const replacements = new Set<string>();
-  for (const [table, files] of Map.groupBy(located, ({ path }) => tables.get(dirname(path)))) {
-    if (table?.kind === "iceberg") await checkIceberg(table, files, deps);
-    if (table?.kind === "delta") for (const file of await checkDelta(table, files, replacements, deps)) skipped.add(file.name);
+  for (const selection of await selectTables(found)) {
+    const contents = await checkTable(selection, deps);
+    if (contents === null) continue;
+    for (const file of selection.files) {
+      const { name, path } = file;
+      if (contents.files.get(path)?.isReplacement === true) replacements.add(name);
+      if (contents.files.has(path) || isNamed(file, selection)) continue;
+      skipped.add(name);
+      deps.note(`${name}: skipped, because it is not a data file of its table; name it to import it`);
+    }
   }
-  return sources
+  return found.sources
     .filter(({ name }) => !skipped.has(name))
     .map((source) => (replacements.has(source.name) ? { ...source, isReplacement: true } : source));
 }
 
-/** Returns the table that the directory lies in, and enters it in `known`. */
-async function findTable(directory: string, known: Map<string, Table | null>): Promise<Table | null> {
-  let table = known.get(directory);
-  if (table !== undefined) return table;
-  table = await tableAt(directory);
-  if (table === null && dirname(directory) !== directory) table = await findTable(dirname(directory), known);
-  known.set(directory, table);
-  return table;
+async function selectTables({ sources, tableRoots }: FoundSources): Promise<Selection[]> {
+  const known = new Map<string, Selection | null>();
+  for (const root of tableRoots) {
+    const selection = await findSelection(root, known);
+    if (selection !== null) selection.isWhole = true;
+  }
+  for (const source of sources) {
+    // A symbolic link may lead into a table, or out of one.
+    const isInTable = (await findSelection(dirname(source.path), known)) !== null;
+    const locate = async (path: string): Promise<string> => (isInTable ? path : resolveLinks(path));
+    const path = await locate(source.path);
+    const selection = await findSelection(dirname(path), known);
+    if (selection === null) continue;
+    selection.files.push({ ...source, path });
+    if (source.operand !== null) selection.directories.add(await locate(resolve(source.path, relative(source.name, source.operand))));
+  }
+  const selections = [...new Set(known.values())].filter((selection) => selection !== null);
+  for (const selection of selections) selection.isWhole ||= impliesWhole(selection);
+  // Otherwise the user has asked for the table's metadata or its change feed.
+  return selections.filter(({ table, files, isWhole }) => isWhole || files.some((file) => !isInternal(table, file)));
 }
 
-async function tableAt(root: string): Promise<Table | null> {
+/** Returns the selection of the table that the directory lies in, and enters it in `known`. */
+async function findSelection(directory: string, known: Map<string, Selection | null>): Promise<Selection | null> {
+  let selection = known.get(directory);
+  if (selection !== undefined) return selection;
+  const table = await tableAt(directory);
+  if (table !== null) selection = { table, files: [], directories: new Set(), isWhole: false };
+  else selection = dirname(directory) === directory ? null : await findSelection(dirname(directory), known);
+  known.set(directory, selection);
+  return selection;
+}
+
+/** An Iceberg table's data directory stands for the table. So does a Delta table's log beside its files, to which a shell expands `*`. */
+function impliesWhole({ table, files, directories }: Selection): boolean {
+  if (table.kind === "iceberg") return directories.has(join(table.root, ICEBERG_DATA));
+  return directories.has(join(table.root, DELTA_LOG)) && files.some((file) => !isInternal(table, file));
+}
+
+/** Returns null if the files only happen to lie below the table, or if they are named and it cannot be read. Throws `InvalidFile`. */
+async function checkTable(selection: Selection, deps: TableCheckDeps): Promise<TableContents | null> {
+  const { table, files, directories, isWhole } = selection;
+  const { root } = table;
+  const location = table.kind === "delta" ? root : join(root, ICEBERG_METADATA, await newestMetadata(root, table.metadataNames));
+  const query = `copy (from ${table.kind}_scan('${location.replaceAll("'", "''")}')) to 'rows.parquet'`;
+  const report = (problem: string, isRefused: boolean): void => {
+    const text = `${problem}; to import the table's current rows, save them to a file first, as in DuckDB: ${query}`;
+    if (isRefused) throw new InvalidFile(text);
+    deps.note(text);
+  };
+
+  let contents: TableContents;
   try {
-    if ((await listDirectory(join(root, DELTA_LOG))).length > 0) return { kind: "delta", root };
-    const metadataNames = metadataNamesOf(await listDirectory(join(root, ICEBERG_METADATA)));
-    return metadataNames.length === 0 ? null : { kind: "iceberg", root, metadataNames };
+    contents = await (table.kind === "delta" ? readDeltaTable(root, (path) => readLogRows(path, deps)) : readIcebergTable(root, location));
   } catch (error) {
-    // The user need not have access to everything in the directories above the files.
-    if (isPicoError(error)) return null;
+    if (!(error instanceof InvalidFile)) throw error;
+    report(`${root}: ${error.message}`, isWhole || directories.size > 0);
+    return null;
+  }
+  const own = files.filter(({ path }) => contents.files.has(path) || contents.isOutdated(path));
+  if (own.length === 0 && !isWhole) return null;
+
+  const { named = [], found = [] } = Object.groupBy(own, (file) => (isNamed(file, selection) ? "named" : "found"));
+  for (const file of [...found, ...named]) {
+    const problem = await findProblem(file, table, contents);
+    deps.signal.throwIfAborted();
+    if (problem === null) continue;
+    report(`${file.name}: ${problem}`, !isNamed(file, selection));
+    break;
+  }
+  const lack = await findLack(selection, contents);
+  if (lack !== null) report(`${root}: ${lack.problem}`, lack.isExpected);
+  return contents;
+}
+
+/** Returns why the file does not give rows of its table, as words that follow its name, or null if it does. */
+async function findProblem({ path, partitions }: Source, { root }: Table, contents: TableContents): Promise<string | null> {
+  const file = contents.files.get(path);
+  if (file === undefined || contents.isOutdated(path)) return "has rows that its table has deleted, rewritten or not committed";
+  const sizeBytes = (await statPath(path))?.sizeBytes;
+  if (sizeBytes !== file.sizeBytes) return `has ${sizeBytes} bytes, but its table expects ${file.sizeBytes}`;
+  const { readStoredColumns } = await import("./parquet/stored-columns.ts");
+  const innerColumns = partitionsOf(relative(root, path)).map(([column]) => column);
+  try {
+    return findMisreading({ columns: await readStoredColumns(path), partitions, innerColumns }, file, contents.columns);
+  } catch (error) {
+    if (error instanceof InvalidFile) return error.message;
     throw error;
   }
 }
 
-/** Returns the files to skip, and adds the names of those that replace others to `replacements`. */
-async function checkDelta(table: DeltaTable, files: readonly Source[], replacements: Set<string>, deps: TableCheckDeps): Promise<Source[]> {
-  // The user has asked for the log or the change feed itself.
-  if (files.every((file) => HIDDEN_NAME.test(topNameOf(table, file)))) return [];
-  const states = await readDeltaLog(table.root, deps);
-  // The directory only happens to lie below a table.
-  if (!files.some(({ path }) => states.has(path))) return [];
-  for (const { name, path } of files) if (states.get(path) === "replacement") replacements.add(name);
-  const outdated = files.filter(({ path }) => states.get(path) === "outdated");
-  report(table, table.root, outdated, "has rows that its Delta table has deleted or rewritten", deps);
-  const foreign = files.filter(({ path, operand }) => operand !== null && !states.has(path));
-  for (const { name } of foreign) deps.note(`${name}: skipped, because it is not a data file of its Delta table; name it to import it`);
-  return foreign;
+/** A current file that the import would not read. */
+interface Lack {
+  readonly problem: string;
+  /** The operands ask for its rows. */
+  readonly isExpected: boolean;
 }
 
-async function checkIceberg(table: IcebergTable, files: readonly Source[], deps: TableCheckDeps): Promise<void> {
-  const data = files.filter((file) => topNameOf(table, file) === ICEBERG_DATA);
-  const metadata = files.filter((file) => topNameOf(table, file) === ICEBERG_METADATA);
-  if (data.length === 0 && metadata.length === 0) return;
-  const metadataName = await newestMetadata(table.root, table.metadataNames);
-  const location = join(table.root, ICEBERG_METADATA, metadataName);
-  if (data.length > 0 && !(await hasOnlyCurrentRows(table.root, metadataName))) {
-    report(table, location, data, "belongs to an Iceberg table whose files also hold deleted, rewritten or uncommitted rows", deps);
+/** Files that are there, and that the operands merely leave out, are no lack. */
+async function findLack({ table, files, directories, isWhole }: Selection, contents: TableContents): Promise<Lack | null> {
+  const selected = new Set(files.map(({ path }) => path));
+  const unread = [...contents.files.keys()].filter((path) => !selected.has(path));
+  const expected = unread.find((path) => isWhole || directories.values().some((directory) => isBelow(directory, path)));
+  for (const path of expected === undefined ? unread : [expected]) {
+    const isPresent = isAbsolute(path) && (await statPath(path)) !== null;
+    if (expected === undefined && isPresent && isBelow(table.root, path)) continue;
+    const state = isPresent || !isAbsolute(path) ? "would not be read" : "is missing";
+    return { problem: `the table's data file ${path} ${state}`, isExpected: expected !== undefined };
   }
-  report(table, location, metadata, "is the metadata of an Iceberg table, and has none of its rows", deps);
+  return null;
 }
 
-/** `location` is what a query engine opens. Throws `InvalidFile` if one of the files was found in a directory. */
-function report(table: Table, location: string, files: readonly Source[], problem: string, { note }: TableCheckDeps): void {
-  const file = files.find(({ operand }) => operand !== null) ?? files[0];
-  if (file === undefined) return;
-  const query = `copy (from ${table.kind}_scan('${location.replaceAll("'", "''")}')) to 'rows.parquet'`;
-  const text = `${file.name}: ${problem}; to import only the current rows, save them to a file first, as in DuckDB: ${query}`;
-  if (file.operand !== null) throw new InvalidFile(text);
-  note(text);
+async function readLogRows(path: string, deps: RecordScannerDeps): Promise<Iterable<unknown>> {
+  const scanner = new RecordScanner(LOG_OPTIONS, "", deps);
+  await scanner.pause();
+  const rows = await scanner.open({ name: path, path, operand: null, partitions: [], isLegacy: false, createdMs: 0, modifiedMs: 0 });
+  return Iterator.from(rows).map(({ body }): unknown => (body === null ? null : JSON.parse(utf8Decoder.decode(body))));
 }
 
-/** Returns the name in the table's root under which the file lies. */
-function topNameOf({ root }: Table, { path }: Source): string {
-  return relative(root, path).split(sep)[0] ?? "";
+function isNamed({ operand }: Source, { isWhole }: Selection): boolean {
+  return operand === null && !isWhole;
+}
+
+function isInternal({ kind, root }: Table, { path }: Source): boolean {
+  const [topName = ""] = relative(root, path).split(sep);
+  return kind === "delta" ? HIDDEN_NAME.test(topName) : topName === ICEBERG_METADATA;
+}
+
+function isBelow(directory: string, path: string): boolean {
+  return path.startsWith(join(directory, sep));
 }

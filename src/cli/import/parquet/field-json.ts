@@ -82,7 +82,7 @@ function valueReader(node: SchemaTree, path: SchemaTree[], open: OpenColumn, sha
 }
 
 /** In the legacy two-level form, the repeated group is itself the element (Parquet's LogicalTypes.md, "Backward-compatibility rules"). */
-function isListWrapper(list: SchemaTree, repeated: SchemaTree): boolean {
+export function isListWrapper(list: SchemaTree, repeated: SchemaTree): boolean {
   const { name } = repeated.element;
   return repeated.children.length === 1 && name !== "array" && name !== `${list.element.name}_tuple`;
 }

@@ -58,7 +58,7 @@ export function* readParquet(file: InputFile, { advance }: ReadContext): Generat
   }
 }
 
-function readMetadata(file: InputFile): FileMetaData {
+export function readMetadata(file: InputFile): FileMetaData {
   const trailer = Buffer.from(file.read(Math.max(0, file.sizeBytes - TRAILER_BYTES), TRAILER_BYTES));
   if (trailer.toString("latin1", 4) !== "PAR1") {
     throw new InvalidFile("the file does not end like a Parquet file, so it is incomplete, encrypted or in another format; save it again");
