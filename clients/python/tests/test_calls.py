@@ -103,6 +103,22 @@ def test_redriving_the_child_and_then_the_parent_goes_on(queue, parent, children
     assert parent.result(WAIT_SECONDS_MAX) == 7
 
 
+@pytest.mark.parametrize(("kind", "expected"), [("step", "stored"), ("call", 7)])
+def test_a_job_that_has_a_step_and_a_call_of_one_name_goes_on_as_either(node, queue, parent, children, kind, expected):
+    deliver(queue, lambda job: job.call("bill", children, 7))
+    run_children(parent, children)
+    # A worker of 0.7.0 stored the step beside the call.
+    path = f"/_sys/queues/{queue.name}"
+    [job] = node.request("POST", f"{path}/receive", {"waitMs": 30_000}).json()["messages"]
+    step = {"type": "step", "name": "bill", "value": "stored"}
+    response = node.request("POST", f"{path}/messages/{parent.ref}/steps", {"receipt": job["receipt"], "from": 2, "step": step})
+    assert response.json()["stored"]
+    node.request("POST", f"{path}/settle", {"release": [job["receipt"]]})
+
+    deliver(queue, lambda job: job.step("bill", fail, job) if kind == "step" else job.call("bill", children, 7))
+    assert parent.result(0) == expected
+
+
 @pytest.fixture
 def dead_child(queue, parent, children, monkeypatch):
     monkeypatch.setattr("picomq_client._worker.steps.order.FIRST_SKIP_QUIET_SECONDS", 0.01)

@@ -146,6 +146,49 @@ describe("redriving the children, and then the parents", () => {
   });
 });
 
+describe("a step and a call of one name", () => {
+  const asStep = (scene) => (message) => message.step("bill", scene.does("bill"));
+  const asList = (scene) => (message) => message.callEach("bill", scene.children, jobsOf("first", "bad"));
+  const refuseSecondChild = (body, send) => (body.includes('"bad"') ? refusal(400, "schema_violation") : send());
+
+  /** Stores the step beside the call, as a worker of 0.7.0 did. */
+  async function storeStep(scene) {
+    const [{ ref, receipt }] = await scene.queue.receive({ waitMs: 30_000 });
+    const from = (await scene.job.steps({ calls: true })).length;
+    const body = JSON.stringify({ receipt, from, step: { type: "step", name: "bill", value: "stored" } });
+    const response = await fetch(`${scene.node.url}/_sys/queues/jobs/messages/${ref}/steps`, { method: "POST", body });
+    expect(await response.json()).toMatchObject({ stored: true });
+    await scene.queue.settle({ release: [receipt] });
+  }
+
+  test("the step is refused if only some children were sent, and the restored call goes on after a redrive", async () => {
+    await using scene = await CallScene.withParent();
+    scene.interceptSends(refuseSecondChild);
+    await scene.deliver(asList(scene));
+    expect(await scene.callNames()).not.toContain("bill");
+    expect(await scene.deliver(asStep(scene))).toBe("dead");
+    expect((await scene.job.describe()).error).toMatch(/was a call.*Keep the call.*redrive/);
+
+    scene.interceptSends((_, send) => send());
+    await scene.queue.redrive();
+    await scene.deliver(asList(scene));
+    await scene.runChildren();
+    expect([await scene.deliver(asList(scene)), scene.ran]).toEqual(["succeeded", []]);
+  });
+
+  test("a job that has records of both kinds goes on as either", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 10 });
+    scene.interceptSends(refuseSecondChild);
+    await scene.deliver(asList(scene));
+    await storeStep(scene);
+    scene.interceptSends((_, send) => send());
+    expect(await scene.deliver(asList(scene))).toBe("delayed");
+    await scene.runChildren();
+    expect(await scene.deliver(asStep(scene))).toBe("succeeded");
+    expect([await scene.job.result(), scene.ran]).toEqual(["stored", []]);
+  });
+});
+
 describe("children that no record lists", () => {
   test("are cancelled, although the next delivery's timeout wins at once", async () => {
     await using scene = await CallScene.withParent();

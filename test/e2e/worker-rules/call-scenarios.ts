@@ -39,6 +39,38 @@ const SAME_CHILDREN: Readonly<Record<string, Action[]>> = {
   "a list becomes a plain call": changing(billEach("a"), billOne("a")),
 };
 
+const BILL_STEP: Action = { do: "step", name: "bill" };
+const CALLS: Readonly<Record<string, Action>> = { "a plain call": BILL, "a list": billEach("a") };
+const CHANGED_KINDS: readonly Scenario[] = [
+  ...Object.entries(CALLS).flatMap(([form, call]): Scenario[] => [
+    {
+      name: `call: a step that becomes ${form} is a mistake, and sends no child`,
+      handler: changing(BILL_STEP, call),
+      expected: { job: "dead", deliveries: 2, effects: 1, error: "was a step in an earlier delivery" },
+    },
+    {
+      name: `call: ${form} that becomes a step is a mistake, and the step does not run`,
+      handler: changing(call, BILL_STEP),
+      expected: { job: "dead", effects: 1, error: "was a call in an earlier delivery" },
+    },
+  ]),
+  {
+    name: "call: an empty list, which is stored as a step, is replayed",
+    handler: [callEach(0), { do: "snooze once" }],
+    expected: { job: "succeeded", deliveries: 2, notes: "[], []" },
+  },
+  {
+    name: "call: a step may become an empty list, which repeats nothing",
+    handler: changing(BILL_STEP, listNamed("bill")),
+    expected: { job: "succeeded", effects: 1, notes: "[]" },
+  },
+  {
+    name: "call: a plain call that was an empty list is a mistake",
+    handler: changing(listNamed("bill"), BILL),
+    expected: { job: "dead", effects: 0, error: "was a step in an earlier delivery" },
+  },
+];
+
 export const CALL_SCENARIOS: readonly Scenario[] = [
   {
     name: "call: the default ids have the parent's reference, the digest, the name and the number among equal children",
@@ -93,6 +125,7 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
       expected: { job: "dead", error: "an earlier delivery began to send" },
     }),
   ),
+  ...CHANGED_KINDS,
   ...Object.entries(SAME_CHILDREN).map(
     ([change, handler]): Scenario => ({
       name: `call: a parent keeps its child if ${change}`,

@@ -45,6 +45,11 @@ export class CallRecords {
     this.#sentRefs.set(parsed.name, sent);
   }
 
+  /** Whether any delivery has begun to send the call's children, as its record or a partial one shows. */
+  hasBegun(name: string): boolean {
+    return this.#digests.has(name);
+  }
+
   /** Returns the references of all children, or undefined if the call is not stored. */
   refsOf(name: string): readonly string[] | undefined {
     return this.#rounds.get(name)?.refs;

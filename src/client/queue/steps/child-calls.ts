@@ -27,6 +27,7 @@ import { JobError, trackFinality } from "../core/job-error.ts";
 import { SnoozeError } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { CallMethod } from "../core/step-methods.ts";
+import { checkWasNoStep, mayHaveBeenEmptyList } from "./changed-kinds.ts";
 import type { RecordBudget } from "./record-budget.ts";
 import type { StepCall } from "./step-call.ts";
 import { noRoomFor, permanentIfRefused } from "./step-checks.ts";
@@ -115,6 +116,7 @@ export class ChildCalls {
   async #run(call: StepCall, link: ChildLink, children: NewChildren): Promise<StepResult> {
     const { records } = this.host;
     const { name } = call;
+    checkWasNoStep(name, children.method, records);
     // A list that cannot be paired is refused before the job sleeps again.
     this.#storedIndexesOf(name, children);
     const mistakeInIds = this.#givenIds.add(name, link.routes.queue, children);
@@ -155,8 +157,7 @@ export class ChildCalls {
   /** The handler matches results to its list by index, so with another list it would take one child's result for another's. */
   #requireSameCount(name: string, count: number): void {
     const { records } = this.host;
-    const value = records.find("value", name)?.value;
-    const wasEmpty = Array.isArray(value) && value.length === 0;
+    const wasEmpty = mayHaveBeenEmptyList(name, records);
     const sentCount = Math.max(-1, ...records.children.sentRefsOf(name).keys()) + 1;
     const listed = records.children.refsOf(name) ?? records.children.digestsOf(name);
     const earlierCount = listed?.length ?? (wasEmpty ? 0 : Math.max(sentCount, count));
@@ -171,6 +172,8 @@ export class ChildCalls {
     if (this.deps.checkedQueues.get(link.routes.queue) !== "accepted") await permanentIfRefused(name, this.#check(name, link));
     else if (!host.isLeaseConfirmed()) await permanentIfRefused(name, host.log.read());
     if (host.records.find("call", name) !== undefined) return;
+    // A delivery that had lost its lease may have stored the step since this one first read the records.
+    checkWasNoStep(name, children.method, host.records);
     if (!this.#mustCompleteSends) host.requireRunning();
     if (!host.budget.reserve(call)) throw noRoomFor(name);
     const sending = this.#sendAndStore(call, link, children);

@@ -24,6 +24,7 @@ import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { excuseRejectionsWith } from "../core/excused-rejections.ts";
 import { QueueMessage, SnoozeError } from "../core/message.ts";
 import type { CallMethod, StepMethods } from "../core/step-methods.ts";
+import { checkWasNoCall } from "./changed-kinds.ts";
 import { ChildCalls, type ChildCallsDeps } from "./child-calls.ts";
 import { FailedSteps } from "./failed-step.ts";
 import { nextAction } from "./next-action.ts";
@@ -282,6 +283,7 @@ export class JobSteps implements StepMethods {
     const { name } = call;
     this.#requireRunning();
     checkFunction(name, run);
+    checkWasNoCall(name, this.#records);
     if (!this.#budget.reserve(call)) throw noRoomFor(name);
     const seenAtStart = this.#order.seen;
     const outcome = await call.runFunction(run);

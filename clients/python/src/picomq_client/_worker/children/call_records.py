@@ -56,6 +56,10 @@ class CallRecords:
         if len(listed.ends_by_index) == len(listed.refs):
             listed.place = place
 
+    def has_begun(self, name: str) -> bool:
+        """Whether any delivery has begun to send the call's children, as its record or a partial one shows."""
+        return name in self._digests
+
     def refs_of(self, name: str) -> list[str]:
         """Returns the references of all children, or none if the call is not stored."""
         return self._rounds[name].refs if name in self._rounds else []

@@ -31,6 +31,7 @@ from ..leases import Lease
 from ..routes import Routes
 from . import checks, warnings
 from .calls import Call, ChildCall
+from .changed_kinds import may_have_been_empty_list, mistake_if_was_step
 from .log import StepLog
 
 #: While a cluster is being upgraded, a job that needs a call is snoozed for this long at a time.
@@ -65,6 +66,8 @@ class ChildCalls:
         self._on_end = on_end
 
     def mistake_in_list(self, call: ChildCall) -> Exception | None:
+        if (changed_kind := mistake_if_was_step(call, self._records)) is not None:
+            return changed_kind
         try:
             self._stored_indexes_of(call)
         except PermanentError as mistake:
@@ -85,10 +88,9 @@ class ChildCalls:
     def _require_same_count(self, call: ChildCall) -> None:
         """The handler matches results to its list by index, so with another list it would take one child's result for another's."""
         count = call.children.count
-        step = self._records.find("value", call.name)
         if listed := self._records.children.refs_of(call.name) or self._records.children.digests_of(call.name):
             earlier_count = len(listed)
-        elif step is not None and step.get("value") == []:
+        elif may_have_been_empty_list(call.name, self._records):
             earlier_count = 0
         else:
             earlier_count = max(count, max(self._records.children.sent_refs_of(call.name), default=-1) + 1)

@@ -10,6 +10,7 @@ import time
 from ..._json import Document, encode_json
 from . import checks
 from .calls import Call, ChildCall, Result
+from .changed_kinds import mistake_if_was_call
 from .state import DeliveryState
 
 #: A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step.
@@ -31,6 +32,8 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
     # A cancelled call of the same name may have left a write.
     elif responded_at is None or call.name in state.log.writes:
         _read_for(state, call)
+    elif call.type == "step" and (mistake := mistake_if_was_call(call.name, state.records)) is not None:
+        state.refuse(call, mistake)
     elif start is not None:
         call.parked_until = (start["atMs"] + start["ms"]) / 1000
         state.calls.move(call, "parked")
