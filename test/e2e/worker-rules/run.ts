@@ -117,7 +117,9 @@ async function readEnding(job: PicoJob, urgent: PicoQueue | null, report: Worker
 
 function compare(ending: Ending, expected: Partial<Ending>): string[] {
   const matches = (name: keyof Ending): boolean =>
-    name === "error" || name === "callerError" ? ending[name].includes(expected[name] ?? "") : ending[name] === expected[name];
+    name === "error" || name === "callerError" || name === "caught"
+      ? ending[name].includes(expected[name] ?? "")
+      : ending[name] === expected[name];
   return (Object.keys(expected) as (keyof Ending)[])
     .filter((name) => !matches(name))
     .map((name) => `${name}: expected ${JSON.stringify(expected[name])}, got ${JSON.stringify(ending[name])}`);

@@ -61,6 +61,8 @@ export type Action =
   | { readonly do: "note the id" }
   /** Notes the name and the digests of each stored call. */
   | { readonly do: "note the digests" }
+  /** Catches everything, keeps the error's text as `caught`, and rethrows it. */
+  | { readonly do: "catch and rethrow"; readonly body: readonly Action[] }
   /** Catches everything. */
   | { readonly do: "swallow"; readonly body: readonly Action[] }
   /** Catches everything, and repeats the body until it succeeds or the handler is told to stop. */
@@ -90,6 +92,8 @@ export interface Ending {
   readonly callerError: string;
   /** The job's last error. A scenario gives a part of it. */
   readonly error: string;
+  /** The text of the last error that a handler has caught and rethrown. A scenario gives a part of it. */
+  readonly caught: string;
   /** What the handlers and the hook have noted, in order. */
   readonly notes: string;
   /** A `failure`, an `outage` or a `warning` for each call of `onError`, sorted. */
@@ -141,6 +145,6 @@ export interface Assignment {
 }
 
 /** A line of a worker's output. */
-export interface WorkerReport extends Pick<Ending, "worker" | "deliveries" | "effects" | "notes" | "reported"> {
+export interface WorkerReport extends Pick<Ending, "worker" | "deliveries" | "effects" | "caught" | "notes" | "reported"> {
   readonly queue: string;
 }

@@ -92,6 +92,8 @@ const SHIP = { do: "step", name: "ship" } as const;
 const FAILING_CHARGE: Action = { ...CHARGE, body: [{ do: "throw" }] };
 /** The runner wakes a job that sleeps. */
 const SLEEP: Action = { do: "sleep", name: "night", ms: 3_600_000 };
+/** With one slot, the child can run only once its parent sleeps. */
+const SLOW_CALL: Action = { do: "call", name: "bill", handler: [CHARGE] };
 
 function handlerThatSends(request: RequestKind): Action[] {
   const work: Action[] = [{ do: "report" }, CHARGE];
@@ -123,6 +125,19 @@ const HALTS: readonly Scenario[] = [
     handler: [{ do: "swallow", body: [SLEEP] }],
     expected: { job: "succeeded", deliveries: 2 },
   },
+  ...[SLEEP, SLOW_CALL].map(
+    (wait): Scenario => ({
+      name: `the error with which a ${wait.do} leaves its handler says that nothing has failed`,
+      options: { concurrency: 1 },
+      handler: [{ do: "catch and rethrow", body: [wait] }],
+      expected: { job: "succeeded", reported: "", caught: "nothing has failed, so rethrow this error" },
+      exception: {
+        language: "python",
+        expected: { job: "succeeded", reported: "", caught: "nothing has failed, so re-raise this exception" },
+        why: "the language has other words for that",
+      },
+    }),
+  ),
   {
     name: "a step whose function swallows a sleep is not stored",
     handler: [{ ...CHARGE, body: [{ do: "swallow", body: [SLEEP] }] }],

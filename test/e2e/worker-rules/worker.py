@@ -31,6 +31,7 @@ class ScenarioWorker:
         self.result = "done"
         self.deliveries = 0
         self.effects = 0
+        self.caught = ""
 
     def run(self):
         ending = "returns"
@@ -43,6 +44,7 @@ class ScenarioWorker:
             "worker": ending,
             "deliveries": self.deliveries,
             "effects": self.effects,
+            "caught": self.caught,
             "notes": ", ".join(self.notes),
             "reported": ", ".join(sorted(self.reported)),
         }
@@ -146,6 +148,12 @@ class ScenarioWorker:
             case "note the digests":
                 calls = [step for step in self.queue.job(job.ref).steps(calls=True) if step.type == "call"]
                 self.notes.extend(" ".join([call.name, *call.value.get("digests", [])]) for call in calls)
+            case "catch and rethrow":
+                try:
+                    self.perform_all(job, action["body"])
+                except BaseException as error:
+                    self.caught = str(error)
+                    raise
             case "swallow":
                 with contextlib.suppress(BaseException):
                     self.perform_all(job, action["body"])

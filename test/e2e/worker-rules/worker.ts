@@ -13,6 +13,7 @@ class ScenarioWorker {
   #result: unknown = "done";
   #deliveries = 0;
   #effects = 0;
+  #caught = "";
 
   constructor(private readonly assignment: Assignment) {
     const token = assignment.hasTokenFunction ? () => crypto.randomUUID() : "fixed";
@@ -29,6 +30,7 @@ class ScenarioWorker {
       worker: outcome.status === "fulfilled" ? "returns" : "throws",
       deliveries: this.#deliveries,
       effects: this.#effects,
+      caught: this.#caught,
       notes: this.#notes.join(", "),
       reported: this.#reported.toSorted().join(", "),
     };
@@ -136,6 +138,11 @@ class ScenarioWorker {
           if (step.type === "call") this.#notes.push([step.name, ...(step.value.digests ?? [])].join(" "));
         }
         return;
+      case "catch and rethrow":
+        return this.#performAll(job, action.body).catch((error: unknown) => {
+          this.#caught = String(error);
+          throw error;
+        });
       case "swallow":
         return this.#performAll(job, action.body).catch(() => {});
       case "retry until stopped":

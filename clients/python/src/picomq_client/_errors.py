@@ -93,7 +93,8 @@ class RetryLater(Exception):
 class Snooze(BaseException):
     """Raise it in a handler to run the job again after `delay` seconds, which is at most 30 days. The attempt does not count.
 
-    `Job.sleep` and `Job.wait_for` raise it too. It is not an `Exception`, so that `except Exception` lets it pass.
+    `Job.sleep`, `Job.wait_for`, `Job.call` and `Job.call_each` raise it too when the job goes to sleep. It is not an `Exception`, so that
+    `except Exception` lets it pass.
     """
 
     def __init__(self, delay: Seconds) -> None:
@@ -101,7 +102,8 @@ class Snooze(BaseException):
         self.delay = clamped_seconds("the delay of Snooze", delay, DELAY_MAX)
 
     def __str__(self) -> str:
-        return f"the job is snoozed for {self.delay:g} s"
+        remedy = "nothing has failed, so re-raise this exception"
+        return f"the job is snoozed for up to {self.delay:.10g} s, and its handler will run again; {remedy}"
 
 
 class LeaseLost(BaseException):

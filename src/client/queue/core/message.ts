@@ -131,7 +131,8 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
    * letter.
    *
    * Throws the `JobError` that `job.result()` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
-   * the next attempt waits for the child again if that has been redriven.
+   * the next attempt waits for the child again if that has been redriven. Like `sleep`, it also throws a `SnoozeError` when the job goes to
+   * sleep, so a `catch` must rethrow all but a `JobError`.
    */
   call<Result = unknown, Body = unknown>(
     name: string,
@@ -233,7 +234,10 @@ export class RetryLaterError extends Error {
   }
 }
 
-/** Thrown by a handler to run the job again after `delayMs`, which is at most 30 days. The attempt does not count, and is not a failure. */
+/**
+ * Thrown by a handler to run the job again after `delayMs`, which is at most 30 days. The attempt does not count, and is not a failure.
+ * `sleep`, `waitFor`, `call` and `callEach` throw it too when the job goes to sleep, so a `catch` around them must rethrow it.
+ */
 export class SnoozeError extends Error {
   static {
     brandErrorClass(SnoozeError, "SnoozeError");
@@ -248,8 +252,9 @@ export class SnoozeError extends Error {
     if (typeof delayMs !== "number" || Number.isNaN(delayMs)) {
       throw invalidInput(`the delay of a snooze is ${describeValue(delayMs)}; call new SnoozeError(milliseconds)`);
     }
-    super(`the job is snoozed for ${delayMs} ms`);
-    this.delayMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
+    const clampedMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
+    super(`the job is snoozed for up to ${clampedMs} ms, and its handler will run again; nothing has failed, so rethrow this error`);
+    this.delayMs = clampedMs;
   }
 }
 
