@@ -44,7 +44,7 @@ class SchedulingMethods(QueueBase, Generic[Body]):
             cron: Minute, hour, day, month and weekday, such as `0 9 * * MON-FRI`, or a name such as `@daily`.
             time_zone: The time zone of `cron`, as an IANA name or a `ZoneInfo`. It is UTC by default.
             every: An interval from 0.1 s to 366 days, instead of `cron`. The first tick is one interval from now.
-            key: The key of each job. With a `key_concurrency_max` of 1 on the queue, runs do not overlap.
+            key: The key of each job. In a queue that was created with `ordered=True`, runs do not overlap.
             unique: Drops a job if an earlier one with this name still waits, so that they do not pile up.
             headers: Texts or bytes for the handler, as in `send`.
             attempts_max: Replaces the queue's limit for these jobs.
