@@ -103,6 +103,31 @@ def test_redriving_the_child_and_then_the_parent_goes_on(queue, parent, children
     assert parent.result(WAIT_SECONDS_MAX) == 7
 
 
+def test_redrives_work_with_one_child_for_each_branch_although_a_sibling_has_stored_a_step_since_the_death(queue, parent, children):
+    async def handler(job):
+        return await asyncio.gather(*(job.call_async(name, children, name) for name in ("anna", "ben")))
+
+    def charge(job):
+        return job.step("charge", str, job.json())
+
+    def decline_anna(job):
+        if job.json() == "anna":
+            fail(job)
+        wait_until(lambda: parent.describe().children.dead == 1)
+        return charge(job)
+
+    deliver(queue, handler)
+    run_children(parent, children, decline_anna)
+    queue.work(handler, until_empty=True)
+    assert parent.describe().state == "dead"
+    children.redrive()
+    parent.retry()
+    deliver(queue, handler)
+    run_children(parent, children, charge)
+    deliver(queue, handler)
+    assert parent.result(WAIT_SECONDS_MAX) == ["anna", "ben"]
+
+
 @pytest.mark.parametrize(("kind", "expected"), [("step", "stored"), ("call", 7)])
 def test_a_job_that_has_a_step_and_a_call_of_one_name_goes_on_as_either(node, queue, parent, children, kind, expected):
     deliver(queue, lambda job: job.call("bill", children, 7))

@@ -118,6 +118,28 @@ describe("redriving the children, and then the parents", () => {
     expect((await scene.job.describe()).error).toContain("its death is final");
   });
 
+  test("works with one child for each branch, although a sibling has stored steps since the death", async () => {
+    await using scene = await CallScene.withParent({ attemptsMax: 1 });
+    const handler = (message) => Promise.all(["anna", "ben"].map((name) => message.call(name, scene.children, name)));
+    const invoice = (declined) => async (child) => {
+      const name = child.json();
+      if (name !== declined) await eventually(async () => (await scene.job.describe()).children.dead === 1);
+      await child.step("charge", name === declined ? fail : scene.does(`charge ${name}`));
+      return child.step("receipt", scene.does(`receipt ${name}`));
+    };
+    await scene.deliver(handler);
+    await scene.runChildren(invoice("anna"));
+    expect(await scene.deliver(handler)).toBe("dead");
+
+    await scene.children.redrive();
+    await scene.queue.redrive();
+    expect(await scene.deliver(handler)).toBe("delayed");
+    await scene.runChildren((child) => child.step("receipt", scene.does("receipt anna")));
+    await scene.deliver(handler);
+    expect(await scene.job.result()).toEqual(["receipt anna", "receipt ben"]);
+    expect(scene.ran).toEqual(["charge ben", "receipt ben", "receipt anna"]);
+  });
+
   test("a parent hears that its child has succeeded, even if the result is gone", async () => {
     await using scene = await CallScene.withParent({ attemptsMax: 1 });
     const handler = (message) => message.call("bill", scene.children, 7);
