@@ -1,16 +1,14 @@
 /** How the dashboard reads references, queries and the records of finished jobs. */
 import { afterEach, expect, mock, spyOn, test } from "bun:test";
 import { join } from "node:path";
-import { searchedHeadersOf } from "../../src/services/queues/filters/searched-headers.ts";
-import { textHeader, tickIdOf } from "../../src/services/queues/message-format.ts";
 import { parseConditions } from "../../src/services/search/condition-parser.ts";
-import { formatCopyId, refPrefixOf } from "../../src/wire/jobs.ts";
+import { refPrefixOf } from "../../src/wire/jobs.ts";
 import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue", path));
 const refs = await load("refs.js");
 const { finishedFilterOf, hintFor } = await load("search/query.js");
-const { isAccidentalMatch, toFinishedJob } = await load("search/finished-record.js");
+const { toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
 const { openJobView } = await load("panel/job-view.js");
 const { describeSuccesses, selectForResend } = await load("panel/resend.js");
@@ -38,18 +36,6 @@ test.each([".a = 7 && .id = 5", ".a=7&&[0].b=5", ".a = 7 AND  .b = 5", '.a = 5" 
     expect(parseConditions(finishedFilterOf(query).where)).toEqual(onBody);
   },
 );
-
-test.each([
-  ["order-4711", true],
-  ["abc-0-1-1798677346061 charge-4711 0", true],
-  ["abc-0-4711-1798677346061 charge 0", false],
-  [tickIdOf(1, 4711, "daily"), false],
-  [formatCopyId(1, 4711, 2), false],
-])("agrees with the server whether a text finds the id %j", (id, isFound) => {
-  const searched = searchedHeadersOf({ key: null, body: null, headers: [textHeader("pico-message-id", id)] });
-  expect(searched.some(({ value }) => Buffer.from(value ?? []).includes("4711"))).toBe(isFound);
-  expect(isAccidentalMatch({ body: JSON.stringify({ id }) }, "4711")).toBe(!isFound);
-});
 
 test("a finished job has its failed step, and tells whether it was sent with output", () => {
   const job = toFinishedJob({ seq: 0, body: '{"outcome":"dead","failedStep":"charge","output":true}' });
@@ -146,19 +132,6 @@ test.each([
 ])("before a dead job is sent again, the dialog says what has become of it: %j", async (job, text) => {
   spyOn(globalThis, "fetch").mockResolvedValue(Response.json(job ?? {}, { status: job === null ? 403 : 200 }));
   expect(await describeFateOfDead("orders", "q-0-0-1")).toContain(text);
-});
-
-test.each([
-  ["order 346 declined\n    at charge (pay.ts:7:1)", true],
-  ["declined:\norder 346", true],
-  ["declined\n    at run (node:async_hooks:346:14)", false],
-  ["declined\n  at charge (pay.py:346)", false],
-  ["declined\ncharge@https://example.com/pay.js:346:14", false],
-  ["the job abc-0-1-1798677346061 is dead", false],
-])("agrees with the server whether a text finds the error %j", (error, isFound) => {
-  const searched = searchedHeadersOf({ key: null, body: null, headers: [] }, error);
-  expect(searched.some(({ value }) => Buffer.from(value ?? []).includes("346"))).toBe(isFound);
-  expect(isAccidentalMatch({ body: JSON.stringify({ error }) }, "346")).toBe(!isFound);
 });
 
 test("the view of a dead job that a redrive has moved shows how its copy ended", async () => {

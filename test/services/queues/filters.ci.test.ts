@@ -63,6 +63,17 @@ test("text finds the id and the unique name that a sender chose, but nothing tha
   expect(await find(queue, "text=child&header=pico-parent")).toEqual(["child"]);
 });
 
+test("a status code does not find a dead letter by its trace, but the trace's id does", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const traceId = "4bf92f3577b34da6a3ce503d0e0e4736";
+  await queue.sendAll([{ body: "traced", headers: headersOf({ traceparent: `00-${traceId}-00f067aa0ba902b7-01` }) }, { body: "got 503" }]);
+  await queue.rejectAll();
+  expect(await find(queue, "state=dead&text=503")).toEqual(["got 503"]);
+  expect(await find(queue, `state=dead&text=${traceId}`)).toEqual(["traced"]);
+  expect(await find(queue, "state=dead&header=traceparent")).toEqual(["traced"]);
+});
+
 test("text finds the last error while a job is delayed, ready, leased and dead", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);

@@ -1,11 +1,9 @@
 /** Reads the records of a stream of finished jobs. */
 import { memberTextsOf } from "../exact-json.js";
+import { searchedTextsOf } from "./searched-text.js";
 
 /** The members in which a user expects a text to be found. */
 const SEARCHED_MEMBERS = ["outcome", "failedStep", "body", "bodyText", "result"];
-/** What was generated of an id or an error, as in `src/services/queues/filters/searched-headers.ts`. */
-const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13} )/;
-const GENERATED_IN_ERROR = /\n(?:[ \t]+at .*|[^@\s]*@.*:\d+$)|\b[0-9a-z]{1,7}-\d+-\d+-\d{13}\b/gm;
 
 const textOf = (value) => (typeof value === "string" ? value : undefined);
 const countOf = (value) => (Number.isSafeInteger(value) && value >= 0 && value < 1e15 ? value : undefined);
@@ -47,21 +45,15 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
   };
 }
 
-/** Whether the node has found a text only in what the queue added, such as `4711` in a timestamp, or `order` in the queue's name. */
+/** Whether the node has found a text only in what was generated, such as `4711` in a timestamp or a trace, or `order` in the queue's name. */
 export function isAccidentalMatch({ key, headers = [], body: json }, text) {
   const hasText = (part) => part?.toLowerCase().includes(text.toLowerCase());
   // The node also ignores escapes and Unicode's normal forms, so it finds more than this does.
-  if (!hasText(json)) return false;
+  if (![json, ...headers.flatMap(({ name, value }) => [name, value])].some(hasText)) return false;
   const texts = memberTextsOf(json);
-  const id = textOf(parseOrNull(texts.get("id")))?.replace(GENERATED_START, "");
-  const error = textOf(parseOrNull(texts.get("error")))?.replace(GENERATED_IN_ERROR, "");
-  const parts = [
-    id,
-    error,
-    key,
-    ...headers.flatMap(({ name, value }) => [name, value]),
-    ...SEARCHED_MEMBERS.map((name) => texts.get(name)),
-  ];
+  const id = textOf(parseOrNull(texts.get("id")));
+  const error = textOf(parseOrNull(texts.get("error")));
+  const parts = [key, ...searchedTextsOf({ id, error, headers }, text), ...SEARCHED_MEMBERS.map((name) => texts.get(name))];
   return !parts.some(hasText);
 }
 
