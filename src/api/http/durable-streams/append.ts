@@ -12,6 +12,7 @@ import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
 import { appendOrCreate, asksToCreate } from "../pipeline/create-on-append.ts";
 import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
+import { parseExpectedOffset } from "../server/durable-streams-offset.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { readProducer } from "../server/header-values.ts";
@@ -74,6 +75,7 @@ export async function rethrowAsGap(clock: Clock, error: PicoError): Promise<neve
 export function readAppendRequest(headers: HeaderRecord, name: string, body: Uint8Array): UndecodedAppend {
   const close = isFlagSet(headers[DURABLE_STREAMS_HEADERS.closed]);
   const contentType = headers["content-type"];
+  const expectedOffset = headers[DURABLE_STREAMS_HEADERS.expectedOffset];
   const hasBody = body.length > 0;
   if (!hasBody && !close) {
     throw invalidBody("body is empty; send data, or Stream-Closed: true to close the stream");
@@ -86,7 +88,7 @@ export function readAppendRequest(headers: HeaderRecord, name: string, body: Uin
     close,
     producer: readProducer(headers, DURABLE_STREAMS_HEADERS, PRODUCER_NUMBER_MAX),
     precondition: preconditionOf(headers),
-    matchTail: null,
+    matchTail: expectedOffset === undefined ? null : parseExpectedOffset(expectedOffset),
     streamSeq: headers[DURABLE_STREAMS_HEADERS.seq] ?? null,
     // A close without data ignores the content type, which some HTTP libraries add by default (section 5.2).
     mimeType: hasBody ? mimeOf(contentType ?? "") : null,

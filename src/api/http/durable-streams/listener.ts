@@ -19,7 +19,7 @@ import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
-import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { normalizeWriteHeaders, rejectSchemaValidation } from "../pipeline/write-headers.ts";
 import type { RouteLookup } from "../proxy/resender.ts";
 import { rejectAdminPrefix } from "../routes/admin-prefix.ts";
 import { authorize, familyError, routingOf, serveRoute } from "../routes/dispatch.ts";
@@ -117,6 +117,7 @@ function serveStream(protocol: StreamProtocol, exchange: Exchange, name: string)
 function checkWrite(exchange: Exchange): void {
   normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
   rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+  rejectSchemaValidation(exchange.headers);
 }
 
 function checkTarget(exchange: Exchange, name: string): void {

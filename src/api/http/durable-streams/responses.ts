@@ -12,7 +12,7 @@ import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
 
 const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
-const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Create, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
+const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Create, Stream-Files, Stream-Seq, Stream-Expected-Offset, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
 const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Subcode, Pico-Stream-Tag, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
@@ -33,7 +33,7 @@ export function durableStreamsOptions(exchange: Exchange): Response {
 
 /** Converts any error to a response. Errors that become a 500 are logged with their cause. */
 export function durableStreamsError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
-  const rejection = closeFirst(toRejection(error));
+  const rejection = staleOffsetAsConflict(exchange, closeFirst(toRejection(error)));
   // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
   const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
   if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
@@ -53,6 +53,15 @@ function closeFirst(rejection: Rejection): Rejection {
   return typeof tail === "number" ? toRejection(closedAt(tail)) : rejection;
 }
 
+/** A stale `Stream-Expected-Offset` gets 409. `If-Match` fails with the same code, but without a tail, and keeps its 412. */
+function staleOffsetAsConflict({ headers }: Exchange, rejection: Rejection): Rejection {
+  const expected = headers[DURABLE_STREAMS_HEADERS.expectedOffset];
+  const { tail } = rejection.details;
+  if (rejection.errorCode !== "match_failed" || expected === undefined || typeof tail !== "number") return rejection;
+  const problem = `Stream-Expected-Offset failed: the stream's next offset is ${padOffset(tail)}, not ${expected}`;
+  return { ...rejection, status: 409, message: `${problem}; read the new records before retrying` };
+}
+
 /** The headers that describe a stream's state, sent in response to PUT and HEAD. */
 export function streamHeaders(info: StreamInfo): ResponseHeaders {
   const head: ResponseHeaders = {
@@ -66,18 +75,12 @@ export function streamHeaders(info: StreamInfo): ResponseHeaders {
 }
 
 function errorHeaders(exchange: Exchange, { errorCode, details }: Rejection): ResponseHeaders {
-  const { headers } = exchange;
   const head: ResponseHeaders = {};
   switch (errorCode) {
     case "closed":
-      head["Stream-Closed"] = "true";
-      if (typeof details.tail === "number") head["Stream-Next-Offset"] = padOffset(details.tail);
-      // The official producer treats every 409 as a gap. Without these headers it assumes that the gap starts at 0 and retries forever.
-      if (headers["producer-seq"] !== undefined) {
-        head["Producer-Expected-Seq"] = headers["producer-seq"];
-        head["Producer-Received-Seq"] = headers["producer-seq"];
-      }
-      break;
+      return { "Stream-Closed": "true", ...tailConflictHeaders(exchange, details.tail) };
+    case "match_failed":
+      return details.tail === undefined ? head : tailConflictHeaders(exchange, details.tail);
     case "bad_request":
     case "sequence_gap":
     case "stale_sequence":
@@ -94,6 +97,18 @@ function errorHeaders(exchange: Exchange, { errorCode, details }: Rejection): Re
       break;
     default:
       break;
+  }
+  return head;
+}
+
+/** The headers of a 409 that is due to the stream's tail, and not to the producer's sequence. */
+function tailConflictHeaders({ headers }: Exchange, tail: unknown): ResponseHeaders {
+  const head: ResponseHeaders = {};
+  if (typeof tail === "number") head["Stream-Next-Offset"] = padOffset(tail);
+  // The official producer treats every 409 as a gap. Without these headers it assumes that the gap starts at 0 and retries forever.
+  if (headers["producer-seq"] !== undefined) {
+    head["Producer-Expected-Seq"] = headers["producer-seq"];
+    head["Producer-Received-Seq"] = headers["producer-seq"];
   }
   return head;
 }

@@ -13,7 +13,7 @@ import { DURABLE_STREAMS_HEADERS as NAMES } from "../../../wire/header-names.ts"
 import { compileFields } from "../../../wire/schema-check.ts";
 import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
 import { settingFields } from "../pipeline/setting-headers.ts";
-import { ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "../server/durable-streams-offset.ts";
+import { EXPECTED_OFFSET_PATTERN, ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "../server/durable-streams-offset.ts";
 
 export const durableStreamsCreateHeaders = compileFields(
   "header",
@@ -43,6 +43,13 @@ export const durableStreamsAppendHeaders = compileFields(
     [NAMES.producerEpoch]: RequiredU64Field("Epoch of the producer."),
     [NAMES.producerSeq]: RequiredU64Field("Sequence of this request within the epoch."),
     [NAMES.seq]: StreamSeqField,
+    [NAMES.expectedOffset]: Type.Optional(
+      Type.String({
+        pattern: EXPECTED_OFFSET_PATTERN,
+        description: "an offset that this server returned, or -1 for an empty stream",
+        title: "Rejects the append unless this is the stream's next offset.",
+      }),
+    ),
     [NAMES.create]: FlagField("Creates the stream if there is none, with the content type, lifetime and settings in the headers."),
     [NAMES.closed]: FlagField("Closes the stream after appending the records."),
   }),

@@ -8,6 +8,7 @@ import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { writeToTopic } from "../topics/append.ts";
+import { needsSingleTail } from "../topics/routing.ts";
 import { emptyArray, readAppendRequest, rethrowAsGap } from "./append.ts";
 import { durableStreamsResponse } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
@@ -17,7 +18,8 @@ export async function appendToDurableTopic(protocol: StreamProtocol, exchange: E
   const { context } = protocol;
   const body = await context.bodies.read(exchange);
   checkFields(durableStreamsAppendHeaders, exchange.headers);
-  const { producer, mimeType, close, streamSeq } = readAppendRequest(exchange.headers, topic.name, body);
+  const { producer, mimeType, close, streamSeq, matchTail } = readAppendRequest(exchange.headers, topic.name, body);
+  if (matchTail !== null) throw needsSingleTail(topic, DURABLE_STREAMS_HEADERS.expectedOffset);
   if (streamSeq !== null) {
     throw new PicoError("bad_request", `header Stream-Seq orders the appends to one stream, and ${topic.name} is a topic; leave it out`, {
       what: DURABLE_STREAMS_HEADERS.seq,

@@ -15,7 +15,7 @@ import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
-import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { normalizeWriteHeaders, rejectSchemaValidation } from "../pipeline/write-headers.ts";
 import { rejectAdminPrefix } from "../routes/admin-prefix.ts";
 import { authorize, familyError, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
@@ -118,6 +118,7 @@ function serveStream(protocol: PicoProtocol, exchange: Exchange, name: string): 
 function checkWrite(exchange: Exchange): void {
   normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
   rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
+  rejectSchemaValidation(exchange.headers);
   if (exchange.method === "PUT") rejectUnsupportedHeaders(exchange.headers, PICO_HEADERS.partitions, PICO_HEADERS.segments);
 }
 

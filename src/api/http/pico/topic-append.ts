@@ -10,7 +10,7 @@ import { checkTickets, hasTickets } from "../pipeline/payload-records.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { writeToTopic } from "../topics/append.ts";
-import { needsSegment } from "../topics/routing.ts";
+import { needsSegment, needsSingleTail } from "../topics/routing.ts";
 import { readExpectation, readStamp } from "./queue-source.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
@@ -66,9 +66,5 @@ function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
     throw new PicoError("bad_request", "header Pico-Key does not apply to a batch; put the key in each record", { what: PICO_HEADERS.key });
   }
   if (headers[PICO_HEADERS.trimSeq]) throw needsSegment(topic, "header Pico-Trim-Seq");
-  if (!headers[PICO_HEADERS.matchSeq]) return;
-  if (topic.scaling === null) throw needsSegment(topic, "header Pico-Match-Seq");
-  throw new PicoError("bad_request", `header Pico-Match-Seq does not apply to ${topic.name}: an elastic topic has no single tail`, {
-    what: PICO_HEADERS.matchSeq,
-  });
+  if (headers[PICO_HEADERS.matchSeq]) throw needsSingleTail(topic, PICO_HEADERS.matchSeq);
 }

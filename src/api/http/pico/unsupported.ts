@@ -27,7 +27,7 @@ export function rejectUnsupportedHeaders(headers: HeaderRecord, ...allowed: read
   for (const name in headers) {
     if (!name.startsWith("pico-") || !UNSUPPORTED_HEADERS.test(name)) continue;
     const value = headers[name];
-    const isOff = name === "pico-schema-validate" && value?.toLowerCase() !== "true";
+    const isOff = name === PICO_HEADERS.schemaValidate && !isFlagSet(value);
     if (value === "" || isOff || value === HARMLESS[name] || allowed.includes(name)) continue;
     if (TOPIC_HEADERS.test(name)) {
       const remedy = "create a topic with PUT and Pico-Partitions or Pico-Segments, and choose one of its partitions with ?partition=N";

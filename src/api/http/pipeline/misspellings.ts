@@ -25,6 +25,7 @@ export const IGNORED_BY_PICO: HeaderSpellings = new Map<string, string | null>([
   ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),
   ...HEADER_SETTINGS.map((setting) => [settingHeader(DS, setting), settingHeader(PICO, setting)] as const),
   [DS.partitions, PICO.partitions],
+  [DS.expectedOffset, PICO.matchSeq],
   [DS.forkedFrom, null],
   [DS.seq, null],
 ]);
@@ -33,11 +34,11 @@ export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = new Map<string, strin
   ...SHARED_HEADERS.map((key) => [PICO[key], DS[key]] as const),
   ...HEADER_SETTINGS.map((setting) => [settingHeader(PICO, setting), settingHeader(DS, setting)] as const),
   [PICO.partitions, DS.partitions],
+  [PICO.matchSeq, DS.expectedOffset],
   [PICO.key, null],
   [PICO.payload, null],
   [PICO.delayMs, null],
   [PICO.messageId, null],
-  [PICO.matchSeq, null],
   [PICO.trimSeq, null],
 ]);
 

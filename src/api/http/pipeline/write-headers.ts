@@ -7,11 +7,15 @@
 
 import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { isFlagSet } from "../../../wire/field-schemas.ts";
+import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import type { Exchange } from "../server/exchange.ts";
+import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 
 /** Splits at commas outside quoted strings. */
 const LIST_MEMBER = /(?:"(?:[^"\\]|\\.)*"?|[^,"])+/g;
+
+const VALIDATION_HEADERS = [PICO_HEADERS.schemaValidate, DURABLE_STREAMS_HEADERS.schemaValidate] as const;
 
 /** Collapses a repeated content type or close flag in place. Throws `bad_request` if the values disagree, and for a partial write. */
 export function normalizeWriteHeaders(exchange: Exchange, closedHeader: string): void {
@@ -23,6 +27,15 @@ export function normalizeWriteHeaders(exchange: Exchange, closedHeader: string):
   }
   collapse(headers, "content-type", mimeOf);
   collapse(headers, closedHeader, (value) => value.toLowerCase());
+}
+
+/** Throws `bad_request` for either protocol's header, because its sender would rely on records that nothing has validated. */
+export function rejectSchemaValidation(headers: HeaderRecord): void {
+  for (const name of VALIDATION_HEADERS) {
+    if (!isFlagSet(headers[name])) continue;
+    const problem = `header ${name} requests a feature that this server does not support`;
+    throw new PicoError("bad_request", `${problem}; leave it out, and validate records before you append them`, { what: name });
+  }
 }
 
 function collapse(headers: Record<string, string | undefined>, name: string, meaningOf: (value: string) => string): void {

@@ -10,6 +10,7 @@
 import { OFFSET_MAX } from "../../../domain/limits.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import type { ReadRequest } from "../../../services/streams/stream-service.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { isValidCarry } from "../codec/text-carry.ts";
 import { padOffset } from "./etag.ts";
@@ -19,6 +20,7 @@ const ISSUED = "[0-9]{1,20}|0{16}_0{16}|[0-9]{20}_([0-9a-f]{2}){1,3}";
 
 export const ISSUED_OFFSET_PATTERN = `^(${ISSUED})$`;
 export const READ_OFFSET_PATTERN = `^(${ISSUED}|-[0-9]{1,20}|now)$`;
+export const EXPECTED_OFFSET_PATTERN = `^(${ISSUED}|-1)$`;
 export const ISSUED_OFFSET = new RegExp(ISSUED_OFFSET_PATTERN);
 
 export interface Position<From extends ReadRequest["from"] = ReadRequest["from"]> {
@@ -34,6 +36,11 @@ export function formatOffset(next: number, carry: Uint8Array): string {
 export function parseReadOffset(text: string): Position {
   if (text === "now") return { from: "tail", carry: EMPTY_BYTES };
   return text.startsWith("-") ? { from: "start", carry: EMPTY_BYTES } : parseIssuedOffset("parameter", "offset", text);
+}
+
+/** Returns the tail that a text of `EXPECTED_OFFSET_PATTERN` names. A writer that has read nothing is still at -1. */
+export function parseExpectedOffset(text: string): bigint {
+  return text === "-1" ? 0n : BigInt(parseIssuedOffset("header", DURABLE_STREAMS_HEADERS.expectedOffset, text).from);
 }
 
 /** Parses the id of the last event that a browser received. Throws `bad_request` if it is not an offset. */

@@ -109,6 +109,13 @@ function checkSegmentRequest(
   }
 }
 
+/** The error for a header that makes an append to a whole topic depend on its tail. */
+export function needsSingleTail(topic: TopicEntry, header: string): PicoError {
+  const what = `header ${titleCase(header)}`;
+  if (topic.scaling === null) return needsSegment(topic, what);
+  return new PicoError("bad_request", `${what} does not apply to ${topic.name}: an elastic topic has no single tail`, { what: header });
+}
+
 /** The error for something that applies to one segment, not to a whole topic. */
 export function needsSegment(topic: TopicEntry, what: string): PicoError {
   const noun = segmentNoun(topic);

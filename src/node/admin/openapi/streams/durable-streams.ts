@@ -189,7 +189,7 @@ function appendSpec(): StreamOperation["spec"] {
         },
       ),
       409: errorSpec(
-        "The stream is closed, the content type differs, the producer skipped a sequence number or has already sent a later one to the topic, or `Stream-Seq` did not increase",
+        "The stream is closed, the content type differs, the producer skipped a sequence number or has already sent a later one to the topic, `Stream-Seq` did not increase, or `Stream-Expected-Offset` is not the next offset",
         "the stream is closed",
         {
           "Stream-Next-Offset": NEXT_OFFSET,
