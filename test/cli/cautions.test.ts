@@ -32,6 +32,16 @@ test("group reset prints the position that it replaces", async () => {
   expect(await pico("group reset billing /clicks --to end")).toContain("/clicks was at 1; --offset 1 moves it back");
 });
 
+test("create and topic set say a new retention in words", async () => {
+  const note = "pico: retention deletes the records of /brief that are older than";
+  expect(await pico("create /brief --retention 6m")).toBe(`${note} 6 minutes\ncreated=true\n`);
+  expect(await pico("topic set /brief --retention 180d")).toBe(`${note} 180 days\n`);
+  expect(await pico("topic set /brief --retention-bytes 10m")).toStartWith(`${note} 180 days, or beyond the newest 10MiB`);
+  expect(await pico("topic set /brief --compact --compact-retention ignore")).toBe("");
+  expect(await pico("topic set /brief --retention 1d")).toContain("but not while --compact-retention is ignore");
+  expect(await pico("topic set /brief --retention none --retention-bytes none")).toBe("");
+});
+
 test("admin space names the sources of queues", async () => {
   await pico("create /debug");
   await pico("queue create emails");

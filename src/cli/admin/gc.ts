@@ -2,7 +2,8 @@
 import { GC_HOLD_SECONDS_MAX } from "../../domain/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import type { FlagValues } from "../framework/flag-values.ts";
+import { invalidDuration } from "../framework/quantities.ts";
 import { AdminClient } from "./client.ts";
 import { describeHold, printReply, printWarning } from "./output.ts";
 
@@ -57,5 +58,5 @@ function readSeconds(values: FlagValues): number {
   const [, count = "", unit = ""] = /^(\d{1,9})([smhd])$/.exec(given.text) ?? [];
   const seconds = Number(count) * (SECONDS_BY_UNIT[unit] ?? 0);
   if (seconds >= 1 && seconds <= GC_HOLD_SECONDS_MAX) return seconds;
-  throw invalidFlagValue(given, "is not a duration from 1s to 7d; use an integer followed by s, m, h or d, such as 90m");
+  throw invalidDuration(given, "is not a duration from 1s to 7d; use an integer followed by s, m (minutes), h or d, such as 90m");
 }

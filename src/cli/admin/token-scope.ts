@@ -12,7 +12,7 @@ import type { CommandCall } from "../framework/command-definition.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
-import { parseDuration } from "../framework/quantities.ts";
+import { invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { decodeText, readInputText } from "../framework/text-file.ts";
 
 const STREAM_AUDIENCES: readonly Audience[] = ["pico", "durable_streams", "kafka"];
@@ -58,7 +58,7 @@ export async function readScope({ values, self }: CommandCall): Promise<object> 
 function parseLifetime(given: RawValue): number {
   const lifetimeMs = parseDuration(given.text) ?? 0;
   if (lifetimeMs > 0 && lifetimeMs <= LIFETIME_MS_MAX) return lifetimeMs;
-  throw invalidFlagValue(given, "is not a duration of up to 100 years; write it as in 15m, 12h or 30d");
+  throw invalidDuration(given, "is not a duration of up to 100 years; write it as in 15m, 12h or 30d");
 }
 
 function buildScope(values: FlagValues): ScopeInput {

@@ -9,7 +9,7 @@ import { defineCallFlag, type FlagDefinition } from "../framework/flag-definitio
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { describeError, unsupported } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../framework/quantities.ts";
+import { formatDuration, formatSize, invalidDuration, parseDuration, parseSize } from "../framework/quantities.ts";
 import { readShapeFlags, type ShapeRequest, shapeFlags } from "../streams/shape-flags.ts";
 
 export interface BenchSettings {
@@ -124,7 +124,7 @@ function readTimeMs(values: FlagValues, flag: string, msMin: number): number | n
   const ms = parseDuration(given.text) ?? parseDuration(`${given.text}s`);
   if (ms !== null && ms >= msMin && ms <= TIME_MS_MAX) return ms;
   const range = `${formatDuration(msMin)} to ${formatDuration(TIME_MS_MAX)}`;
-  throw invalidFlagValue(given, `is not a duration from ${range}; write it as in 15, 90s or 5m`);
+  throw invalidDuration(given, `is not a duration from ${range}; write it as in 15, 90s or 5m`);
 }
 
 function readPrefix(values: FlagValues): string {

@@ -1,17 +1,30 @@
 /** Durations and sizes as people write them, such as `1h30m` and `10GiB`. Formatted values are exact, and parse back. */
-import { type FlagValues, invalidFlagValue } from "./flag-values.ts";
+import type { PicoError } from "../../lib/errors.ts";
+import { formatCount } from "../../lib/format-count.ts";
+import { type FlagValues, invalidFlagValue, type RawValue } from "./flag-values.ts";
 
 type Units = readonly (readonly [name: string, factor: number])[];
 
+const DAY_MS = 86_400_000;
+
 /** Largest first. Months and years are absent because their length varies. */
-const DURATION_UNITS: Units = [
-  ["d", 86_400_000],
-  ["h", 3_600_000],
-  ["m", 60_000],
-  ["s", 1000],
-  ["ms", 1],
-];
-const MS_BY_UNIT = new Map([...DURATION_UNITS, ["w", 7 * 86_400_000]]);
+const DURATION_UNITS = [
+  { name: "d", word: "day", ms: DAY_MS },
+  { name: "h", word: "hour", ms: 3_600_000 },
+  { name: "m", word: "minute", ms: 60_000 },
+  { name: "s", word: "second", ms: 1000 },
+  { name: "ms", word: "millisecond", ms: 1 },
+] as const;
+const MS_BY_UNIT = new Map<string, number>([...DURATION_UNITS.map(({ name, ms }) => [name, ms] as const), ["w", 7 * DAY_MS]]);
+
+/** How errors list the units. */
+export const DURATION_SYNTAX = "a number with ms, s, m (minutes), h, d or w";
+
+/** What people write for months and years. These only serve to suggest a number of days. */
+const MS_BY_CALENDAR_UNIT = new Map<string, number>([
+  ...["mo", "mos", "mon", "mons", "mth", "mths", "month", "months"].map((name) => [name, 30 * DAY_MS] as const),
+  ...["y", "yr", "yrs", "year", "years"].map((name) => [name, 365 * DAY_MS] as const),
+]);
 
 /** Largest first. */
 const SIZE_UNITS: Units = ["P", "T", "G", "M", "K"].flatMap(
@@ -24,10 +37,27 @@ const BYTES_BY_UNIT = new Map([...SIZE_UNITS.map(([name, factor]) => [name.toLow
 
 /** Returns milliseconds, or null if the text is not a duration. Every number needs a unit. */
 export function parseDuration(text: string): number | null {
+  return sumDuration(text, (unit) => MS_BY_UNIT.get(unit));
+}
+
+function sumDuration(text: string, msOf: (unit: string) => number | undefined): number | null {
   if (!/^(?:\d+(?:\.\d+)? ?[a-z]+ ?)+$/.test(text)) return null;
   let totalMs = 0;
-  for (const [, amount = "", unit = ""] of text.matchAll(/([\d.]+) ?([a-z]+)/g)) totalMs += scale(amount, MS_BY_UNIT.get(unit));
+  for (const [, amount = "", unit = ""] of text.matchAll(/([\d.]+) ?([a-z]+)/g)) totalMs += scale(amount, msOf(unit));
   return Number.isSafeInteger(totalMs) ? totalMs : null;
+}
+
+/**
+ * Returns the error for a flag that takes a duration. If the value has months or years, their number of days replaces `problem`, whose
+ * units and examples would lead from `6mo` to `6m`.
+ */
+export function invalidDuration(given: RawValue, problem: string): PicoError {
+  // Many programs take a capital M for months.
+  const text = given.text.replace(/^([\d.]+ ?)M$/, "$1mo").toLowerCase();
+  const ms = sumDuration(text, (unit) => MS_BY_CALENDAR_UNIT.get(unit) ?? MS_BY_UNIT.get(unit));
+  if (ms === null || parseDuration(text) !== null) return invalidFlagValue(given, problem);
+  const remedy = `write ${formatDuration(ms)}, which counts 30 days for a month and 365 for a year`;
+  return invalidFlagValue(given, `is not a duration: there is no unit for months or years, and m is minutes; ${remedy}`);
 }
 
 /** Returns bytes, or null if the text is not a size. `GB` is 10^9 bytes; `GiB`, `Gi` and `G` are 2^30. A bare integer is bytes. */
@@ -52,13 +82,31 @@ function scale(amount: string, factor: number | undefined): number {
 }
 
 export function formatDuration(ms: number): string {
-  let text = "";
-  let restMs = ms;
-  for (const [name, factor] of DURATION_UNITS) {
-    if (restMs >= factor) text += `${(restMs - (restMs % factor)) / factor}${name}`;
-    restMs %= factor;
+  const parts = splitDuration(ms).map(({ count, name }) => `${count}${name}`);
+  return parts.join("") || "0s";
+}
+
+/** Returns words such as `1 hour and 30 minutes`. */
+export function spellDuration(ms: number): string {
+  const parts = splitDuration(ms).map(({ count, word }) => formatCount(count, word));
+  const last = parts.pop() ?? "0 seconds";
+  return parts.length === 0 ? last : `${parts.join(", ")} and ${last}`;
+}
+
+interface DurationPart {
+  readonly count: number;
+  readonly name: string;
+  readonly word: string;
+}
+
+function splitDuration(totalMs: number): DurationPart[] {
+  const parts: DurationPart[] = [];
+  let restMs = totalMs;
+  for (const { name, word, ms } of DURATION_UNITS) {
+    if (restMs >= ms) parts.push({ count: (restMs - (restMs % ms)) / ms, name, word });
+    restMs %= ms;
   }
-  return text === "" ? "0s" : text;
+  return parts;
 }
 
 /** Uses the largest unit that divides the size. */
@@ -73,5 +121,5 @@ export function readSeconds(values: FlagValues, flag: string, secondsMax: number
   if (given === null) return null;
   const seconds = /^(?:\d+|-0+)$/.test(given.text) ? Math.abs(Number(given.text)) : (parseDuration(given.text) ?? Number.NaN) / 1000;
   if (Number.isInteger(seconds) && seconds <= secondsMax) return seconds;
-  throw invalidFlagValue(given, `is not a duration of 0 to ${secondsMax} whole seconds; write it as in 90, 90s, 15m, 1h30m or 1d`);
+  throw invalidDuration(given, `is not a duration of 0 to ${secondsMax} whole seconds; write it as in 90, 90s, 15m, 1h30m or 1d`);
 }

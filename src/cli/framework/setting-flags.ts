@@ -13,13 +13,13 @@ import {
 } from "../../wire/setting.ts";
 import { defineCallFlag, type FlagDefinition } from "./flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "./flag-values.ts";
-import { formatDuration, formatSize, parseDuration, parseSize } from "./quantities.ts";
+import { DURATION_SYNTAX, formatDuration, formatSize, invalidDuration, parseDuration, parseSize } from "./quantities.ts";
 
 type FlagSetting = SettingWith<"flag">;
 
 /** A duration needs a unit: `--ttl` counts seconds and the protocol milliseconds, and the wrong guess would delete records. */
 const QUANTITIES = {
-  duration: { parse: parseDuration, format: formatDuration, syntax: "a number with ms, s, m, h, d or w", example: "30s" },
+  duration: { parse: parseDuration, format: formatDuration, syntax: DURATION_SYNTAX, example: "30s" },
   size: { parse: parseSize, format: formatSize, syntax: "bytes or a number with a unit", example: "10MiB" },
 } as const;
 
@@ -92,7 +92,8 @@ function parse(setting: FlagSetting, given: RawValue): SettingValue {
   const { type, flag } = setting;
   const meaning = setting.ifNull ?? (setting.default === null && type.kind !== "text" ? `for ${describeDefault(setting)}` : "");
   const reset = setting.default === undefined ? "" : `, or ${nullWord(setting)} ${meaning}`.trimEnd();
-  const invalid = (problem: string) => invalidFlagValue(given, `${flag.problem ?? problem}${reset}`);
+  const errorOf = type.kind === "duration" ? invalidDuration : invalidFlagValue;
+  const invalid = (problem: string) => errorOf(given, `${flag.problem ?? problem}${reset}`);
   if (type.kind !== "duration" && type.kind !== "size") {
     const value = parseText(type, given.text);
     if (value === undefined) throw invalid(`is not valid; use ${describeType(type)}`);

@@ -5,9 +5,9 @@ import { type GenerationStatus, listGenerations } from "../../node/ops/backup/ar
 import { formatMoment, summarize } from "../../node/ops/backup/core/report.ts";
 import { readClusterId } from "../connection/cluster-id.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
-import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import type { FlagValues } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
-import { formatDuration, parseDuration } from "../framework/quantities.ts";
+import { formatDuration, invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { printLines, withProgress } from "./copy-command.ts";
 
 export async function listBackups(call: CommandCall, place: StorageSettings): Promise<number> {
@@ -34,7 +34,7 @@ function readMaxAge(values: FlagValues): number {
   const given = values.text("--max-age");
   if (given === null) return Number.POSITIVE_INFINITY;
   const ageMs = parseDuration(given.text);
-  if (ageMs === null) throw invalidFlagValue(given, "is not a duration; write it with a unit, as in 90m, 26h or 8d");
+  if (ageMs === null) throw invalidDuration(given, "is not a duration; write it with a unit, as in 90m, 26h or 8d");
   return ageMs;
 }
 

@@ -11,7 +11,7 @@ import {
   type Settings,
 } from "../../node/config/settings.ts";
 import { assertBindAllowed, type FlagValues, invalidFlagValue, parseListenAddress, type RawValue } from "../framework/flag-values.ts";
-import { parseDuration } from "../framework/quantities.ts";
+import { invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { type NetworkInterfaces, reachableHosts } from "./own-address.ts";
 
 const KAFKA_PORT = 9092;
@@ -50,7 +50,7 @@ export function readOffsetsRetention(values: FlagValues): number | undefined {
   if (given === null || given.text === "none") return undefined;
   const retentionMs = parseDuration(given.text);
   if (retentionMs !== null && retentionMs >= OFFSETS_RETENTION_MS_MIN) return retentionMs;
-  throw invalidFlagValue(given, "is not a duration of at least 1m; use a number with m, h or d, such as 7d, or none");
+  throw invalidDuration(given, "is not a duration of at least 1m; use a number with m (minutes), h or d, such as 7d, or none");
 }
 
 /** Several nodes on one host usually count their admin ports up from 9090, so a node that starts later may need 9092. */

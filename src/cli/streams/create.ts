@@ -13,6 +13,7 @@ import { readSeconds } from "../framework/quantities.ts";
 import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
 import { COLUMNS_FLAGS, changedColumns, readColumnFlags } from "./column-flags.ts";
 import { warnAboutDefaultType } from "./default-type-warning.ts";
+import { noteRetention } from "./retention-note.ts";
 import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 
 const CONTENT_TYPE_DEFAULT = "application/octet-stream";
@@ -86,6 +87,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     const columns = columnChange === null ? {} : { columns: await changedColumns(settings, name, columnChange, self) };
     if (Object.keys(later).length > 0 || columnChange !== null) await openTopic(settings, name).updateSettings({ ...later, ...columns });
     if (hasFiles && given.files !== "iceberg" && values.text("--content-type") === null) warnAboutDefaultType(self, name);
+    noteRetention(self, name, given, given);
     self.errors.write(`created=${isNew}\n`);
     return 0;
   },

@@ -13,6 +13,7 @@ import { toPlainLine } from "../framework/terminal-text.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { COLUMNS_FLAGS, changedColumns, DROP_COLUMNS_FLAG, readColumnFlags } from "../streams/column-flags.ts";
 import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
+import { noteRetention } from "../streams/retention-note.ts";
 import { readShapeFlags, shapeFlags } from "../streams/shape-flags.ts";
 import { settingsJson, settingsLines } from "./settings-lines.ts";
 
@@ -80,6 +81,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     if (columnChange?.added === "auto" && Object.keys(formats).length > 0) await topic.updateSettings(formats);
     const columns = columnChange === null ? {} : { columns: await changedColumns(connection, name, columnChange, self, changes) };
     const settings = await topic.updateSettings({ ...changes, ...columns });
+    noteRetention(self, topic.name, changes, settings);
     if (columnChange !== null && (settings.files ?? "jsonl") === "jsonl" && settings.columns !== undefined) {
       self.errors.write("pico: typed columns take effect with --files iceberg or --files parquet\n");
     }

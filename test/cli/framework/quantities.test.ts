@@ -1,5 +1,12 @@
 import { expect, test } from "bun:test";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../../../src/cli/framework/quantities.ts";
+import {
+  formatDuration,
+  formatSize,
+  invalidDuration,
+  parseDuration,
+  parseSize,
+  spellDuration,
+} from "../../../src/cli/framework/quantities.ts";
 
 test.each([
   ["250ms", 250],
@@ -43,4 +50,28 @@ test("formatted values are exact and parse back", () => {
   for (const value of [0, 999, 1024, 86_400_001, 1e15, Number.MAX_SAFE_INTEGER]) {
     expect([parseDuration(formatDuration(value)), parseSize(formatSize(value))]).toEqual([value, value]);
   }
+});
+
+test.each([
+  ["6mo", "180d"],
+  ["6M", "180d"],
+  ["6 Months", "180d"],
+  ["1.5mo", "45d"],
+  ["7y", "2555d"],
+  ["1yr 6mos 1w", "552d"],
+])("the error for %p offers %s", (text, days) => {
+  expect(invalidDuration({ text, origin: "--age" }, "is wrong").message).toContain(`m is minutes; write ${days},`);
+});
+
+test.each(["6m", "6min", "6MS", "6MB", "1H30M", "mo"])("the error for %p is the flag's own", (text) => {
+  expect(invalidDuration({ text, origin: "--age" }, "is wrong").message).toBe(`--age "${text}" is wrong`);
+});
+
+test.each([
+  [0, "0 seconds"],
+  [360_000, "6 minutes"],
+  [5_400_000, "1 hour and 30 minutes"],
+  [86_401_500, "1 day, 1 second and 500 milliseconds"],
+])("%d ms is spelled %p", (ms, words) => {
+  expect(spellDuration(ms)).toBe(words);
 });

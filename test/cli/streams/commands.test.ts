@@ -190,9 +190,15 @@ describe("settings", () => {
   test.each(["pico", "ds"])("over %s, create sets retention, topic set changes it, and head shows it", async (protocol) => {
     const name = `/kept/${protocol}`;
     const run = (command: string) => outputOf(`${command} ${name} --protocol ${protocol}`);
-    expect((await pico(`create ${name} --retention 7d --protocol ${protocol}`)).errors).toBe("created=true\n");
+    expect((await pico(`create ${name} --retention 7d --protocol ${protocol}`)).errors).toBe(
+      `pico: retention deletes the records of ${name} that are older than 7 days\ncreated=true\n`,
+    );
     expect(await run("head")).toEndWith(" type=application/octet-stream retention=7d retention-bytes=none\n");
-    expect(await run("topic set --retention-bytes 10GiB")).toBe(`name=${name} partitions=1 retention=7d retention-bytes=10GiB\n`);
+    expect(await pico(`topic set --retention-bytes 10GiB ${name} --protocol ${protocol}`)).toMatchObject({
+      exitCode: 0,
+      output: `name=${name} partitions=1 retention=7d retention-bytes=10GiB\n`,
+      errors: expect.stringContaining("older than 7 days, or beyond the newest 10GiB"),
+    });
     expect(JSON.parse(await run("head --json"))).toMatchObject({ name, retentionMs: 604_800_000, retentionBytes: 10 * 2 ** 30 });
     await run("topic set --retention none");
     expect(JSON.parse(await run("topic describe --json"))).toEqual({
@@ -256,6 +262,16 @@ test.each([
   ["append /formats --header novalue", 2, '--header "novalue" is not a header'],
   [`append /formats${" -H a=b".repeat(257)}`, 2, "at most 256 headers"],
   ["create /never --retention 3600", 2, '--retention "3600" is not a duration'],
+  ["create /never --retention 6min", 2, "m (minutes)"],
+  ...[
+    "create /never --retention",
+    "create /never --ttl",
+    "topic set /never --tombstone-retention",
+    "queue create never --output-ttl",
+    "queue schedule never tick --every",
+    "admin tokens issue never --admin-read --expires-in",
+    "admin gc hold --for",
+  ].map((line) => [`${line} 6mo`, 2, "m is minutes; write 180d"]),
   ["create /never --retention 10GiB", 2, "use --retention-bytes"],
   ["create /never --retention-bytes 7d", 2, '--retention-bytes "7d" is not a size'],
   ["create /never --ttl 1500ms", 2, "whole seconds"],
