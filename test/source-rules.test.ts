@@ -89,6 +89,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/groups/catalog",
   "services/groups/kafka",
   "services/groups",
+  "services/queues/cron",
   "services/queues",
   "services/queues/state/format",
   "services/queues/state/entries",

@@ -42,6 +42,16 @@ def test_declaring_a_schedule_again_in_either_language_changes_nothing(node, que
     assert declare() == declared
 
 
+def test_a_day_together_with_a_weekday_logs_a_warning_whose_remedy_works(queue, caplog):
+    first_monday = queue.schedule("report", None, cron="0 9 * * mon#1")
+    days = [datetime.fromtimestamp(tick, timezone.utc) for tick in first_monday.next_times]
+    assert {(day.weekday(), day.day <= 7) for day in days} == {(0, True)}
+    assert "schedule report" not in caplog.text
+    assert queue.schedule("report", None, cron="0 9 1-7 * mon").cron == "0 9 1-7 * mon"
+    assert f"queue {queue.name}: schedule report: " in caplog.text
+    assert 'write "0 9 * * mon#1"' in caplog.text
+
+
 @pytest.mark.parametrize("zone", ["Europe/Berlin", BERLIN])
 def test_cron_ticks_in_its_time_zone(queue, zone):
     schedule = queue.schedule("digest", None, cron="30 7 * * MON", time_zone=zone)

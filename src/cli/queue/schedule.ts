@@ -5,6 +5,7 @@ import { SCHEDULE_EVERY_MS } from "../../wire/queue-settings.ts";
 import { RECORD_FLAGS, readRecordFlags } from "../append/record-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { formatDuration } from "../framework/quantities.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
@@ -27,7 +28,10 @@ export const QUEUE_SCHEDULE_COMMAND: CommandDefinition = {
     ...RECORD_FLAGS.filter(({ flag }) => flag !== "--key-field"),
   ],
   isClient: true,
-  examples: [{ line: "pico queue schedule emails digest --cron '0 9 * * MON-FRI'", description: 'send "digest" at nine on weekdays' }],
+  examples: [
+    { line: "pico queue schedule emails digest --cron '0 9 * * MON-FRI'", description: 'send "digest" at nine on weekdays' },
+    { line: "pico queue schedule emails invoice --cron '0 9 L * *'", description: 'send "invoice" on the last day of each month' },
+  ],
   run(call) {
     const [, name = "", message = name] = call.operands;
     const cron = call.values.text("--cron")?.text;
@@ -37,7 +41,8 @@ export const QUEUE_SCHEDULE_COMMAND: CommandDefinition = {
     if (!cron === !everyMs) throw new PicoError("settings", "a schedule needs either --cron or --every, and not both");
     const { key, headers } = readRecordFlags(call.values, "pico");
     const timing = { ...(cron && { cron }), ...(everyMs && { everyMs }), timeZone };
-    const options = { ...timing, key: "fixed" in key ? key.fixed : null, headers, ...(unique !== undefined && { unique }) };
+    const onWarning = (warning: string): void => printNote(call.self, warning);
+    const options = { ...timing, key: "fixed" in key ? key.fixed : null, headers, onWarning, ...(unique !== undefined && { unique }) };
     return withQueue(call, async ({ queue }) => {
       await printLines(call.self, (await queue.schedule(name, utf8Encoder.encode(message), options)).nextTimesMs.map(formatTime));
     });

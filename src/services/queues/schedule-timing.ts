@@ -1,16 +1,16 @@
 /** Computes the times at which a schedule sends a job. Pure. */
 import { invalidBody, messageOf } from "../../lib/errors.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
+import { CRON_FIELDS, splitFields } from "./cron/fields.ts";
+import { nextTick } from "./cron/next-tick.ts";
+import { relativeDaysOf } from "./cron/relative-days.ts";
+import { respell } from "./cron/spellings.ts";
 
 export type Timing = { readonly cron: string; readonly timeZone: string } | { readonly everyMs: number };
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
-
-const FIELDS = ["minute (0-59)", "hour (0-23)", "day (1-31)", "month (1-12 or JAN-DEC)", "weekday (0-7 or SUN-SAT)"];
-/** The parser takes SUN for 0, and rejects such a range as descending. It is stored with a 7, which nodes of any release can read. */
-const RANGE_TO_SUNDAY = /\b([1-6]|(?:mon|tue|wed|thu|fri|sat)[a-z]*)-(?:0|sun|sunday)\b/gi;
 
 /** Validates the timing of a schedule, and throws `bad_request` if it is invalid. */
 export function toTiming(cron: string | null, everyMs: number | null, timeZone: string): Timing {
@@ -19,31 +19,37 @@ export function toTiming(cron: string | null, everyMs: number | null, timeZone: 
   }
   if (cron === null && everyMs !== null) return { everyMs };
   if (cron === null || everyMs !== null) throw invalidBody("a schedule needs either cron or everyMs, and not both");
-  const stored = cron.replace(/(?<=\s)\S+\s*$/, (weekdays) => weekdays.replace(RANGE_TO_SUNDAY, "$1-7"));
-  const problem = problemOf(stored, timeZone);
-  if (problem === null) return { cron: stored, timeZone };
+  const stored = respell(cron);
+  const fields = splitFields(stored);
   const invalid = (reason: string) => invalidBody(`invalid cron expression ${quoteInput(cron)}: ${reason}`);
-  const fields = stored.trim().split(/\s+/);
-  if (cron.startsWith("@")) throw invalid("use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
-  if (fields.length !== FIELDS.length) {
+  const isName = stored.trim().startsWith("@");
+  if (!isName && fields.length !== CRON_FIELDS.length) {
     throw invalid(`expected 5 fields (minute hour day month weekday), found ${fields.length}; for seconds, use an interval`);
   }
+  const problem = problemOf(stored, timeZone);
+  if (problem === null) return { cron: stored, timeZone };
+  if (isName) throw invalid("use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
   // The parser does not say which field is wrong, so each is tried by itself.
   const wrong = fields.findIndex((field, at) => problemOf(`${"* ".repeat(at)}${field}${" *".repeat(4 - at)}`, timeZone) !== null);
-  throw invalid(wrong < 0 ? problem : `${quoteInput(fields[wrong] ?? "")} is not a valid ${FIELDS[wrong]}`);
+  throw invalid(wrong < 0 ? problem : `${quoteInput(splitFields(cron)[wrong] ?? "")} is not a valid ${CRON_FIELDS[wrong]?.label}`);
 }
 
-function problemOf(cron: string, tz: string): string | null {
+function problemOf(cron: string, timeZone: string): string | null {
   try {
-    return Bun.cron.parse(cron, 0, { tz }) === null ? "that date never occurs" : null;
+    return Number.isFinite(nextTick(cron, 0, timeZone)) ? null : "that date never occurs";
   } catch (error) {
     return messageOf(error);
   }
 }
 
+/** Whether the timing has `L` or `#`, which a node of 0.7.0 cannot read. */
+export function hasRelativeDays(timing: Timing): boolean {
+  return "cron" in timing && relativeDaysOf(timing.cron).length > 0;
+}
+
 export function tickAfter(timing: Timing, afterMs: number): number {
   if ("everyMs" in timing) return afterMs + timing.everyMs;
-  return Bun.cron.parse(timing.cron, afterMs, { tz: timing.timeZone })?.getTime() ?? Number.MAX_SAFE_INTEGER;
+  return Math.min(nextTick(timing.cron, afterMs, timing.timeZone), Number.MAX_SAFE_INTEGER);
 }
 
 /** Returns the average rate of ticks. For a cron expression, that is the rate on a day on which it fires: its minutes times its hours. */

@@ -1,5 +1,6 @@
 import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
+import { supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { mustRun } from "../../../src/services/queues/directory.ts";
 import { latestTick, type Timing, tickAfter, ticksPerSecond, toTiming } from "../../../src/services/queues/schedule-timing.ts";
@@ -69,6 +70,7 @@ test.each([
   ["0,59 0,23 * * *", 4],
   ["@hourly", 24],
   ["30 2 29 2 *", 1],
+  ["*/30 22-1 L * *", 8],
 ])("the rate of %p is %d ticks a day", (cron, count) => {
   expect(ticksPerSecond(toTiming(cron, null, "Europe/Berlin")) * 86_400).toBeCloseTo(count);
 });
@@ -87,6 +89,31 @@ test.each([
     atMs = tickAfter(timing, atMs);
     expect(new Date(atMs).getUTCDay()).toBe(weekday);
   }
+});
+
+test("L and # are refused while an older node is live, unlike the spellings that it reads", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  await put(node, { everyMs: 80_000 });
+  await nodes.startWithVersion(7, versionOf("relativeCronDays") - 1);
+  await settled(node.metadata.catchUp());
+  for (const cron of ["0 9 L * *", "0 9 * * 1#1", "0 9 * * 5L"]) {
+    await expect(put(node, toTiming(cron, null, "UTC"))).rejects.toThrow("node 7 runs an older version");
+  }
+  expect(await put(node, toTiming("0 22-2 ? jul fri-mon", null, "UTC"))).toBeNumber();
+});
+
+test("a schedule with L shuts out older nodes, and survives a restart", async () => {
+  using nodes = new NodeGroup();
+  let node = await nodes.start(1);
+  await put(node, toTiming("0 9 * * *", null, "UTC"));
+  expect(supports(node.metadata.view, "relativeCronDays")).toBe(false);
+  const timing = toTiming("0 9 L * *", null, "UTC");
+  const nextAtMs = await put(node, timing);
+  expect(supports(node.metadata.view, "relativeCronDays")).toBe(true);
+  node.abandon();
+  node = await nodes.start(1);
+  expect(await settled(node.queues.schedules("jobs", "", 1))).toMatchObject([{ timing, nextAtMs }]);
 });
 
 test("only a new timing moves the next tick, and a queue is no longer loaded eagerly after its last schedule", async () => {
@@ -117,7 +144,7 @@ test.each([
 test.each([
   ["0 25 * * *", "UTC", '"25" is not a valid hour (0-23)'],
   ["*/5 * * * * *", "UTC", "found 6; for seconds, use an interval"],
-  ["0 0 * * fri-mon", "UTC", '"fri-mon" is not a valid weekday'],
+  ["0 0 * * fri-mun", "UTC", '"fri-mun" is not a valid weekday'],
   ["0 0 30 2 *", "UTC", "that date never occurs"],
   ["@daily", "Europe/Berln", 'unknown time zone "Europe/Berln"'],
   ["@dayly", "UTC", "use @hourly, @daily"],

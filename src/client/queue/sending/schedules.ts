@@ -1,6 +1,6 @@
 /** A queue's schedules as programs state and read them. */
 import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
-import { invalidInput } from "../../core/arguments/input.ts";
+import { describeValue, invalidInput } from "../../core/arguments/input.ts";
 import { checkOptionNames } from "../../core/arguments/option-names.ts";
 import { malformed } from "../../core/errors/stream-error.ts";
 import type { CallOptions } from "../../core/options.ts";
@@ -9,7 +9,7 @@ import { withoutParentsIdAndTimes } from "./job-headers.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
 
 interface Timing {
-  /** Five fields, such as `0 9 * * MON-FRI`, or a name such as `@daily`. */
+  /** Five fields, such as `0 9 * * MON-FRI`, `0 9 L * *` (a month's last day) or `0 9 * * MON#1` (its first Monday), or a name such as `@daily`. */
   readonly cron?: string;
   /** The IANA time zone of `cron`. @default "UTC" */
   readonly timeZone?: string;
@@ -18,7 +18,13 @@ interface Timing {
 }
 
 /** When a schedule ticks, and the options of the job that each tick sends. Give either `cron` or `everyMs`. */
-export interface ScheduleOptions extends Timing, CallOptions, Omit<SendOptions, "delayMs" | "deliverAt" | "id"> {}
+export interface ScheduleOptions extends Timing, CallOptions, Omit<SendOptions, "delayMs" | "deliverAt" | "id"> {
+  /**
+   * Is told if `cron` has both a day of the month and a weekday, because a date then needs to match only one of them.
+   * @default prints one line with `console.warn`
+   */
+  readonly onWarning?: (warning: string) => void;
+}
 
 /** The end of one of a schedule's jobs. */
 export interface ScheduleRun {
@@ -51,6 +57,7 @@ const OPTION_NAMES = [
   "unique",
   "attemptsMax",
   "output",
+  "onWarning",
   "signal",
 ] satisfies (keyof ScheduleOptions)[];
 
@@ -62,7 +69,10 @@ export function schedulePath(name: string): string {
 
 export function toScheduleDocument(value: unknown, options: ScheduleOptions): object {
   checkOptionNames("schedule", options, OPTION_NAMES);
-  const { cron, timeZone, everyMs, signal: _signal, ...sending } = options;
+  const { cron, timeZone, everyMs, onWarning, signal: _signal, ...sending } = options;
+  if (onWarning !== undefined && typeof onWarning !== "function") {
+    throw invalidInput(`option onWarning is ${describeValue(onWarning)}; pass a function`);
+  }
   if (Array.isArray(sending.headers)) sending.headers = withoutParentsIdAndTimes(sending.headers);
   const record = toMessageRecord(value, sending, 0);
   const base64 = (bytes: Uint8Array | null) => bytes && btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));

@@ -11,6 +11,7 @@ from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
 from .._json import encode_json
 from .._listing import Listing
+from .._log import log
 from .._new_jobs import NewJob
 from .._new_records import Headers
 from .._paths import schedule_path
@@ -42,6 +43,8 @@ class SchedulingMethods(QueueBase, Generic[Body]):
             name: Identifies the schedule within its queue.
             value: Bytes are sent as they are, and any other value as JSON.
             cron: Minute, hour, day, month and weekday, such as `0 9 * * MON-FRI`, or a name such as `@daily`.
+                The day `L` is a month's last, and the weekday `MON#1` its first Monday. If both a day and a weekday
+                are given, a date needs to match only one of them, and a warning is logged.
             time_zone: The time zone of `cron`, as an IANA name or a `ZoneInfo`. It is UTC by default.
             every: An interval from 0.1 s to 366 days, instead of `cron`. The first tick is one interval from now.
             key: The key of each job. In a queue that was created with `ordered=True`, runs do not overlap.
@@ -53,7 +56,10 @@ class SchedulingMethods(QueueBase, Generic[Body]):
         job = NewJob(value, key=key, unique=unique, headers=headers, attempts_max=attempts_max, output=output)
         body = encode_json({**timing_members(cron, every, time_zone), **job_members(job)})
         request = Request("PUT", schedule_path(self.name, name), body, JSON_HEADERS)
-        return read_schedule(self._transport.call(request, lambda response: response.document("name", "nextTimesMs")))
+        document = self._transport.call(request, lambda response: response.document("name", "nextTimesMs"))
+        if "warning" in document:
+            log.warning("queue %s: schedule %s: %s", self.name, name, document["warning"])
+        return read_schedule(document)
 
     def schedules(self) -> Listing[QueueSchedule[Body]]:
         """Lists the schedules in the order of their names. Use the result with `for`, or with `async for`."""

@@ -3,6 +3,7 @@ import { Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../../lib/errors.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
+import { eitherDayWarning } from "../../../../services/queues/cron/either-day.ts";
 import type { Schedule } from "../../../../services/queues/queue-service.ts";
 import { tickAfter, toTiming } from "../../../../services/queues/schedule-timing.ts";
 import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
@@ -43,12 +44,14 @@ const ScheduleDocument = t.Object(
       ),
       "if none has",
     ),
+    warning: t.Optional(t.String({ description: "Only in the response to `PUT`: the timing may not mean what was intended" })),
     ...contentFields,
   },
   { $id: "Schedule" },
 );
-/** A program may send a schedule back after removing the other read-only members, without knowing of this one. */
-const IgnoredLastRun = t.Optional(t.Unknown({ description: "Ignored" }));
+/** A program may send a schedule back after removing the other read-only members, without knowing of these. */
+const Ignored = t.Optional(t.Unknown({ description: "Ignored" }));
+const ignoredFields = { lastRun: Ignored, warning: Ignored };
 const Page = t.Object({ schedules: t.Array(ScheduleDocument), next: t.Optional(t.String()) }, { $id: "ScheduleList" });
 const INPUT = { cron: "0 9 * * MON-FRI", timeZone: "Europe/Berlin", body: "digest" };
 const example = { name: "digest", ...INPUT, nextTimesMs: [1_790_060_400_000], lastAtMs: null, lastRun: null };
@@ -80,7 +83,7 @@ const put = route({
     "The queue gets the message once at each tick. A schedule whose timing is unchanged keeps its next time. It gets 403 if it would take the token's schedules together above its `appendBytesPerSec`.",
   body: {
     description: "The timing, and the members of a record in a JSON batch.",
-    schema: t.Object({ ...timingFields, ...messageFields, lastRun: IgnoredLastRun }, { $id: "NewSchedule", additionalProperties: false }),
+    schema: t.Object({ ...timingFields, ...messageFields, ...ignoredFields }, { $id: "NewSchedule", additionalProperties: false }),
     example: INPUT,
   },
   responses: {
@@ -90,12 +93,14 @@ const put = route({
     409: failure("The queue has too many schedules", "conflict", "a queue can have 10000 schedules"),
   },
   async handle(call) {
-    const { cron, everyMs, timeZone, lastRun: _ignored, ...message } = await call.body();
+    const { cron, everyMs, timeZone, lastRun: _lastRun, warning: _warning, ...message } = await call.body();
     const timing = toTiming(cron ?? null, everyMs ?? null, timeZone ?? "UTC");
     const sent = decodeRecordMembers(message, "schedule");
     const [record = sent] = stampSubject([sent], call.exchange.grant?.subject ?? null);
     const schedule = await queuesOf(call).putSchedule(call.params.queue, { name: call.params.schedule, timing, record });
-    return call.respond(schedule.isNew ? 201 : 200, scheduleDocument(call.params.queue, schedule));
+    const warning = "cron" in timing ? eitherDayWarning(timing.cron) : null;
+    const document = { ...scheduleDocument(call.params.queue, schedule), ...(warning !== null && { warning }) };
+    return call.respond(schedule.isNew ? 201 : 200, document);
   },
 });
 
