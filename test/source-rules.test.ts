@@ -157,6 +157,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/queue/working",
   "client/queue",
   "client/relay",
+  "client/relay/chat",
   "client/durable-streams",
   "client",
   "testing",

@@ -6,6 +6,11 @@ import { appendOnce, pico } from "./pico";
 /** An answer is complete only if the model got to its end. So neither a stop nor a crash can pass for that. */
 export type ChatMessage = UIMessage<{ isComplete: boolean }>;
 
+export interface Question {
+  readonly id: string;
+  readonly text: string;
+}
+
 const streamOf = (chatId: string): string => `/chats/${chatId}/messages`;
 
 export async function loadMessages(chatId: string): Promise<ChatMessage[]> {
@@ -26,11 +31,16 @@ export async function saveMessage(chatId: string, message: ChatMessage): Promise
   await appendOnce(streamOf(chatId), [message]);
 }
 
-/** Also saves an empty answer, and returns its id. It holds the position of the real one, which may be saved after the next question. */
-export async function saveQuestion(chatId: string, text: string): Promise<string> {
-  const question: ChatMessage = { id: generateId(), role: "user", parts: [{ type: "text", text }] };
+/**
+ * Saves the questions that the chat lacks, and an empty answer, whose id it returns. That holds the position of the real one, which may be
+ * saved after the next question.
+ */
+export async function saveQuestions(chatId: string, questions: readonly Question[]): Promise<string> {
+  const savedIds = new Set((await loadMessages(chatId)).map(({ id }) => id));
+  const unsaved = questions.filter(({ id }) => !savedIds.has(id));
+  const messages = unsaved.map(({ id, text }): ChatMessage => ({ id, role: "user", parts: [{ type: "text", text }] }));
   const answer: ChatMessage = { id: generateId(), role: "assistant", parts: [] };
-  await appendOnce(streamOf(chatId), [question, answer]);
+  await appendOnce(streamOf(chatId), [...messages, answer]);
   return answer.id;
 }
 

@@ -8,6 +8,9 @@ export interface SdkFeatures {
   readonly hasApprovalResponses: boolean;
 }
 
+/** The SDK's protocol asks for this on every stream of chunks. It is the same in versions 5 to 7. */
+export const PROTOCOL_HEADERS = { "x-vercel-ai-ui-message-stream": "v1" } as const;
+
 /** As `package.json` may have it: `6`, `6.x`, `^6.0.347` or `7.0.0-beta.1`. */
 const VERSION = /^[\^~v]?(\d+)(?:\.(\d+))?(?:\.(\d+))?(?:\.x)*(?:-.+)?$/;
 

@@ -78,7 +78,7 @@ export function checkResume(options: RelayResumeOptions): void {
   if (typeof (options.unfinished ?? "") !== "string") throw invalidOption("unfinished", options.unfinished, "the id of a message, or null");
 }
 
-function isMessage(value: unknown): boolean {
+export function isMessage(value: unknown): boolean {
   if (!isObject(value) || typeof value.id !== "string" || typeof value.role !== "string" || !Array.isArray(value.parts)) return false;
   return value.parts.every((part) => isObject(part) && typeof part.type === "string");
 }

@@ -6,13 +6,18 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { errorChunk, type SdkFeatures, stopChunks } from "./ai-sdk.ts";
+import { errorChunk, PROTOCOL_HEADERS, type SdkFeatures, stopChunks } from "./ai-sdk.ts";
 import type { ReadEnding, RunReader } from "./run-reader.ts";
 
 /** Servers and proxies cut a silent response, Bun after 10 s. It is silent during a tool, in an outage, and until a dead run is noticed. */
 export const COMMENT_MS = 3000;
 const COMMENT = ":\n\n";
-const HEADERS = { "content-type": "text/event-stream", "cache-control": "no-cache, no-transform", "x-accel-buffering": "no" };
+const HEADERS = {
+  "content-type": "text/event-stream",
+  "cache-control": "no-cache, no-transform",
+  "x-accel-buffering": "no",
+  ...PROTOCOL_HEADERS,
+};
 const DONE = "[DONE]";
 
 /** These reach a page, so they say nothing about the cause. */

@@ -201,6 +201,19 @@ describeInBrowser("the AI chat example", () => {
     await tab.shows(messages, INCOMPLETE, "The answer was interrupted.");
   });
 
+  test("a question whose request has failed is saved with the next one, unless it was rejected", async () => {
+    const tab = await ChatTab.open(context, `${application.url}/chat`);
+    await tab.ask(" ");
+    await tab.page.getByText("A question has 1 to").waitFor();
+    await tab.page.route("**/api/chat/*", (route) => route.abort(), { times: 1 });
+    await tab.ask(QUESTION);
+    await tab.page.getByText("The connection was lost.").waitFor();
+    await tab.ask("Retry that.");
+    await waitUntilSaved(tab, "degrees");
+    await tab.page.reload();
+    await tab.shows([QUESTION, "Retry that.", ANSWER]);
+  });
+
   test("at /chat, a failed model shows as an error", async () => {
     const tab = await ChatTab.open(context, `${application.url}/chat`);
     await tab.ask("fail");
@@ -239,13 +252,14 @@ describeInBrowser("the AI chat example", () => {
   test("the routes reject an invalid chat id or question", async () => {
     const statusOf = async (path: string, body?: string): Promise<number> =>
       (await fetch(`${application.url}/api/${path}`, body === undefined ? {} : { method: "POST", body })).status;
+    const asking = (text: unknown): string => JSON.stringify({ question: { id: "1", text } });
     const id = "other%2Fchat";
     expect(await statusOf(`messages/${id}`)).toBe(400);
     for (const route of ["chat", "agent"]) {
-      expect(await statusOf(`${route}/${id}`, '{"text":"Hello"}')).toBe(400);
+      expect(await statusOf(`${route}/${id}`, asking("Hello"))).toBe(400);
       expect(await statusOf(`${route}/${id}/stream`)).toBe(400);
       expect(await statusOf(`${route}/${id}/stop`, "")).toBe(400);
-      for (const body of ["{", "null", '{"text":" "}', '{"text":7}']) expect(await statusOf(`${route}/valid`, body)).toBe(400);
+      for (const body of ["{", "null", asking(" "), asking(7)]) expect(await statusOf(`${route}/valid`, body)).toBe(400);
     }
     expect(await statusOf("chat/valid", "x".repeat(100_001))).toBe(413);
   });

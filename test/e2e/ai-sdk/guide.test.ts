@@ -168,6 +168,116 @@ describe.each(SETUPS)("with version %s of the AI SDK, and the history from the %
     await expectToKeep(stage, chat, ["Count.", "Zero"]);
   });
 
+  test("the responses have the header of the SDK's protocol", async () => {
+    using stage = new ChatStage(node, project, history);
+    const name = "x-vercel-ai-ui-message-stream";
+    const relay = stage.backend.client.relay(stage.stream.name);
+    const responses = [await relay.resume({ unfinished: "missing" }), await relay.start(() => [{ type: "start", messageId: "answer" }])];
+    await stage.afterEnd(0);
+    responses.push(await relay.resume());
+    for (const response of responses) expect(response.headers.get(name)).toBe(project.ai.UI_MESSAGE_STREAM_HEADERS[name]);
+  });
+
+  if (history === "database") {
+    /** Lets the model answer the request, and returns its prompt. */
+    async function answer(stage: ChatStage, chat, asking: Promise<void>, text: string): Promise<string> {
+      const turn = await Promise.race([stage.model.next(), asking.then(() => Promise.reject(chat.error))]);
+      turn.says(text).ends();
+      await asking;
+      return turn.prompt;
+    }
+    const ask = (stage: ChatStage, chat, text: string) => answer(stage, chat, chat.sendMessage({ text }), text.toUpperCase());
+
+    async function failToSend(stage: ChatStage, chat, send: () => unknown): Promise<void> {
+      stage.losesRequests = true;
+      await send();
+      await eventually(() => chat.status === "error");
+      stage.losesRequests = false;
+    }
+
+    describe("after a failed request, the next question brings along", () => {
+      test("its question", async () => {
+        using stage = new ChatStage(node, project, history);
+        const chat = stage.open();
+        await ask(stage, chat, "one");
+        await failToSend(stage, chat, () => chat.sendMessage({ text: "two" }));
+        expect(await ask(stage, chat, "retry that")).toContain("two");
+        expect(linesOf(stage.saved)).toEqual(["one", "ONE", "two", "retry that", "RETRY THAT"]);
+      });
+
+      test("its tool's output", async () => {
+        using stage = new ChatStage(node, project, history);
+        const chat = stage.open();
+        void chat.sendMessage({ text: "Where?" });
+        const turn = await stage.model.next();
+        await failToSend(stage, chat, () => turn.calls("locate"));
+        expect(await ask(stage, chat, "retry that")).toContain("city 1");
+        expect(linesOf(stage.saved)).toEqual(["Where?", "tool-locate: city 1", "retry that", "RETRY THAT"]);
+      });
+
+      if (major === 5) return;
+      test.each([
+        ["its denial", { approved: false, reason: "too much" }, "output-denied (too much)"],
+        ["no approval", { approved: true }, "approval-requested"],
+      ])("%s", async (_name, decision, call) => {
+        using stage = new ChatStage(node, project, history);
+        const chat = await decide(stage, decision, async () => {
+          stage.losesRequests = true;
+        });
+        await failToSend(stage, chat, () => {});
+        expect((await ask(stage, chat, "go on")).includes("too much")).toBe(!decision.approved);
+        expect(linesOf(stage.saved)).toEqual(["Pay.", `May I? | tool-pay: ${call}`, "go on", "GO ON"]);
+        expect(stage.paymentCount).toBe(0);
+      });
+    });
+
+    test("a page can edit an earlier question, and regenerate an earlier answer", async () => {
+      using stage = new ChatStage(node, project, history);
+      const first = stage.open();
+      await ask(stage, first, "one");
+      const chat = stage.open();
+      for (const text of ["two", "three"]) await ask(stage, chat, text);
+      await answer(stage, chat, chat.regenerate({ messageId: chat.messages[3].id }), "2");
+      expect(linesOf(stage.saved)).toEqual(["one", "ONE", "two", "2"]);
+      await answer(stage, chat, chat.sendMessage({ text: "zero", messageId: chat.messages[0].id }), "0");
+      expect(linesOf(stage.saved)).toEqual(["zero", "0"]);
+    });
+
+    describe("an outdated page", () => {
+      test.each([
+        ["regenerates", (chat) => chat.regenerate()],
+        ["edits", (chat) => chat.sendMessage({ text: "zero", messageId: chat.messages[0].id })],
+      ])("that %s is told to reload, and neither erases nor stops the other's answer", async (_name, send) => {
+        using stage = new ChatStage(node, project, history);
+        const outdated = stage.open();
+        await ask(stage, outdated, "one");
+        const asking = stage.open().sendMessage({ text: "two" });
+        const turn = await stage.model.next();
+        void send(outdated);
+        await eventually(() => outdated.error !== undefined || stage.model.turns.length > 2);
+        expect(outdated.error?.message).toContain("Reload the page.");
+        turn.says("TWO").ends();
+        await asking;
+        expect(linesOf(stage.saved)).toEqual(["one", "ONE", "two", "TWO"]);
+      });
+
+      if (major === 5) return;
+      test("that repeats an approval does not run its tool again", async () => {
+        using stage = new ChatStage(node, project, history);
+        await decide(stage, { approved: true }, async () => {
+          const other = stage.open();
+          await other.addToolApprovalResponse({ id: other.lastMessage.parts.at(-1).approval.id, approved: true });
+          (await stage.model.next()).says("Paid.").ends();
+          await stage.afterEnd(0);
+        });
+        (await stage.model.next()).says("Done.").ends();
+        await stage.afterEnd(0);
+        expect(linesOf(stage.saved)).toEqual(["Pay.", "May I? | tool-pay: payment 1 (approved) | Paid. | Done."]);
+        expect(stage.paymentCount).toBe(1);
+      });
+    });
+  }
+
   describe("a page that returns an hour after the answer's end", () => {
     async function loseSecondHalf(stage: ChatStage) {
       const { chat, asking, turn } = await beginAnswer(stage);

@@ -1,9 +1,10 @@
 /** Makes a project of the code in `docs/start/ai-responses.md`, with one version of the SDK. Its packages are installed under `.cache/` on first use. */
-import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { installNpmPackages, installOnce } from "../interop/clients/install.ts";
 
 const GUIDE = join(import.meta.dir, "../../../docs/start/ai-responses.md");
+const CLIENT = join(import.meta.dir, "../../../src/client/index.ts");
 /** The package with the class `Chat`, for each major version of `ai`. */
 const REACT_PACKAGE_VERSIONS = { 5: "2.0.280", 6: "3.0.349", 7: "4.0.192" };
 /** Each test replaces these exports. */
@@ -15,7 +16,11 @@ export function use(application) {
 }`;
 
 export async function loadProject(directory: string, version: string) {
-  symlinkSync(join(await installPackages(version), "node_modules"), join(directory, "node_modules"));
+  const installed = join(await installPackages(version), "node_modules");
+  const client = join(directory, "node_modules/picomq-client");
+  mkdirSync(client, { recursive: true });
+  writeFileSync(join(client, "index.js"), `export * from ${JSON.stringify(CLIENT)};`);
+  for (const name of readdirSync(installed)) symlinkSync(join(installed, name), join(directory, "node_modules", name));
   for (const [, name, code] of readFileSync(GUIDE, "utf8").matchAll(/^```js\n\/\/ (\S+)\n([\s\S]*?)^```$/gm)) {
     writeFileSync(join(directory, name), code);
   }

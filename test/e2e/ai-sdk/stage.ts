@@ -17,6 +17,7 @@ export class ChatStage {
   paymentDelay: Promise<unknown> = Promise.resolve();
   /** Requests still arrive while this is true. */
   losesResponses = false;
+  losesRequests = false;
   startCount = 0;
   pendingSaveCount = 0;
   pageToolCount = 0;
@@ -107,6 +108,7 @@ export class ChatStage {
   }
 
   async #serve(path: string, init?: RequestInit): Promise<Response> {
+    if (this.losesRequests) throw new TypeError("Failed to fetch");
     const { startAnswer, resumeAnswer, stopAnswer } = this.project.routes;
     const route = { chat: startAnswer, stream: resumeAnswer, stop: stopAnswer }[path.split("/").at(-1)];
     if (route === startAnswer) {

@@ -26,10 +26,9 @@ export function Chat({ api, chatId, history }: ChatProps): ReactNode {
     transport: new DefaultChatTransport({
       api,
       headers: () => ({ "x-unfinished": unfinished.current }),
-      // The backend has the history, so it needs only the new question.
       prepareSendMessagesRequest: ({ messages }) => ({
         api: `${api}/${chatId}`,
-        body: { text: messages.at(-1)?.parts.find(isTextUIPart)?.text },
+        body: questionsOf(messages),
       }),
     }),
   });
@@ -70,4 +69,11 @@ export function Chat({ api, chatId, history }: ChatProps): ReactNode {
       </form>
     </>
   );
+}
+
+/** The backend has the history, so it needs only the questions since the last answer. There are several after a failed request. */
+function questionsOf(messages: ChatMessage[]): object {
+  const sinceAnswer = messages.slice(messages.findLastIndex(({ role }) => role === "assistant") + 1);
+  const questions = sinceAnswer.map(({ id, parts }) => ({ id, text: parts.find(isTextUIPart)?.text }));
+  return { question: questions.at(-1), unanswered: questions.slice(0, -1) };
 }

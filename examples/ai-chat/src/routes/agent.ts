@@ -2,9 +2,9 @@
 import { createUIMessageStream, createUIMessageStreamResponse, type UIMessageStreamWriter } from "ai";
 import { isStreamError, JobError, type PicoJob } from "picomq-client";
 import { type AgentReport, agentJobs } from "../agent-jobs";
-import { saveQuestion } from "../history";
+import { saveQuestions } from "../history";
 import { appendOnce, pico } from "../pico";
-import { checkAccess, readQuestion } from "./checks";
+import { checkAccess, readQuestions } from "./checks";
 
 /** A finished job is replayed for this long, because a page may load the history just before the answer is saved. */
 const REPLAY_MS = 10_000;
@@ -15,10 +15,10 @@ const KEEP_ALIVE_MS = 3000;
 const jobsStreamOf = (chatId: string): string => `/chats/${chatId}/jobs`;
 
 export async function startAgent(request: Request, chatId: string): Promise<Response> {
-  const question = (await checkAccess(request, chatId)) ?? (await readQuestion(request));
-  if (question instanceof Response) return question;
+  const questions = (await checkAccess(request, chatId)) ?? (await readQuestions(request));
+  if (questions instanceof Response) return questions;
   await (await findLatestJob(chatId))?.cancel();
-  const answerId = await saveQuestion(chatId, question);
+  const answerId = await saveQuestions(chatId, questions);
   await agentJobs.create();
   const ref = await agentJobs.send({ chatId, answerId }, { output: true });
   await appendOnce(jobsStreamOf(chatId), [ref]);

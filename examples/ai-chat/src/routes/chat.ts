@@ -1,17 +1,17 @@
 /** The model runs in the process that got the question, and a relay passes its answer to any number of pages. */
 import { convertToModelMessages, isStepCount, streamText, toUIMessageStream } from "ai";
 import type { PicoRelay } from "picomq-client";
-import { type ChatMessage, loadMessagesBefore, saveMessage, saveQuestion } from "../history";
+import { type ChatMessage, loadMessagesBefore, saveMessage, saveQuestions } from "../history";
 import { model, TURNS_MAX, tools } from "../model";
 import { pico } from "../pico";
-import { checkAccess, readQuestion } from "./checks";
+import { checkAccess, readQuestions } from "./checks";
 
 const relayOf = (chatId: string): PicoRelay => pico.relay(`/chats/${chatId}/answer`);
 
 export async function startAnswer(request: Request, chatId: string, waitUntil?: (run: Promise<void>) => void): Promise<Response> {
-  const question = (await checkAccess(request, chatId)) ?? (await readQuestion(request));
-  if (question instanceof Response) return question;
-  const answerId = await saveQuestion(chatId, question);
+  const questions = (await checkAccess(request, chatId)) ?? (await readQuestions(request));
+  if (questions instanceof Response) return questions;
+  const answerId = await saveQuestions(chatId, questions);
   return relayOf(chatId).start((signal) => generateAnswer(chatId, answerId, signal), { waitUntil });
 }
 
