@@ -52,8 +52,9 @@ function sumDuration(text: string, msOf: (unit: string) => number | undefined): 
  * units and examples would lead from `6mo` to `6m`.
  */
 export function invalidDuration(given: RawValue, problem: string): PicoError {
+  const unsigned = given.text.replace(/^-/, "");
   // Many programs take a capital M for months.
-  const text = given.text.replace(/^([\d.]+ ?)M$/, "$1mo").toLowerCase();
+  const text = unsigned.replace(/^([\d.]+ ?)M$/, "$1mo").toLowerCase();
   const ms = sumDuration(text, (unit) => MS_BY_CALENDAR_UNIT.get(unit) ?? MS_BY_UNIT.get(unit));
   if (ms === null || parseDuration(text) !== null) return invalidFlagValue(given, problem);
   const remedy = `write ${formatDuration(ms)}, which counts 30 days for a month and 365 for a year`;

@@ -8,7 +8,7 @@ import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
-import { parseDuration } from "../framework/quantities.ts";
+import { invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { DELIMITER_NAMES, type RecordFormat } from "../output/record-lines.ts";
 import type { Protocol } from "../profiles/config-file.ts";
 
@@ -73,7 +73,7 @@ export function parseTimeSpan(given: RawValue, nowMs: number): GivenTime {
   }
   if (time === "invalid") {
     const forms = "a duration such as 5m or 2d, a date such as 2030-01-31, a time with its zone such as 2030-01-31T09:00:00Z";
-    throw invalidFlagValue(given, `is not a time; use ${forms}, or Unix milliseconds`);
+    throw invalidDuration(given, `is not a time; use ${forms}, or Unix milliseconds`);
   }
   const ms = time.firstMs;
   if (/^\s*\d+\s*$/.test(given.text) && ms > 0 && ms < PLAUSIBLE_UNIX_MS_MIN) {

@@ -55,6 +55,7 @@ test("formatted values are exact and parse back", () => {
 test.each([
   ["6mo", "180d"],
   ["6M", "180d"],
+  ["-6mo", "180d"],
   ["6 Months", "180d"],
   ["1.5mo", "45d"],
   ["7y", "2555d"],

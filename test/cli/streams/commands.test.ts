@@ -271,6 +271,7 @@ test.each([
     "queue schedule never tick --every",
     "admin tokens issue never --admin-read --expires-in",
     "admin gc hold --for",
+    "read /never --since",
   ].map((line) => [`${line} 6mo`, 2, "m is minutes; write 180d"]),
   ["create /never --retention 10GiB", 2, "use --retention-bytes"],
   ["create /never --retention-bytes 7d", 2, '--retention-bytes "7d" is not a size'],
