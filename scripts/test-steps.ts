@@ -130,9 +130,9 @@ const computations: Stage = [
   tuned(check("documentation site", [process.execPath, "site/build.ts"], 10)),
   // One for each place with each ending, and one per seed.
   tuned(program("model of queues, 40 seeds", "test/services/queues/model/run.ts", ["--seeds", "40", "--half-table"], 400, 15)),
-  // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
-  program("simulation of clusters, 20 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "20", "--jobs", "1"], 20, 20),
-  program("simulation, 20 seeds", "test/simulation/run.ts", ["--seeds", "20", "--jobs", "1"], 20, 15),
+  // The features repeat every 21 seeds (`test/simulation/scenario/seed-options.ts`).
+  program("simulation of clusters, 21 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "21", "--jobs", "1"], 21, 20),
+  program("simulation, 21 seeds", "test/simulation/run.ts", ["--seeds", "21", "--jobs", "1"], 21, 15),
 ].map((step) => ({ ...step, isBackground: true }));
 
 /** Runs alone, because the install that the page describes rebuilds the client in the clone's `dist`. */

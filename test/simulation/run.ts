@@ -2,7 +2,7 @@
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
  * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--transactions`,
- * `--sleepers`, `--children`, `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
+ * `--sleepers`, `--children`, `--outputs`, `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
  * every seed has that feature.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
@@ -62,6 +62,8 @@ interface Arguments {
   /** Give every seed jobs that sleep for weeks. */
   readonly hasSleepers: boolean;
   readonly hasChildren: boolean;
+  /** Give every seed jobs with outputs. */
+  readonly hasOutputs: boolean;
   /** Give every seed payloads. */
   readonly hasPayloads: boolean;
   /** Let every seed export files. */
@@ -110,6 +112,7 @@ function readArguments(argv: readonly string[]): Arguments {
       queues: { type: "boolean", default: false },
       sleepers: { type: "boolean", default: false },
       children: { type: "boolean", default: false },
+      outputs: { type: "boolean", default: false },
       payloads: { type: "boolean", default: false },
       files: { type: "boolean", default: false },
       compaction: { type: "boolean", default: false },
@@ -134,6 +137,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasQueues: values.queues,
     hasSleepers: values.sleepers,
     hasChildren: values.children,
+    hasOutputs: values.outputs,
     hasPayloads: values.payloads,
     hasFiles: values.files,
     hasKafka: values.kafka,
@@ -259,6 +263,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (args.hasQueues) flags.push("--queues");
   if (args.hasSleepers) flags.push("--sleepers");
   if (args.hasChildren) flags.push("--children");
+  if (args.hasOutputs) flags.push("--outputs");
   if (hasPayloads) flags.push("--payloads");
   if (hasFiles) flags.push("--files");
   if (args.hasCompaction) flags.push("--compaction");
@@ -291,7 +296,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

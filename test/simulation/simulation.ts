@@ -30,6 +30,8 @@ import { GroupScenario } from "./scenario/group-scenario.ts";
 import { KafkaScenario } from "./scenario/kafka-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { OutboxScenario } from "./scenario/outbox-scenario.ts";
+import { OUTPUT_PHASE_MS_MIN } from "./scenario/output-options.ts";
+import { OutputScenario } from "./scenario/output-scenario.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
 import { QueueScenario } from "./scenario/queue-scenario.ts";
 import { SLEEPER_PHASE_MS_MIN, SleeperScenario } from "./scenario/sleeper-scenario.ts";
@@ -131,6 +133,8 @@ class Run {
   readonly #queues: QueueScenario | null;
   /** Null in a run without jobs that sleep for weeks. */
   readonly #sleepers: SleeperScenario | null;
+  /** Null in a run without the outputs of jobs. */
+  readonly #outputs: OutputScenario | null;
   /** Null in a run without subscriptions. */
   readonly #subscriptions: SubscriptionScenario | null;
   /** Null in a run without payloads. */
@@ -187,6 +191,7 @@ class Run {
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
     this.#sleepers = options.sleepers === undefined ? null : new SleeperScenario(topicDeps, options.sleepers);
+    this.#outputs = options.outputs === undefined ? null : new OutputScenario(topicDeps, options.outputs);
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
     this.#transactions = options.hasTransactions === true ? new TransactionScenario(topicDeps, options) : null;
     this.#compaction = options.hasCompaction === true ? new CompactionScenario(topicDeps, options) : null;
@@ -199,6 +204,7 @@ class Run {
     this.#cluster.database.close();
     this.#queues?.dispose();
     this.#sleepers?.dispose();
+    this.#outputs?.dispose();
     this.#subscriptions?.dispose();
   }
 
@@ -210,6 +216,7 @@ class Run {
     this.#untilUp("the first start", initialNodes);
     const sleepers = this.#sleepers;
     this.#drain(sleepers && { drain: () => sleepers.start() }, "the creator of a queue");
+    const outputs = this.#outputs;
     const steady = this.#options.topics?.steady ?? null;
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
@@ -219,6 +226,7 @@ class Run {
       this.#groups,
       this.#queues,
       sleepers,
+      outputs,
       this.#subscriptions,
       this.#payloads,
       this.#files,
@@ -252,6 +260,7 @@ class Run {
       if (!this.#options.keepsPace) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
       if (this.#payloads !== null && world.nowMs < PAYLOAD_PHASE_MS_MIN) return false;
       if (sleepers !== null && world.nowMs < SLEEPER_PHASE_MS_MIN) return false;
+      if (outputs !== null && world.nowMs < OUTPUT_PHASE_MS_MIN) return false;
       // Do not end the load during a pause: its effects on the other nodes only show under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
       return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
@@ -273,6 +282,8 @@ class Run {
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#queues, "the queue");
+    this.#drain(outputs, "the queue with outputs");
+    this.#drainDozing(outputs && { drain: () => outputs.age() }, "the ageing of outputs");
     this.#drain(sleepers, "the queues with sleepers");
     this.#drainDozing(sleepers && { drain: () => sleepers.awaitRemovals() }, "thinning");
     this.#drain(this.#subscriptions, "the subscriptions");
@@ -305,6 +316,7 @@ class Run {
     this.#restartWithoutWal();
     this.#readBack("through the data objects alone");
     this.#drain(sleepers && { drain: () => sleepers.wakeAll() }, "the woken sleepers");
+    this.#drainDozing(outputs && { drain: () => outputs.expireAll() }, "the expiry of outputs");
     this.#checkExpired();
     this.#checkRetained();
     if (this.#options.settling === "late") this.#settleStore();
@@ -346,6 +358,7 @@ class Run {
       await this.#groups?.readBack();
       await this.#queues?.readBack();
       await this.#sleepers?.readBack();
+      await this.#outputs?.readBack();
       await this.#subscriptions?.readBack();
       await this.#kafka?.readBack();
       await this.#transactions?.readBack();

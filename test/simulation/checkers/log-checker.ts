@@ -237,7 +237,7 @@ export class LogChecker implements StreamHistory {
         if (!this.#unmodelledStreamIds.has(command.streamId)) this.#removed(command.streamId, null, isFromDeadProcess);
         break;
       case "expire_stream":
-        this.#removed(command.streamId, this.#databaseTime(row.atMs));
+        if (!this.#unmodelledStreamIds.has(command.streamId)) this.#removed(command.streamId, this.#databaseTime(row.atMs));
         break;
       case "commit":
         this.store.noteCommit(command.wal, command.to, row.index);

@@ -12,6 +12,8 @@ import type { Client, ClientResponse, Serving } from "./client.ts";
 /** What a worker does with a message. */
 export type Verdict = readonly [delivery: Delivery, action: "ack" | "retry" | "reject" | "release" | "snooze"];
 
+export type QueueOperation<T> = (queues: QueueService, signal: AbortSignal, serving: Serving) => Promise<T>;
+
 const SNOOZE_MS = 1500;
 const TIMEOUT_MS = 10_000;
 /** The limit for requests after the faults have ended. Reading many small, uncached objects is slow. */
@@ -88,24 +90,30 @@ export class QueueRequests {
       if (action === "ack") this.checker.sawAck(delivery, stale.includes(delivery.message.receipt));
   }
 
-  /** If the client stops waiting, the node sees its connection close. */
-  async ask<T>(
-    what: string,
-    detail: string,
-    operate: (queues: QueueService, signal: AbortSignal, serving: Serving) => Promise<T>,
-  ): Promise<ClientResponse<T>> {
-    const connection = new AbortController();
-    const reached: Serving[] = [];
-    const serve = (serving: Serving): Promise<T> => {
-      reached.push(serving);
-      return operate(serving.queues, connection.signal, serving);
-    };
-    const timeoutMs = this.world.faultsOn ? TIMEOUT_MS : LAST_TIMEOUT_MS;
-    const subject = { name: "", detail, isUnrouted: true };
-    const response = await this.client.ask(`queue ${what}`, subject, (_service, _topics, serving) => serve(serving), timeoutMs);
-    if (response.kind === "lost") reached.at(-1)?.process.deliver(() => connection.abort());
-    return response;
+  ask<T>(what: string, detail: string, operate: QueueOperation<T>): Promise<ClientResponse<T>> {
+    return askQueues(this.world, this.client, what, detail, operate);
   }
+}
+
+/** Sends a request to any node. If the client stops waiting, the node sees its connection close. */
+export async function askQueues<T>(
+  world: World,
+  client: Client,
+  what: string,
+  detail: string,
+  operate: QueueOperation<T>,
+): Promise<ClientResponse<T>> {
+  const connection = new AbortController();
+  const reached: Serving[] = [];
+  const serve = (serving: Serving): Promise<T> => {
+    reached.push(serving);
+    return operate(serving.queues, connection.signal, serving);
+  };
+  const timeoutMs = world.faultsOn ? TIMEOUT_MS : LAST_TIMEOUT_MS;
+  const subject = { name: "", detail, isUnrouted: true };
+  const response = await client.ask(`queue ${what}`, subject, (_service, _topics, serving) => serve(serving), timeoutMs);
+  if (response.kind === "lost") reached.at(-1)?.process.deliver(() => connection.abort());
+  return response;
 }
 
 function detailOf(verdicts: readonly Verdict[]): string {

@@ -59,6 +59,8 @@ export interface BuiltNode {
   readonly registration: RegistrationName | null;
   /** Null until the node is ready. */
   readonly admin: NodeAdmin | null;
+  /** The node's estimate of the database's time. Null until it has one. */
+  readonly clusterNowMs: number | null;
   /** The streams that this node has moved to even out traffic. */
   readonly trafficMoveCount: number;
   /** Resolves when the node is ready to serve. */

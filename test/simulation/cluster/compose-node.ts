@@ -106,8 +106,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       if (isPicoError(error, "locked")) return true;
       if (options.cluster === null) return false;
       // A skip of the database's clock lets the log be truncated past a paused node, which then stops to load the snapshot.
-      const skipsHours = options.payloads !== null || options.sleepers?.hasPayloads === true;
-      if (skipsHours && isPicoError(error, "fenced_node") && error.details.first !== undefined) return true;
+      const skipsTime = options.payloads !== null || options.outputs !== undefined || options.sleepers?.hasPayloads === true;
+      if (skipsTime && isPicoError(error, "fenced_node") && error.details.first !== undefined) return true;
       const self = core?.metadata.registration ?? null;
       if (!isPicoError(error, "fenced_node") || self === null) return false;
       // If two nodes fence each other concurrently, one fence is only a mark in the database, because its proposer was already fenced.
@@ -186,6 +186,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
           setSlots: (id, slots) => setNodeSlots(metadata, id, slots, nodeId),
           removeNode: (id) => removeNode(node, id),
         };
+      },
+      get clusterNowMs() {
+        return core?.metadata.databaseNowMs() ?? null;
       },
       get trafficMoveCount() {
         return core?.balancer.stats.traffic ?? 0;

@@ -10,6 +10,7 @@ import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { COPY_PREFIX } from "../checkers/copy-checker.ts";
+import { OUTPUT_SOURCE } from "./output-options.ts";
 import { FAMILY_PREFIX, QUEUE_SOURCE, STEP_QUEUE_PREFIX } from "./queue-options.ts";
 import { SLEEPER_FORK_PREFIX } from "./sleeper-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
@@ -20,6 +21,7 @@ export function isDeletableHiddenStream(name: string): boolean {
     ABORTED_PAGES_PREFIX,
     SLEEPER_FORK_PREFIX,
     FAMILY_PREFIX,
+    OUTPUT_SOURCE,
     STEP_STREAM_PREFIX,
     queueStreamName(STEP_QUEUE_PREFIX),
     `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`,

@@ -11,6 +11,7 @@ import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
+import type { OutputOptions } from "./output-options.ts";
 import type { PayloadOptions } from "./payload-options.ts";
 import type { QueueOptions } from "./queue-options.ts";
 import type { SleeperOptions } from "./sleeper-options.ts";
@@ -32,6 +33,8 @@ export interface SimulationOptions {
   readonly queues: QueueOptions | null;
   /** Absent for a run without jobs that sleep for weeks. */
   readonly sleepers?: SleeperOptions;
+  /** Absent for a run without the outputs of jobs. */
+  readonly outputs?: OutputOptions;
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;

@@ -6,6 +6,7 @@ import { withFiles } from "./file-options.ts";
 import { withVolume } from "./full-volume.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
+import { withOutputs } from "./output-options.ts";
 import { withPayloads } from "./payload-options.ts";
 import { withQueues } from "./queue-options.ts";
 import { withSleepers } from "./sleeper-options.ts";
@@ -23,6 +24,7 @@ type Feature =
   | "groups"
   | "queues"
   | "children"
+  | "outputs"
   | "sleepers"
   | "kafka"
   | "transactions"
@@ -52,6 +54,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["sleepers"],
   ["transactions", "files"],
   ["compaction"],
+  ["outputs"],
 ];
 
 export interface RunKind {
@@ -68,6 +71,7 @@ export interface RunKind {
   readonly hasOutbox?: boolean;
   readonly hasCopies?: boolean;
   readonly hasChildren?: boolean;
+  readonly hasOutputs?: boolean;
   readonly hasSleepers?: boolean;
 }
 
@@ -88,6 +92,7 @@ function chooseFeature(share: Feature, kind: RunKind): Feature {
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
   if (kind.hasChildren === true) return "children";
+  if (kind.hasOutputs === true) return "outputs";
   if (hasQueues) return "queues";
   if (kind.hasSleepers === true) return "sleepers";
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
@@ -114,6 +119,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withQueues(options);
     case "children":
       return withQueues(options, { hasChildren: true });
+    case "outputs":
+      return withOutputs(options);
     case "sleepers":
       return withSleepers(options);
     case "kafka":

@@ -11,6 +11,9 @@ export const WALL_ORIGIN_MS = 1_760_000_000_000;
 
 /** The wall clock of a host; outlives the processes on it. */
 export class HostTime {
+  /** The time that has passed on both of the host's clocks, but not for its timers. */
+  sleptMs = 0;
+
   constructor(
     private readonly scheduler: Scheduler,
     /** Seconds gained per second of true time, such as 0.0001. */
@@ -25,7 +28,7 @@ export class HostTime {
 
   /** Time since the start of the run, including this host's drift. */
   elapsedMs(): number {
-    return this.scheduler.nowMs * (1 + this.drift);
+    return this.scheduler.nowMs * (1 + this.drift) + this.sleptMs;
   }
 }
 
