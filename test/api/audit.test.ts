@@ -29,7 +29,7 @@ describe("whatever can remove something has a mark", () => {
     const removing = routes.filter((route) => isDestructive(route) || REMOVAL.test(`${route.path} ${route.summary}`));
     expect(removing.filter(({ audit }) => audit === undefined).map(({ method, path }) => `${method} ${path}`)).toEqual([]);
     const exempt = routes.filter(({ method, audit }) => method === "DELETE" && audit === "none");
-    expect(exempt.map(({ path }) => path)).toEqual(["/_groups/{group}/members/{member}"]);
+    expect(exempt.map(({ path }) => path)).toEqual(["/_groups/{group}/members/{member}", "/_sys/queues/{queue}/withheld"]);
   });
 
   test("among the admin routes", () => {

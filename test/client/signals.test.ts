@@ -117,6 +117,8 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   for (const method of ["describe", "cancel", "retry", "retryAndDescribe", "result", "outputStream", "steps"] as const) {
     calls[`PicoJob.${method}`] = () => job[method](options);
   }
+  calls["PicoQueue.withhold"] = () => queue.withhold({ id: "a", refs: [] }, options);
+  calls["PicoQueue.releaseWithheld"] = () => queue.releaseWithheld("a", options);
   calls["PicoJob.cancelIf"] = () => job.cancelIf("ready", options);
   for (const [name, producer] of Object.entries(producers)) {
     calls[`${name}.append`] = () => producer.append("a", options);

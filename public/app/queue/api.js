@@ -1,11 +1,12 @@
 /** The dashboard's calls that concern work queues. Any node serves them for any queue. */
-import { sendForJson, sendForText } from "../requests.js";
+import { sendForJson, sendForText, waitingOutLimits } from "../requests.js";
 import { encodeQuery } from "../routes.js";
 import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 import { parseExactJson } from "./exact-json.js";
 
 const QUEUES_PATH = "/pico/_sys/queues";
 const CHANGES_MAX = 10_000;
+const WITHHELD_PER_REQUEST_MAX = 1000;
 
 /** Returns one page of names as `{ items, next? }`. */
 export async function listQueues({ prefix, cursor, limit, signal }) {
@@ -81,6 +82,26 @@ export async function changeJob(name, job, action) {
   if (action === "cancel" && job.state === "dead" && job.retryTag !== undefined) return sendJson("POST", `${path}/cancel?state=dead`, {});
   if (action === "cancel") return (await sendForJson(path, { method: "DELETE" })).value;
   return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
+}
+
+/**
+ * Runs `cancelAll` while the queue withholds these jobs from its workers, because each cancel may free a slot or a key for the next job.
+ * A node of 0.7.0 cannot do that, and responds with 404 or 503. The jobs are then cancelled all the same.
+ */
+export async function whileWithheld(name, jobs, cancelAll) {
+  const path = `${queuePath(name)}/withheld`;
+  const id = String(Math.random());
+  const options = { headers: { "content-type": "application/json" }, accepted: [404, 503], timeoutMs: WRITE_TIMEOUT_MS };
+  try {
+    for (let at = 0; at < jobs.length; at += WITHHELD_PER_REQUEST_MAX) {
+      const refs = jobs.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
+      await waitingOutLimits(() => sendForText(path, { ...options, method: "POST", body: JSON.stringify({ id, refs }) }));
+    }
+    await cancelAll();
+  } finally {
+    // If this fails, the queue soon releases the remaining jobs by itself.
+    await Promise.allSettled([sendForText(path + encodeQuery({ id }), { method: "DELETE" })]);
+  }
 }
 
 /** Returns what a change needs to know of each job in a state. */

@@ -347,6 +347,10 @@ export interface JobService {
   retryIf(ref: string, tag: string): Promise<JobChange>;
   /** Cancels the job only if it is in this state. */
   cancelIf(ref: string, state: ListedState): Promise<JobChange>;
+  /** Keeps these jobs and their descendants from being delivered, while the client cancels them one by one. Returns their number. */
+  withhold(id: string, refs: readonly string[], state: ListedState | null): Promise<number>;
+  /** Lets the jobs be delivered that were withheld under this id, and have not ended. */
+  release(id: string): Promise<void>;
   /** Returns the name of the stream. */
   openOutput(ref: string): Promise<string>;
   report(ref: string, report: Report): Promise<ReportStatus>;

@@ -284,6 +284,8 @@ export const QUEUE_ACTIONS: Actions = {
     ways: {
       HTTP: request("DELETE", "/messages/{ref}"),
       "HTTP with a state": request("POST", "/messages/{ref}/cancel?state=ready"),
+      "HTTP, to withhold it first": request("POST", "/withheld", { id: "a", refs: [] }),
+      "HTTP, to release it": request("DELETE", "/withheld?id=a"),
       client: (caller, scene) => jobOf(caller, scene).cancel(),
       pico: command("cancel", "{ref}"),
     },

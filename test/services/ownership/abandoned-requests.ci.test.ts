@@ -108,8 +108,8 @@ const ROWS: readonly Row[] = [
   { request: "UntagQueue", input: () => ({ TagKeys: ["team"] }), prepare: addTag },
 ];
 
-/** They change nothing, except for `CreateQueue`, which waits for an owner only if the queue exists. */
-const HARMLESS = /^(GET |Get|List|AddPermission$|RemovePermission$|CreateQueue$)|\/locate$/;
+/** They store nothing, except for `CreateQueue`, which waits for an owner only if the queue exists. */
+const HARMLESS = /^(GET |Get|List|AddPermission$|RemovePermission$|CreateQueue$)|\/(locate|withheld)$/;
 
 async function createScene(core: NodeCore, name: string, { prepare }: Row): Promise<Scene> {
   const { queues } = core;

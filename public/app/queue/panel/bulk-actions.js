@@ -4,7 +4,7 @@ import { element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { mapLimited } from "../../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../../requests.js";
-import { changeJob, listAllJobs, purgeQueue, redriveQueue } from "../api.js";
+import { changeJob, listAllJobs, purgeQueue, redriveQueue, whileWithheld } from "../api.js";
 import { waitsForOthers } from "../row/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
 import { describeSuccesses, resend, selectForResend } from "./resend.js";
@@ -14,6 +14,7 @@ const changing = (change) => async (name, job) => (await changeJob(name, job, ch
 /**
  * `apply` returns whether it has changed the job. An action with `select` leaves the other jobs, for the reason in `left`. One with
  * `applyToAll` needs only one request if there is no filter. One with `keepsOrder` takes the jobs of a key one after another.
+ * One with `endsJobs` has them withheld first.
  */
 const RUN = {
   verb: "Run",
@@ -30,6 +31,7 @@ const CANCEL = {
   text: "They are removed permanently, with their unfinished children, even if a worker has started on them.",
   isDanger: true,
   apply: changing("cancel"),
+  endsJobs: true,
 };
 const REDRIVE = {
   verb: "Redrive",
@@ -46,6 +48,7 @@ const DISCARD = {
   isDanger: true,
   apply: changing("cancel"),
   applyToAll: (name) => purgeQueue(name, true),
+  endsJobs: true,
 };
 const RESEND = {
   verb: "Resend",
@@ -158,7 +161,7 @@ function confirmEach(request, candidates) {
   };
   const submit = async () => {
     let failure = null;
-    await mapLimited(lanesOf(action, remaining), async (lane) => {
+    const applyToLane = async (lane) => {
       try {
         for (const job of lane) {
           if (failure !== null) return;
@@ -167,7 +170,9 @@ function confirmEach(request, candidates) {
       } catch (error) {
         failure = error;
       }
-    });
+    };
+    const applyToRemaining = () => mapLimited(lanesOf(action, remaining), applyToLane);
+    await (action.endsJobs && remaining.size > 1 ? whileWithheld(name, [...remaining], applyToRemaining) : applyToRemaining());
     if (failure !== null) setText(progress, report());
     await onChanged(jobs.filter((job) => !remaining.has(job)));
     if (failure !== null && dialog.open) throw failure;

@@ -3,6 +3,8 @@
  *
  * It finds all of them before it changes any. So it never meets what its own changes cause, such as a redriven job that has died again, or
  * the job that an application sends in place of a cancelled one.
+ *
+ * Each cancel may free a slot or a key, or wake a parent. So the queue withholds all matches from its workers before the first is cancelled.
  */
 import type { PicoQueue } from "../../../client/queue/queue.ts";
 import { hashKey, partitionOf } from "../../../domain/key-hash.ts";
@@ -32,6 +34,8 @@ export class MatchChanger {
   /** The second interrupt gives up those in flight. */
   readonly #abandoning = new AbortController();
   readonly #counts = { found: 0, started: 0, changed: 0, unchanged: 0 };
+  /** Null unless the queue has withheld some matches. */
+  #withheldId: string | null = null;
 
   constructor(
     private readonly self: ProgramProcess,
@@ -49,6 +53,7 @@ export class MatchChanger {
     });
     try {
       const lanes = await this.#findLanes();
+      if (this.selection.change === "cancelled") await this.#withhold(lanes.flat());
       await Promise.all(lanes.map((refs) => this.#changeInTurn(refs).catch((error: unknown) => this.#stopping.abort(error))));
       this.#stopping.signal.throwIfAborted();
       return 0;
@@ -56,6 +61,7 @@ export class MatchChanger {
       if (isInterrupted) return EXIT_CODE_INTERRUPTED;
       throw error;
     } finally {
+      await this.#releaseRemaining();
       this.#report();
     }
   }
@@ -85,6 +91,30 @@ export class MatchChanger {
     }
     this.#counts.found = found.size;
     return lanes;
+  }
+
+  async #withhold(refs: readonly string[]): Promise<void> {
+    if (refs.length < 2) return;
+    const { state } = this.selection;
+    const id = String(this.self.random.fraction());
+    for (let at = 0; at < refs.length; at += QUEUE_RECEIVE_MAX) {
+      const jobs = { id, refs: refs.slice(at, at + QUEUE_RECEIVE_MAX), ...(state !== null && { state }) };
+      if (!(await this.queue.withhold(jobs, { signal: this.#stopping.signal }))) {
+        printNote(
+          this.self,
+          "the queue's node is unavailable or runs an older release, so some matches may start before they are cancelled",
+        );
+        return;
+      }
+      this.#withheldId = id;
+    }
+  }
+
+  async #releaseRemaining(): Promise<void> {
+    const { found, changed } = this.#counts;
+    if (this.#withheldId === null || changed === found) return;
+    const [{ status }] = await Promise.allSettled([this.queue.releaseWithheld(this.#withheldId, { signal: this.#abandoning.signal })]);
+    if (status === "rejected") printNote(this.self, "the matches that were not cancelled may be delayed by about 30 s");
   }
 
   async #changeInTurn(refs: readonly string[]): Promise<void> {

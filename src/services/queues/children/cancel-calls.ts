@@ -1,27 +1,66 @@
-/** Asks the children's queues to cancel what a parent leaves behind. Only its steps name the children, so this precedes their delete. */
+/**
+ * Asks the children's queues to withhold, and then to cancel, what a parent leaves behind. Only its steps name the children, so this
+ * precedes their delete.
+ */
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import type { Withholding } from "../endings/withheld-jobs.ts";
 import { callOfPartial, callOfRound, parseCall, type StoredCall } from "../steps/call-format.ts";
 import type { CallProgress } from "../steps/call-table.ts";
 import type { StepReader } from "../steps/step-reader.ts";
 import { askCalledQueue, MESSAGE_CHILDREN_MAX, type MessageDeps } from "./messages.ts";
 
-/** Here and below, `parentQueueId` is null if that queue has been deleted. */
-export async function cancelCall({ metadata, childMessages }: MessageDeps, parentQueueId: number | null, call: StoredCall): Promise<void> {
-  for (let at = 0; at < call.refs.length; at += MESSAGE_CHILDREN_MAX) {
-    const refs = call.refs.slice(at, at + MESSAGE_CHILDREN_MAX);
-    await askCalledQueue(metadata, call, childMessages.cancelChildren, [parentQueueId, call.parent, refs]);
-  }
+/** The steps of a parent. */
+export interface ParentSteps {
+  /** Null if the parent's queue has been deleted. */
+  readonly queueId: number | null;
+  readonly reader: StepReader;
+  readonly name: string;
+}
+
+/** The children of a call that fit one message. */
+interface CallPart {
+  readonly call: StoredCall;
+  readonly progress: CallProgress;
+  /** The index in the whole call at which the next part begins. */
+  readonly next: number;
+}
+
+/**
+ * Cancels the children of a call that was not stored. `parentQueueId` is null if that queue has been deleted. Redriven children are
+ * spared: a stored call names them too, and only the parent's cleanup knows whether the redrive came before its end.
+ */
+export async function cancelUnstoredCall(deps: MessageDeps, parentQueueId: number | null, call: StoredCall): Promise<void> {
+  const parts: StoredCall[] = [];
+  for (let at = 0; at < call.refs.length; at += MESSAGE_CHILDREN_MAX)
+    parts.push({ ...call, refs: call.refs.slice(at, at + MESSAGE_CHILDREN_MAX) });
+  const withholding = { requestId: `call of ${call.parent}`, endedAtMs: 0 };
+  await unlessRejected(async () => {
+    for (const part of parts) await withhold(deps, parentQueueId, part, withholding);
+  });
+  for (const part of parts) await cancel(deps, parentQueueId, part, withholding.endedAtMs);
+}
+
+/** Withholds the children that `cancelStoredCalls` would cancel. It skips those that it cannot reach, since they must still be cancelled. */
+export async function withholdStoredCalls(deps: MessageDeps, steps: ParentSteps, withholding: Withholding): Promise<void> {
+  await unlessRejected(async () => {
+    for (const related of unfinishedGroupsOf(await callsOf(steps))) {
+      await unlessRejected(async () => {
+        for await (const { call } of partsOf(steps, related)) await withhold(deps, steps.queueId, call, withholding);
+      });
+    }
+  });
 }
 
 /** Cancels each child in a stream of steps that has no result. That includes those that have died, since they may have been redriven. */
-export async function cancelStoredCalls(deps: MessageDeps, parentQueueId: number | null, reader: StepReader, name: string): Promise<void> {
-  const summary = await unlessCorrupt(reader.summaryOf(name));
-  const calls = summary?.calls.all ?? [];
+export async function cancelStoredCalls(deps: MessageDeps, steps: ParentSteps, endedAtMs: number): Promise<void> {
+  const calls = await callsOf(steps);
   let failure: PicoError | null = null;
-  for (const related of Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name).values()) {
-    if (related.every(({ counts, childCount }) => counts.result === childCount)) continue;
+  for (const related of unfinishedGroupsOf(calls)) {
     try {
-      await cancelRelatedCalls(deps, parentQueueId, reader, name, related);
+      for await (const { call, progress, next } of partsOf(steps, related)) {
+        await cancel(deps, steps.queueId, call, endedAtMs);
+        progress.nextToCancel = next;
+      }
     } catch (error) {
       // The children of the other calls may be in a queue that is available.
       if (!isPicoError(error)) throw error;
@@ -33,14 +72,28 @@ export async function cancelStoredCalls(deps: MessageDeps, parentQueueId: number
   for (const progress of calls) progress.nextToCancel = 0;
 }
 
-/** A call, its partial calls and its rounds list the same children. The newest that lists a child tells whether it has a result. */
-async function cancelRelatedCalls(
-  deps: MessageDeps,
-  parentQueueId: number | null,
-  reader: StepReader,
-  name: string,
-  related: readonly CallProgress[],
-): Promise<void> {
+async function withhold(deps: MessageDeps, parentQueueId: number | null, call: StoredCall, withholding: Withholding): Promise<void> {
+  if (call.refs.length === 0) return;
+  await askCalledQueue(deps.metadata, call, deps.childMessages.withholdChildren, [parentQueueId, call.parent, call.refs, withholding]);
+}
+
+async function cancel(deps: MessageDeps, parentQueueId: number | null, call: StoredCall, endedAtMs: number): Promise<void> {
+  if (call.refs.length === 0) return;
+  await askCalledQueue(deps.metadata, call, deps.childMessages.cancelChildren, [parentQueueId, call.parent, call.refs, endedAtMs]);
+}
+
+async function callsOf({ reader, name }: ParentSteps): Promise<readonly CallProgress[]> {
+  return (await unlessCorrupt(reader.summaryOf(name)))?.calls.all ?? [];
+}
+
+/** Groups each call with its partial calls and its rounds, which list the same children. */
+function unfinishedGroupsOf(calls: readonly CallProgress[]): CallProgress[][] {
+  const groups = Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name);
+  return [...groups.values()].filter((related) => related.some(({ counts, childCount }) => counts.result < childCount));
+}
+
+/** Yields the children of a group that are still to be cancelled. The newest call that lists a child tells whether it has a result. */
+async function* partsOf({ reader, name }: ParentSteps, related: readonly CallProgress[]): AsyncGenerator<CallPart> {
   const listedLater = new Set<string>();
   for (const progress of related.toReversed()) {
     const step = await unlessCorrupt(reader.readOne(name, progress.offset));
@@ -49,10 +102,18 @@ async function cancelRelatedCalls(
     for (let from = progress.nextToCancel; from < call.refs.length; from += MESSAGE_CHILDREN_MAX) {
       const part = call.refs.slice(from, from + MESSAGE_CHILDREN_MAX);
       const refs = part.filter((ref, at) => !progress.hasResult(from + at) && !listedLater.has(ref));
-      await cancelCall(deps, parentQueueId, { ...call, refs });
-      progress.nextToCancel = from + part.length;
+      yield { call: { ...call, refs }, progress, next: from + part.length };
     }
     for (const ref of call.refs) listedLater.add(ref);
+  }
+}
+
+/** The children's queue may be unavailable, or on a node of 0.7.0, which cannot withhold jobs. */
+async function unlessRejected(work: () => Promise<void>): Promise<void> {
+  try {
+    await work();
+  } catch (error) {
+    if (!isPicoError(error)) throw error;
   }
 }
 

@@ -1,60 +1,119 @@
 /**
- * Cancels, in the children's queue, the children of a parent that has ended.
+ * Cancels, in the children's queue, the children of a parent that has ended. The parent's queue first has all of them withheld.
  *
  * That needs no right, because both sides have agreed: the parent's call names the job, and the job's header names the parent. So a call
  * cannot cancel a stranger's job, even as the original of its duplicate, and a forged header puts only its own job at risk.
+ *
+ * The cancel may come long after the parent's end. A child that has been redriven since then is spared, because a user wants it to run.
  */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import { UNTRACKED } from "../../coordination/tracked-change.ts";
-import type { Jobs } from "../jobs/jobs.ts";
+import type { Withholding } from "../endings/withheld-jobs.ts";
+import type { Found, Jobs } from "../jobs/jobs.ts";
 import { firstOriginOf, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job } from "../queue-service.ts";
 import { stepStreamName } from "../steps/step-format.ts";
 import type { ParentFinder } from "./parent-finder.ts";
 import type { Parents } from "./parents.ts";
+import type { Withholder } from "./withholder.ts";
 
 const CONCURRENT_CANCELS_MAX = 16;
+
+interface ChildCancellerDeps {
+  readonly jobs: Jobs;
+  readonly parents: Parents;
+  readonly finder: ParentFinder;
+  readonly withholder: Withholder;
+}
+
+interface EndedParent {
+  readonly ref: string;
+  readonly endedAtMs: number;
+}
 
 export class ChildCanceller {
   constructor(
     private readonly context: QueueContext,
-    private readonly jobs: Jobs,
-    private readonly parents: Parents,
-    private readonly finder: ParentFinder,
+    private readonly deps: ChildCancellerDeps,
   ) {}
 
-  async cancel(parentQueueId: number | null, parent: string, refs: readonly string[]): Promise<void> {
-    // Someone could choose a queue's name so that its jobs pass for those of another queue.
-    if (this.finder.queuesOf(parent).some((queueId) => queueId !== parentQueueId)) return;
-    const children = refs.flatMap((ref) => parseRef(ref) ?? []);
-    const dead = await mapConcurrently(children, CONCURRENT_CANCELS_MAX, ({ prefix, ...child }) => this.#cancelOne(parent, child));
-    const { state, queue, queueId } = this.context;
+  /** Withholds the jobs that `cancel` would end now. */
+  async withhold(parentQueueId: number | null, parentRef: string, refs: readonly string[], withholding: Withholding): Promise<void> {
+    const { jobs, withholder } = this.deps;
+    const parent = { ref: parentRef, endedAtMs: withholding.endedAtMs };
+    const children = await withholder.find(this.#originsOf(parentQueueId, parentRef, refs), async (child) => {
+      const original = await this.#originalOf(child);
+      const found = await jobs.findJobOrCopy(original);
+      return found !== null && this.#endsWith(parent, original, found) ? found : null;
+    });
+    await withholder.withholdFamilies(withholding, children);
+  }
+
+  /** A node of 0.7.0 does not say when the parent ended. */
+  async cancel(parentQueueId: number | null, parentRef: string, refs: readonly string[], endedAtMs?: number): Promise<void> {
+    const { state, queue, queueId, nowMs } = this.context;
+    const parent = { ref: parentRef, endedAtMs: endedAtMs ?? nowMs() };
+    const children = this.#originsOf(parentQueueId, parentRef, refs);
+    const dead = await mapConcurrently(children, CONCURRENT_CANCELS_MAX, (child) => this.#cancelOne(parent, child));
     if (!state.config.hasCalls) return;
     const streams = dead
       .filter((job) => job !== null)
       .map((job) => stepStreamName(queueId, firstOriginOf(queue, job.record) ?? originOf(job)));
-    await mapConcurrently([...new Set(streams)], CONCURRENT_CANCELS_MAX, (stream) => this.parents.cancelCalls(stream));
+    await mapConcurrently([...new Set(streams)], CONCURRENT_CANCELS_MAX, (stream) =>
+      this.deps.parents.cancelCalls(stream, parent.endedAtMs),
+    );
   }
 
   /** Returns the child if it is dead. It then stays, because its letter shows what went wrong, but its own children must go. */
-  async #cancelOne(parent: string, child: JobOrigin): Promise<Job | null> {
-    const { state, clock } = this.context;
+  async #cancelOne(parent: EndedParent, child: JobOrigin): Promise<Job | null> {
+    const { clock, withheld } = this.context;
     // Reads from the cache never wait for I/O, so the cancels would block other requests.
     await new Promise<void>((resolve) => clock.soon(resolve));
     try {
-      await this.jobs.dropIfDuplicate(child);
-      const original = state.originalOf(child) ?? child;
+      const original = await this.#originalOf(child);
       // `cancelIf` asks again after it has dropped the duplicates in the backlog.
-      const isOwn = ({ record }: Job): boolean => parentOf(record) === parent && !state.duplicateLinks.isNeededByOthers(original, parent);
-      const found = await this.jobs.cancelIf(original, (job) => job.state !== "dead" && isOwn(job), UNTRACKED);
-      return found?.state === "dead" && isOwn(found) ? found : null;
+      const isWanted = (found: Found): boolean => found.job.state !== "dead" && this.#endsWith(parent, original, found);
+      const found = await this.deps.jobs.cancelIf(original, isWanted, UNTRACKED, parent.endedAtMs);
+      if (found === null) return null;
+      // One of those duplicates may have saved a child that was withheld.
+      if (parentOf(found.job.record) === parent.ref) withheld.release(found);
+      return found.job.state === "dead" && this.#endsWith(parent, original, found) ? found.job : null;
     } catch (error) {
       if (!isPicoError(error, "not_found")) throw error;
       return null;
     }
+  }
+
+  #originsOf(parentQueueId: number | null, parentRef: string, refs: readonly string[]): JobOrigin[] {
+    // Someone could choose a queue's name so that its jobs pass for those of another queue.
+    if (this.deps.finder.queuesOf(parentRef).some((queueId) => queueId !== parentQueueId)) return [];
+    return refs.flatMap((ref) => parseRef(ref) ?? []).map(({ prefix, ...origin }) => origin);
+  }
+
+  async #originalOf(child: JobOrigin): Promise<JobOrigin> {
+    await this.deps.jobs.dropIfDuplicate(child);
+    return this.context.state.originalOf(child) ?? child;
+  }
+
+  #endsWith(parent: EndedParent, original: JobOrigin, found: Found): boolean {
+    const { duplicateLinks } = this.context.state;
+    if (parentOf(found.job.record) !== parent.ref || duplicateLinks.isNeededByOthers(original, parent.ref)) return false;
+    const redrivenAtMs = this.#redriveTimeOf(found);
+    return redrivenAtMs === null || redrivenAtMs <= parent.endedAtMs;
+  }
+
+  /** Returns null if the job is dead, or has never been redriven. */
+  #redriveTimeOf({ streamId, offset, job }: Found): number | null {
+    const { state, ledger, queue, nowMs } = this.context;
+    if (job.state === "dead") return null;
+    if (state.isSource(streamId)) return firstOriginOf(queue, job.record) === null ? null : job.record.timestampMs;
+    const entry = state.entries.find(streamId, offset);
+    if (entry === undefined) return ledger.redrivenAtMs ?? nowMs();
+    // A snooze overwrites `sinceMs`. The first delivery after the redrive is then the closest time that the queue has.
+    return entry.firstReceivedAtMs === 0 ? entry.sinceMs : Math.min(entry.sinceMs, entry.firstReceivedAtMs);
   }
 }

@@ -3,6 +3,7 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
+import type { Withholding } from "../endings/withheld-jobs.ts";
 import { queueStreamName } from "../queue-service.ts";
 import type { CalledQueue } from "../steps/call-format.ts";
 
@@ -24,11 +25,15 @@ export interface CollectedEnds {
 
 export type CollectValues = [parentQueueId: number, session: number | null, added: readonly NamedChild[]];
 /** `parentQueueId` is null if that queue has been deleted. */
-export type CancelValues = [parentQueueId: number | null, parent: string, refs: readonly string[]];
+type CalledChildren = [parentQueueId: number | null, parent: string, refs: readonly string[]];
+/** A node of 0.7.0 neither sends nor reads `endedAtMs`. */
+export type CancelValues = [...CalledChildren, endedAtMs?: number];
+export type WithholdValues = [...CalledChildren, withholding: Withholding];
 
 export interface ChildMessages {
   readonly collectEnds: OwnerCall<CollectValues, CollectedEnds>;
   readonly notifyParents: OwnerCall<[childQueueId: number], void>;
+  readonly withholdChildren: OwnerCall<WithholdValues, void>;
   readonly cancelChildren: OwnerCall<CancelValues, void>;
 }
 

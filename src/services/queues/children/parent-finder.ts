@@ -1,4 +1,5 @@
 /** Finds, in the children's queue, the parent that a header names. A parent has steps until it ends, so the view suffices for that. */
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { queueOfStream, queueStreamName } from "../queue-service.ts";
@@ -17,7 +18,10 @@ export class ParentFinder {
   queuesOf(parent: string): number[] {
     const first = parseRef(parent);
     if (first === null) return [];
-    return this.#queuesWith(first.prefix).filter((queueId) => this.context.cluster.exists(stepStreamName(queueId, first)));
+    const { view, cluster } = this.context;
+    // A queue may have been deleted since the list was made, and its steps stay until its children are cancelled.
+    const hasSteps = (queueId: number): boolean => liveEntry(view, queueId) !== null && cluster.exists(stepStreamName(queueId, first));
+    return this.#queuesWith(first.prefix).filter(hasSteps);
   }
 
   /** Lets the output of an ended job expire, and returns true, unless it is a redriven child that one of its parents may still ask for. */

@@ -15,6 +15,7 @@ import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { formatRef, type JobOrigin, OPEN_CHILDREN_MAX, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
+import type { Withholding } from "../endings/withheld-jobs.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import { adviceForMoreRoom } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -27,7 +28,7 @@ import type { StepStreams } from "../steps/step-streams.ts";
 import type { StepSummary } from "../steps/step-summaries.ts";
 import type { CallKeeper } from "../steps/steps.ts";
 import { wake } from "../steps/waits.ts";
-import { cancelCall, cancelStoredCalls } from "./cancel-calls.ts";
+import { cancelStoredCalls, cancelUnstoredCall, type ParentSteps, withholdStoredCalls } from "./cancel-calls.ts";
 import type { EndOfCall } from "./child-poller.ts";
 import { withinTotal } from "./end-limits.ts";
 import type { MessageDeps } from "./messages.ts";
@@ -53,6 +54,8 @@ export class Parents implements CallKeeper {
   readonly #workerPriority: WorkerPriority;
   /** The streams of steps whose children are being cancelled. */
   readonly #cancelling = new Set<string>();
+  /** Each is the id of a request and the stream of steps whose children it is withholding. */
+  readonly #withholding = new Set<string>();
   /** A monotonic time. */
   #busyUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -138,7 +141,7 @@ export class Parents implements CallKeeper {
     const hasEnded = owner === null || (owner.position === null && this.context.state.history.find(origin) !== null);
     if (!hasEnded) return;
     await this.context.store();
-    await cancelCall(this.deps, this.context.queueId, call);
+    await cancelUnstoredCall(this.deps, this.context.queueId, call);
   }
 
   async cancelRefused(first: JobOrigin, step: NewStep): Promise<void> {
@@ -151,34 +154,53 @@ export class Parents implements CallKeeper {
     const listed = new Set(stored === undefined ? [] : parseCall(stored).refs);
     const call = parseCall(step);
     const refs = call.refs.filter((ref) => !listed.has(ref));
-    await cancelCall(this.deps, queueId, { ...call, parent: formatRef(refPrefixOf(queue), first), refs });
+    await cancelUnstoredCall(this.deps, queueId, { ...call, parent: formatRef(refPrefixOf(queue), first), refs });
+  }
+
+  /** Withholds the descendants of a job that has ended, or is about to. */
+  async withholdChildren(stream: string, withholding: Withholding): Promise<void> {
+    const { streams } = this.deps;
+    const key = `${withholding.requestId} ${stream}`;
+    // This stops the descent if forged headers have made a job its own ancestor.
+    if (this.#withholding.has(key)) return;
+    this.#withholding.add(key);
+    try {
+      // Taking the lock waits for a request that is storing a call.
+      await streams.withLock(stream, async () => {});
+      await withholdStoredCalls(this.deps, this.#stepsOf(stream), withholding);
+    } finally {
+      this.#withholding.delete(key);
+    }
   }
 
   /** Cancels the children of a parent whose end is durable. */
-  async cancelChildren(stream: string): Promise<void> {
+  async cancelChildren(stream: string, endedAtMs: number): Promise<void> {
     if (this.#tracked.of(stream).length > 0) this.#noteActivity();
     // Taking the lock waits for a request that is storing a call.
     await this.deps.streams.withLock(stream, async () => this.#tracked.dropParent(stream));
-    await this.cancelCalls(stream);
+    await this.cancelCalls(stream, endedAtMs);
     // A scan may have found the parent meanwhile.
     this.#tracked.dropParent(stream);
     this.#scan.leaveWaitingList(stream);
   }
 
   /** Cancels the children that these steps name. A dead parent goes on collecting their ends. */
-  async cancelCalls(stream: string): Promise<void> {
-    const { streams } = this.deps;
+  async cancelCalls(stream: string, endedAtMs: number): Promise<void> {
     // This also stops the descent through dead children, if forged headers have made a job its own ancestor.
     if (this.#cancelling.has(stream)) throw unavailable("the job's children are already being cancelled");
     this.#cancelling.add(stream);
     try {
-      await cancelStoredCalls(this.deps, this.context.queueId, streams, stream);
+      await cancelStoredCalls(this.deps, this.#stepsOf(stream), endedAtMs);
     } catch (error) {
       this.#noteActivity();
       throw error;
     } finally {
       this.#cancelling.delete(stream);
     }
+  }
+
+  #stepsOf(name: string): ParentSteps {
+    return { queueId: this.context.queueId, reader: this.deps.streams, name };
   }
 
   async noteCalls(stream: string, entry: Entry | undefined, summary: StepSummary): Promise<void> {
@@ -190,6 +212,7 @@ export class Parents implements CallKeeper {
     if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
     const finished = tracked.filter(({ name }) => (calls.find(name)?.openCount ?? 0) === 0);
     if (entry !== undefined && entry.state !== "settled") {
+      if (calls.all.some(({ counts }) => counts.dead > 0)) state.stepEnds.noteDeadChildren(entry);
       const call = calls.shownName;
       const mayHaveMissedEnd = call === undefined || (tracked.length === 0 && calls.hasUnseenEnd);
       const hasEndedCall = finished.some(({ name }) => calls.find(name) !== undefined);
@@ -276,8 +299,9 @@ export class Parents implements CallKeeper {
     if (entry !== undefined && entry.state !== "dead") return entry;
     const owner = await owners.findIfKnown(first);
     if (owner !== null) return owners.entryOf(owner);
-    const mayBeMoving = state.totals.lastBatch !== 0 && state.history.find(first) === null;
-    if (!mayBeMoving) state.stepEnds.endUrgently(first);
+    const ended = state.history.find(first);
+    const mayBeMoving = state.totals.lastBatch !== 0 && ended === null;
+    if (!mayBeMoving) state.stepEnds.endUrgently(first, ended?.endedAtMs ?? this.context.nowMs());
     return undefined;
   }
 

@@ -28,6 +28,12 @@ export class Limiter {
     return this.#allowance() === 0;
   }
 
+  /** Whether the end of a job can let another one start, by freeing a slot or a key. */
+  get makesJobsWait(): boolean {
+    const { ordered, concurrencyMax = null, keyConcurrencyMax = null } = this.context.state.config.settings;
+    return ordered || concurrencyMax !== null || keyConcurrencyMax !== null;
+  }
+
   /** The time at which the oldest bucket leaves the window, so that more leases are allowed. */
   get nextDueAtMs(): number {
     return Math.min(...this.#window().map((bucket) => this.#endOf(bucket)));
@@ -78,7 +84,7 @@ export class Limiter {
     const { paused, concurrencyMax, rateMax = null } = config.settings;
     const bySlots = (concurrencyMax ?? Number.POSITIVE_INFINITY) - entries.counts.leased;
     const byRate = rateMax === null ? bySlots : this.#window().reduce((left, { count }) => left - count, rateMax);
-    return paused ? 0 : Math.max(0, Math.min(bySlots, byRate) - entries.counts.reserved);
+    return paused || this.context.withheld.includesAll ? 0 : Math.max(0, Math.min(bySlots, byRate) - entries.counts.reserved);
   }
 
   #window(): RateBucket[] {

@@ -20,10 +20,11 @@ import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Effects } from "../../coordination/tracked-change.ts";
 import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import { fromDeadLetter, messageIdOf, parentOf, toRedriven, wantsOutput } from "../message-format.ts";
+import { firstOriginOf, fromDeadLetter, messageIdOf, originOf, parentOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { OtherQueues, QueueContext, StreamOffsets } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { LATE_MS } from "../state/deduplication/message-ids.ts";
+import type { Position } from "../state/entries/entry.ts";
 import { isRedriving } from "../state/format/cursors.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
@@ -110,6 +111,35 @@ export class LetterTaker {
     return neededOffsets;
   }
 
+  /** Withholds letters in the dead-letter queue before they are withdrawn in several steps, each of which may free a key there. */
+  async withholdLetters(requestId: string, letters: readonly Position[]): Promise<void> {
+    const deadLetterQueue = letters.length === 0 ? null : await this.deps.reader.findDeadLetterQueue();
+    if (deadLetterQueue === null) return;
+    for (const [streamId, ofStream] of Map.groupBy(letters, (letter) => letter.streamId)) {
+      await this.#withhold(deadLetterQueue, requestId, streamId, async () => offsetsOf(ofStream));
+    }
+  }
+
+  /** A withdrawn letter keeps its lease, and so its slot. It therefore holds up others only in an ordered queue. */
+  async #withhold(
+    deadLetterQueue: DeadLetterQueue,
+    requestId: string,
+    streamId: number,
+    findOffsets: () => Promise<number[]>,
+  ): Promise<void> {
+    const { queues } = this.deps;
+    try {
+      if ((await queues.info(deadLetterQueue.id, []))?.result.settings.ordered !== true) return;
+      const offsets = await findOffsets();
+      for (let at = 0; at < offsets.length; at += PAGE_RECORDS) {
+        await queues.withhold(deadLetterQueue.id, [requestId, streamId, offsets.slice(at, at + PAGE_RECORDS)]);
+      }
+    } catch (error) {
+      // The dead-letter queue may be on a node of 0.7.0. If it is unavailable, the withdrawal reports that.
+      if (!isPicoError(error)) throw error;
+    }
+  }
+
   async #takeOne(action: Action, streamId: number, letter: StoredRecord, effects: Effects): Promise<boolean> {
     const { state, ledger } = this.context;
     const { reader, streamOptions } = this.deps;
@@ -162,6 +192,11 @@ export class LetterTaker {
     let taken = 0;
     let left = 0;
     let hasMetChild = false;
+    const { ledger, queueId } = this.context;
+    for (const [streamId, to] of tails) {
+      const findOffsets = () => this.deps.reader.index.offsetsIn(streamId, { from: ledger.firstOffset(streamId), to });
+      await this.#withhold(deadLetterQueue, `letters ${queueId}`, streamId, findOffsets);
+    }
     if (action === "redrive") for (const streamId of tails.keys()) await this.#withdrawRedriven(deadLetterQueue, streamId);
     for await (const page of this.deps.reader.pages(deadLetterQueue, tails)) {
       if (page.listed.length > 0) {
@@ -214,7 +249,7 @@ export class LetterTaker {
       this.deps.intake.noteMove();
       return { taken, left: 0 };
     }
-    const jobs = await this.#jobsWithIdsOrOutput(tails);
+    const jobs = await this.#jobsWhoseEndMatters(tails);
     await this.deps.intake.duplicates.dropDuplicatesOfLetters(jobs);
     if (tails.entries().some(([streamId, tail]) => !ledger.canPurgeBelow(streamId, tail))) {
       throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
@@ -225,15 +260,18 @@ export class LetterTaker {
     return { taken, left: 0 };
   }
 
-  /** Reads only the letters whose end can matter: those that are young enough to still have their id, or to have an output stream. */
-  async #jobsWithIdsOrOutput(tails: Tails): Promise<EndingJob[]> {
+  /** Reads only the letters that are young enough to still have their id or an output stream, or that may have children. */
+  async #jobsWhoseEndMatters(tails: Tails): Promise<EndingJob[]> {
     const { state, nowMs } = this.context;
     let sinceMs = state.ids.size === 0 ? Number.POSITIVE_INFINITY : nowMs() - state.config.settings.deduplicationMs - LATE_MS;
     for (const { timestampMs } of state.lookups.jobsWithOutput()) sinceMs = Math.min(sinceMs, timestampMs);
+    const mayHaveParents = state.config.hasCalls && state.stepEnds.isTracking;
+    if (mayHaveParents) sinceMs = 0;
     const jobs: EndingJob[] = [];
     if (sinceMs === Number.POSITIVE_INFINITY) return jobs;
     for await (const { listed } of this.deps.reader.pages(null, tails, sinceMs)) {
-      const matters = (letter: StoredRecord) => wantsOutput(letter) || messageIdOf(fromDeadLetter(letter).record) !== null;
+      const matters = (letter: StoredRecord) =>
+        wantsOutput(letter) || messageIdOf(fromDeadLetter(letter).record) !== null || (mayHaveParents && this.#hasSteps(letter));
       for (const letter of listed.filter(matters)) jobs.push(this.#jobOf(letter));
     }
     return jobs;
@@ -299,6 +337,12 @@ export class LetterTaker {
     const jobs = letters.map((letter) => this.#jobOf(letter));
     endJobs(state, jobs, CAUSES[action], nowMs());
     return letters.length;
+  }
+
+  #hasSteps(letter: StoredRecord): boolean {
+    const { queue, hasSteps } = this.context;
+    const message = fromDeadLetter(letter);
+    return hasSteps(firstOriginOf(queue, message.record) ?? originOf(message));
   }
 
   #jobOf(letter: StoredRecord): EndingJob {

@@ -33,7 +33,7 @@ export function keepDelay(state: QueueState, tails: ReadonlyMap<number, number>)
 
 /** Applies the current delay to the entries that have never been delivered. Only their records show which have a delay of their own. */
 export async function applyDelay({ state, records, nowMs, store }: QueueContext): Promise<void> {
-  const isWaiting = (entry: Entry) => entry.leaseId === 0 && ["ready", "blocked", "delayed"].includes(entry.state);
+  const isWaiting = (entry: Entry) => entry.leaseId === 0 && ["ready", "blocked", "withheld", "delayed"].includes(entry.state);
   const entries = [...state.entries.all()].filter((entry) => isWaiting(entry) && state.isSource(entry.streamId));
   for (let at = 0; at < entries.length; ) {
     const page = entries.slice(at, at + PAGE_ENTRIES);

@@ -89,6 +89,10 @@ export class ModelNode {
     return this.#core;
   }
 
+  get startCount() {
+    return this.site.startCount;
+  }
+
   async start() {
     const { clock, site } = this;
     this.crashesIn = Number.POSITIVE_INFINITY;

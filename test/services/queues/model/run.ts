@@ -1,12 +1,13 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|cluster] [--no-table | --half-table | --every-set-up]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|cluster|removals] [--no-table | --half-table | --every-set-up]
  *
  * The table runs in two set-ups, or in six with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.
  *
- * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, or three nodes.
+ * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, three nodes,
+ * or limits and waiting workers.
  */
 import { parseArgs } from "node:util";
 import { closeSuite } from "../../../support/test-report.ts";

@@ -5,12 +5,16 @@ import { ClusterSession } from "./cluster/session.ts";
 import { Difference } from "./difference.ts";
 import { InvariantChecker } from "./invariants.ts";
 import { RandomSteps } from "./random-steps.ts";
+import { RandomRemovalSteps, randomRemovalSetUp } from "./removals/random-steps.ts";
+import { RemovalSession } from "./removals/session.ts";
 import { Session } from "./session.ts";
 import { randomSetUp } from "./set-ups.ts";
 
 const STEPS_PER_SEED = 30;
 /** One seed in this many runs on three nodes. */
 const SEEDS_PER_CLUSTER = 20;
+/** As many others run with limits and waiting workers. */
+const REMOVAL_SEED = 10;
 
 /** Counts the sequences of this process in which thinning has removed a record. */
 export const coverage = { thinnedCount: 0 };
@@ -21,23 +25,29 @@ export function runSteps(setUp, steps) {
   return run(setUp, () => () => left.shift());
 }
 
-/** `wanted` is "finished" or "calls" for a set-up with that feature, or "cluster" for a sequence on three nodes. */
+/** `wanted` is "finished" or "calls" for a set-up with that feature, "cluster" for three nodes, or "removals" for waiting workers. */
 export function runSeed(seed, wanted = undefined) {
   const random = new SeededRandom(seed);
   if (wanted === "cluster" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === 0)) {
     const { setUp, steps } = randomClusterSequence(random);
     return runSteps(setUp, steps);
   }
-  return run(randomSetUp(random, wanted), (session) => {
-    const steps = new RandomSteps(random, session);
+  const hasWorkers = wanted === "removals" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === REMOVAL_SEED);
+  return run(hasWorkers ? randomRemovalSetUp(random) : randomSetUp(random, wanted), (session) => {
+    const steps = hasWorkers ? new RandomRemovalSteps(random, session) : new RandomSteps(random, session);
     let count = 0;
     return () => (count++ < STEPS_PER_SEED ? steps.next() : undefined);
   });
 }
 
+function sessionOf(setUp) {
+  if (setUp.cluster) return new ClusterSession(setUp);
+  return setUp.limits === undefined ? new Session(setUp) : new RemovalSession(setUp);
+}
+
 async function run(setUp, sourceOf) {
   using invariants = new InvariantChecker();
-  const session = setUp.cluster ? new ClusterSession(setUp) : new Session(setUp);
+  const session = sessionOf(setUp);
   const nextStep = sourceOf(session);
   const steps = [];
   try {
@@ -73,7 +83,7 @@ export async function shorten(failure) {
       if (index < shortest.steps.length) await attempt(shortest.setUp, shortest.steps.toSpliced(index, 1));
     }
   }
-  const parts = Object.keys(shortest.setUp).filter((name) => !["source", "cluster"].includes(name));
+  const parts = Object.keys(shortest.setUp).filter((name) => !["source", "cluster", "limits"].includes(name));
   for (const name of parts) await attempt(without(shortest.setUp, name), shortest.steps);
   for (let index = 0; index < shortest.steps.length; index++) {
     const options = Object.keys(shortest.steps[index]).filter(

@@ -7,15 +7,24 @@
  * sweep.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
+import type { Entry } from "../entries/entry.ts";
 
 /** Beyond this many ends, a sweep is cheaper than remembering them. */
 const ENDED_MAX = 100_000;
 
+export interface StepEnd {
+  readonly first: JobOrigin;
+  /** The job had ended by then. Its cleanup spares the children that have been redriven since. */
+  readonly endedAtMs: number;
+}
+
 export class StepEnds {
   #isTracking = false;
   #needsSweep = false;
-  #ended: JobOrigin[] = [];
-  readonly #urgent: JobOrigin[] = [];
+  #sweepRequestedAtMs = 0;
+  #ended: StepEnd[] = [];
+  readonly #urgent: StepEnd[] = [];
+  readonly #withDeadChildren = new WeakSet<Entry>();
   /** The jobs that have steps, and that the sweep in progress has not found yet. */
   readonly #deletionCandidates = new Map<string, JobOrigin>();
 
@@ -37,8 +46,9 @@ export class StepEnds {
     this.#isTracking = isTracking;
   }
 
-  requestSweep(): void {
+  requestSweep(nowMs: number): void {
     this.#needsSweep = true;
+    this.#sweepRequestedAtMs = Math.max(this.#sweepRequestedAtMs, nowMs);
   }
 
   beginSweep(): void {
@@ -47,27 +57,36 @@ export class StepEnds {
   }
 
   /** Notes that a job's steps must go. Pass null if it is not known which job has ended. */
-  end(first: JobOrigin | null): void {
+  end(first: JobOrigin | null, endedAtMs: number): void {
     if (!this.#isTracking) return;
-    if (first === null || this.#ended.length >= ENDED_MAX) this.#needsSweep = true;
-    else this.#ended.push(first);
+    if (first === null || this.#ended.length >= ENDED_MAX) this.requestSweep(endedAtMs);
+    else this.#ended.push({ first, endedAtMs });
   }
 
   /** Like `end`, for a job that may have unfinished children. */
-  endUrgently(first: JobOrigin | null): void {
-    if (first === null || this.#urgent.length >= ENDED_MAX) this.end(first);
-    else this.#urgent.push(first);
+  endUrgently(first: JobOrigin | null, endedAtMs: number): void {
+    if (first === null || this.#urgent.length >= ENDED_MAX) this.end(first, endedAtMs);
+    else this.#urgent.push({ first, endedAtMs });
+  }
+
+  /** Even if its calls have ended, such a job may leave unfinished jobs: children that were redriven, or the children of dead ones. */
+  noteDeadChildren(entry: Entry): void {
+    this.#withDeadChildren.add(entry);
+  }
+
+  hasDeadChildren(entry: Entry): boolean {
+    return this.#withDeadChildren.has(entry);
   }
 
   get hasUrgent(): boolean {
     return this.#urgent.length > 0;
   }
 
-  takeUrgent(): JobOrigin[] {
+  takeUrgent(): StepEnd[] {
     return this.#urgent.splice(0);
   }
 
-  takeEnded(): JobOrigin[] {
+  takeEnded(): StepEnd[] {
     const ended = this.#ended;
     this.#ended = [];
     return ended;
@@ -86,8 +105,8 @@ export class StepEnds {
     for (const [key, first] of this.#deletionCandidates) if (canRun(first)) this.#deletionCandidates.delete(key);
   }
 
-  takeDeletionCandidates(): JobOrigin[] {
-    const candidates = [...this.#deletionCandidates.values()];
+  takeDeletionCandidates(): StepEnd[] {
+    const candidates = Array.from(this.#deletionCandidates.values(), (first) => ({ first, endedAtMs: this.#sweepRequestedAtMs }));
     this.#deletionCandidates.clear();
     return candidates;
   }

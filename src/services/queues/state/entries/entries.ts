@@ -51,11 +51,21 @@ type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
 export class EntryTable {
   /** How many more entries the queue's limits allow to be reserved now. */
   #allowance = (): number => Number.POSITIVE_INFINITY;
+  #isWithheld = (_entry: Entry): boolean => false;
   #needsSnapshot = false;
   readonly slots = new KeySlots<Entry>();
   readonly keyLocks = new KeyLocks();
   readonly #dead = new Set<Entry>();
-  readonly #counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
+  readonly #counts: Record<EntryState, number> = {
+    ready: 0,
+    blocked: 0,
+    withheld: 0,
+    delayed: 0,
+    reserved: 0,
+    leased: 0,
+    dead: 0,
+    settled: 0,
+  };
   readonly indexes = { ready: new OffsetIndex(), leased: new OffsetIndex(), delayed: new OffsetIndex(), dead: new OffsetIndex() };
   readonly #byStream = new Map<number, Map<number, Entry>>();
   /** The entries of moved jobs, by their first references. A repeated move can leave several copies. */
@@ -114,6 +124,16 @@ export class EntryTable {
 
   limitDeliveries(allowance: () => number): void {
     this.#allowance = allowance;
+  }
+
+  withholdIf(isWithheld: (entry: Entry) => boolean): void {
+    this.#isWithheld = isWithheld;
+  }
+
+  /** Call it after the entry has been withheld or released. */
+  reconsider(entry: Entry): void {
+    const isDue = entry.state === "ready" || entry.state === "blocked" || entry.state === "withheld";
+    if (isDue) this.#move(entry, this.#dueState(entry));
   }
 
   noteSnapshotStarted(): void {
@@ -416,7 +436,10 @@ export class EntryTable {
   }
 
   #waitingState(entry: Entry, nowMs: number): EntryState {
-    if (entry.dueAtMs > nowMs) return "delayed";
+    return entry.dueAtMs > nowMs ? "delayed" : this.#dueState(entry);
+  }
+
+  #dueState(entry: Entry): EntryState {
     return entry.previous === null && this.#mayStart(entry) ? "ready" : "blocked";
   }
 
@@ -470,7 +493,8 @@ export class EntryTable {
     if (entry.state === "dead") this.#dead.delete(entry);
     else if (entry.state === "ready") this.#readyHeapOf(entry).remove(entry);
     else this.#timers.remove(entry);
-    const state = entry.slotKey === 0 ? wanted : this.slots.enter(entry, wanted);
+    const allowed = (wanted === "ready" || wanted === "blocked") && this.#isWithheld(entry) ? "withheld" : wanted;
+    const state = entry.slotKey === 0 ? allowed : this.slots.enter(entry, allowed);
     this.#trackIsolation(entry, state, dueAtMs);
     assert(this.#counts[entry.state] > 0, "each entry is counted under its state");
     this.#counts[entry.state] -= 1;

@@ -3,15 +3,17 @@ import type { JobTraits } from "../format/record.ts";
 
 /**
  * - `blocked`: due, but waits for an earlier message of its key.
+ * - `withheld`: due, but a request is about to end it (`endings/withheld-jobs.ts`). It is stored as waiting.
  * - `reserved`: a receive is reading its record, and will then lease it. It is stored as waiting.
  * - `dead`: waits to be appended to the dead letters.
  */
-export type EntryState = "ready" | "blocked" | "delayed" | "reserved" | "leased" | "dead" | "settled";
+export type EntryState = "ready" | "blocked" | "withheld" | "delayed" | "reserved" | "leased" | "dead" | "settled";
 
 /** The state under which users see an entry, in lookups and lists. */
 export const SHOWN_STATES = {
   ready: "ready",
   blocked: "ready",
+  withheld: "ready",
   reserved: "ready",
   delayed: "delayed",
   leased: "leased",

@@ -106,6 +106,11 @@ export function runningJobOf(queue, child) {
   return queue.movedCopyOf(original) ?? original;
 }
 
+export function hasBeenRedriven(queue, child) {
+  const job = runningJobOf(queue, child);
+  return queue.stateOf(job) !== "dead" && job.record !== (child.duplicateOf ?? child).origin;
+}
+
 export function isOwnChild(parent, child) {
   return (child.duplicateOf ?? child).origin.headers["pico-parent"] === parent.ref;
 }

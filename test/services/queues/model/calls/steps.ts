@@ -2,7 +2,7 @@
 import { expectEqual, fail } from "../difference.ts";
 import { readSteps } from "../job-steps.ts";
 import { UPKEEP_MS } from "../set-ups.ts";
-import { cancelIfOwn, isOwnChild, runningJobOf } from "./rules.ts";
+import { cancelIfOwn, hasBeenRedriven, isOwnChild, runningJobOf } from "./rules.ts";
 
 /** Time for the messages between two queues, if none is lost. */
 const POKE_MS = 300;
@@ -29,8 +29,8 @@ export const CALL_STEPS = {
     if (response !== null) expectEqual("whether a call is stored", job.name, [response.status, response.stored], [status, stored]);
     if (stored) world.calls.add(queue, first, node.stepStreamOf(queue.name, first.ref), { name, childQueue, jobs });
     if (queue.steps.ownerOf(first) !== null) return;
-    // The parent has ended during its sends.
-    for (const child of jobs) cancelIfOwn(first, childQueue, child);
+    // The parent has ended during its sends. Its end has already decided about the children that have been redriven.
+    for (const child of jobs) if (!hasBeenRedriven(childQueue, child)) cancelIfOwn(first, childQueue, child);
     await followCalls(session);
     for (const child of jobs) await checkChild(session, first, { queue: childQueue, job: child });
   },

@@ -1,0 +1,60 @@
+/**
+ * A request that ends jobs causes none of those jobs to run, and no later cleanup undoes what a user has done since.
+ *
+ * A `Removal` is one such request. It ends the jobs that it names, and their unfinished descendants. A dead descendant stays.
+ */
+import { fail } from "../difference.ts";
+
+export const NONE_RUNS = "a request that ends jobs causes none of them to run";
+export const NOTHING_IS_UNDONE = "no cleanup undoes a later redrive";
+
+export class Removal {
+  readonly #ended = new Set();
+  readonly #redriven = new Set();
+  /** The descendants of a job that has been redriven since. The cleanup may or may not have reached them by then. */
+  readonly #undecided = new Set();
+
+  /** `before` has each job's state at the time of the request. */
+  constructor(
+    private readonly before,
+    named,
+  ) {
+    const unfinished = named.filter((job) => before.get(job) !== "done");
+    for (const job of unfinished) this.#ended.add(job);
+    for (const job of unfinished.flatMap((each) => this.#descendantsOf(each))) {
+      if (before.get(job) !== "dead") this.#ended.add(job);
+    }
+  }
+
+  #descendantsOf(job) {
+    const children = job.children.filter((child) => this.before.get(child) !== "done");
+    return children.flatMap((child) => [child, ...this.#descendantsOf(child)]);
+  }
+
+  /** The dead letters that the request leaves. */
+  get letters() {
+    return [...this.before.keys()].filter((job) => this.before.get(job) === "dead" && !this.#ended.has(job));
+  }
+
+  noteRedrive(job) {
+    this.#redriven.add(job);
+    for (const descendant of this.#descendantsOf(job)) if (this.#ended.has(descendant)) this.#undecided.add(descendant);
+  }
+
+  /** `jobs` have been delivered since the request began. */
+  checkDeliveries(jobs) {
+    const started = jobs.filter((job) => this.#ended.has(job) && !this.#undecided.has(job));
+    if (started.length > 0) fail(NONE_RUNS, `${started.map(({ name }) => name).join(", ")} started`);
+  }
+
+  /** `after` has each job's state once the cleanup is over. */
+  checkStates(after) {
+    for (const [job, state] of after) {
+      if (this.#undecided.has(job) || this.before.get(job) === "done") continue;
+      const hasEnded = state === "done";
+      if (hasEnded === this.#ended.has(job)) continue;
+      if (this.#redriven.has(job)) fail(NOTHING_IS_UNDONE, `${job.name} has ended`);
+      fail("a request ends the jobs that it names, their descendants, and no others", `${job.name} is ${state}`);
+    }
+  }
+}

@@ -1,0 +1,94 @@
+/** Withheld jobs are not delivered, and come back if nobody cancels them. The model's `removals` check the requests that withhold them. */
+import { expect, spyOn, test } from "bun:test";
+import { unavailable } from "../../../src/lib/errors.ts";
+import { ChildCanceller } from "../../../src/services/queues/children/child-canceller.ts";
+import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
+import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
+import { Family } from "./children/family.ts";
+import { JobRequests } from "./job-requests.ts";
+
+const withhold = (queue: JobRequests, refs: readonly string[], options: object = {}) =>
+  queue.call("POST", "/withheld", { id: "mine", refs, ...options });
+
+test.each([
+  ["no limit", {}, [1, 2], [0]],
+  ["ordered keys", { ordered: true }, [2], [0]],
+  ["a limit for each key", { keyConcurrencyMax: 2 }, [1, 2], [0]],
+])("with %s, a withheld job stays ready, and is delivered once it is released", async (_, settings, before, after) => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { leaseMs: HOUR_MS, ...settings });
+  const refs = [await queue.post({ key: "a" }), await queue.post({ key: "a" }), await queue.post({ key: "b" })];
+  expect(await withhold(queue, [refs[0]])).toEqual({ withheld: 1 });
+  expect(await queue.fates(refs[0])).toEqual(["ready"]);
+  expect(await queue.describe()).toMatchObject({ ready: 3 });
+  expect((await queue.refsReceived()).sort()).toEqual(before.map((at) => refs[at]));
+  await queue.fetch("DELETE", "/withheld?id=another");
+  expect(await queue.refsReceived()).toEqual([]);
+  await queue.fetch("DELETE", "/withheld?id=mine");
+  expect(await queue.refsReceived()).toEqual(after.map((at) => refs[at]));
+});
+
+test("jobs stay withheld while their client cancels some, and are released after it has stopped", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const refs = [await queue.post(), await queue.post()];
+  await withhold(queue, refs);
+  await cluster.clock.advance(20_000);
+  await queue.cancel(refs[0]);
+  await cluster.clock.advance(20_000);
+  expect(await queue.refsReceived()).toEqual([]);
+  await cluster.clock.advance(20_000);
+  expect(await queue.refsReceived()).toEqual([refs[1]]);
+});
+
+test("with a state, the jobs in other states are not withheld", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const refs = [await queue.post(), await queue.post({ delayMs: HOUR_MS })];
+  expect(await withhold(queue, refs, { state: "delayed" })).toEqual({ withheld: 1 });
+  expect(await queue.refsReceived()).toEqual([refs[0]]);
+});
+
+test("children are cancelled even if their queue cannot withhold them", async () => {
+  await using family = await Family.create();
+  const parent = await family.waiting();
+  using _ = spyOn(ChildCanceller.prototype, "withhold").mockImplementation(() => Promise.reject(unavailable("an older version")));
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
+});
+
+/** Two letters of one key are in an ordered dead-letter queue, where the first is in its backoff. */
+async function createLetters(cluster: PayloadCluster) {
+  const queue = await JobRequests.create(cluster);
+  const letters = new JobRequests(cluster, queue.node, "failed");
+  await letters.call("PUT", "", { source: `${queue.source}/dead`, ordered: true, trim: true });
+  const refs = [await queue.post({ key: "a" }), await queue.post({ key: "a" })];
+  await queue.rejectAll();
+  await queue.dead();
+  await letters.settle({ retry: [{ receipt: (await letters.receiveOne()).receipt, delayMs: HOUR_MS }] });
+  return { queue, letters, refs };
+}
+
+test("the discard of one withheld letter does not start the next in an ordered dead-letter queue", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, letters, refs } = await createLetters(cluster);
+  await withhold(queue, refs);
+  await queue.cancel(refs[0]);
+  expect(await letters.refsReceived()).toEqual([]);
+});
+
+test("a purge that withdraws its letters in parts starts none in an ordered dead-letter queue", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, letters } = await createLetters(cluster);
+  const { discard } = Coordinator.prototype;
+  const received: string[] = [];
+  using _ = spyOn(Coordinator.prototype, "discard").mockImplementation(async function (streamId, offsets) {
+    for (const offset of offsets) {
+      await discard.call(this, streamId, [offset]);
+      received.push(...(await letters.refsReceived()));
+    }
+  });
+  expect(await queue.call("POST", "/purge", { dead: true })).toEqual({ purged: 2 });
+  expect(received).toEqual([]);
+});
