@@ -58,6 +58,8 @@ export function withOutputs(options: SimulationOptions, fixed: Partial<OutputOpt
     retentionChance: 0,
     databaseStepMsMax: 0,
     keepsPace: false,
+    // The stand-in peer goes by true time, so after a skip the nodes would rightly take it for dead.
+    hasLaggingPeer: false,
     settling: "never",
     stateSnapshotAfterBytes: size(2000, 200_000),
     outputs,
