@@ -42,10 +42,7 @@ export interface ChatRequest<Message extends RelayMessage = RelayMessage> {
  * console.log(messages?.length);
  * ```
  */
-export function mergeChat<Message extends RelayMessage>(
-  saved: readonly Message[],
-  request: ChatRequest<NoInfer<Message>>,
-): Message[] | null {
+export function mergeChat<Message extends RelayMessage>(saved: readonly Message[], request: ChatRequest<Message>): Message[] | null {
   checkArguments(saved, request);
   // A stop can leave an empty answer, which the SDK would reject. A page must not add to the model's instructions.
   const chat = saved.filter(hasContent);
