@@ -95,8 +95,10 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/state/entries",
   "services/queues/state/deduplication",
   "services/queues/state/ended",
+  "services/queues/state/job-streams",
   "services/queues/state",
   "services/queues/endings",
+  "services/queues/storage",
   "services/queues/messages",
   "services/queues/letters",
   "services/queues/finished",
@@ -254,6 +256,7 @@ const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[]
   { call: /\.addEndEvent\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
+  { call: /(?<!this)\.(inlineStreams|packIndex)\b/, owner: "storage/" },
 ];
 
 /** Source text by path below `src/`. */
@@ -347,7 +350,9 @@ function findBypassedOwners(sources: Sources): string[] {
   return ofQueues.flatMap(([path, text]) =>
     QUEUE_OWNERS.flatMap(({ call, owner }) => {
       const found = call.exec(text)?.[0];
-      return found === undefined || path === `services/queues/${owner}` ? [] : [`${path} calls ${found}, which belongs in ${owner}`];
+      return found === undefined || path.startsWith(`services/queues/${owner}`)
+        ? []
+        : [`${path} calls ${found}, which belongs in ${owner}`];
     }),
   );
 }
@@ -374,7 +379,7 @@ describe("src", () => {
     expect(findMisplacedCalls(sources)).toEqual([]);
   });
 
-  test("one file ends a queue's jobs, and one keeps the account of its dead letters", () => {
+  test("one file ends a queue's jobs, one keeps the account of its dead letters, and one folder places outputs and steps", () => {
     expect(findBypassedOwners(sources)).toEqual([]);
   });
 });

@@ -94,6 +94,8 @@ export interface RunningNode {
   stop(reason: string): Promise<void>;
   /** Reads the TLS files now, without waiting for the next poll. */
   reloadTls(): Promise<void>;
+  /** Whether any job of the queue has stored a step or a signal. */
+  hasSteps(queue: string): Promise<boolean>;
   /** Resolves with the error if the node stops because of a fatal failure. */
   readonly stopped: Promise<{ readonly error: unknown }>;
 }
@@ -247,6 +249,10 @@ class Node implements RunningNode {
 
   async reloadTls(): Promise<void> {
     await this.#tls?.reload();
+  }
+
+  async hasSteps(queue: string): Promise<boolean> {
+    return (await this.#core?.queues.hasSteps(queue)) ?? false;
   }
 
   #listenOptions({ host, port }: ListenAddress): ListenOptions {

@@ -212,7 +212,7 @@ async function checkOffsetsCanStay(
   const problem = `${target.name} holds the jobs of queue ${queues[0]?.queue}`;
   const otherName: Remedy = isElastic ? "otherNameByKey" : "otherName";
   if (isLog) throw new Refusal(problem, isOriginal ? [otherName] : [isElastic ? "withoutQueuesByKey" : "withoutQueues", otherName]);
-  const workflows = describeWorkflows(options, ofSource);
+  const workflows = await describeWorkflows(options, ofSource);
   if (workflows !== null) throw new Refusal(`${problem}, and ${workflows}`, [otherName]);
   throw new Refusal(problem, isOriginal && !isBackup ? [otherName] : [otherName, "appendAsJobs"]);
 }

@@ -78,7 +78,7 @@ async function copy(call: CommandCall): Promise<number> {
   };
   await using opened = new AsyncDisposableStack();
   const server = readSourceServer(call, settings);
-  const access: ServerAccess & Partial<Pick<OpenedGeneration, "queuesWithSteps" | "atMs">> =
+  const access: ServerAccess & Partial<Pick<OpenedGeneration, "hasSteps" | "atMs">> =
     server ?? opened.use(await openArchive(call, memoryLimit));
   const source = connect(access, sourceName);
   const target = connect(settings, targetName);
@@ -98,7 +98,7 @@ async function copy(call: CommandCall): Promise<number> {
       backupAtMs: access.atMs ?? null,
       keepsOffsets: !values.isOn("--append"),
       keepsRetention: !values.isOn("--no-retention"),
-      workflowQueues: (values.isOn("--repeat-steps") ? undefined : access.queuesWithSteps) ?? new Set(),
+      hasWorkflows: (values.isOn("--repeat-steps") ? undefined : access.hasSteps) ?? (async () => false),
       pageBytes: budgets.copyPageBytes,
       clock: self.clock,
       progress,

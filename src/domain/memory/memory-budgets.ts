@@ -99,6 +99,8 @@ const SIZES = {
   queueEntries: count(50_000, 300_000, 1_000_000),
   /** Besides those, the jobs of one queue that sleep or wait for a retry. Each takes about 470 bytes, and its stream of steps 160 more. */
   queueSleepers: count(100_000, 400_000, 2_000_000),
+  /** The outputs and steps that all queues keep in their state. Beyond half of it, the oldest get streams of their own. */
+  inlineBytes: mebibytes(12, 32, 128),
   /** Uploads and downloads of payloads that pass through the node together. */
   payloadTransfers: count(64, PAYLOAD_TRANSFERS_MAX, PAYLOAD_TRANSFERS_MAX),
   /** One read of such a download. A slow client holds about two. */

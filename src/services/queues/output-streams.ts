@@ -1,6 +1,6 @@
 /** The streams that hold the output of jobs: their names and events, and how reports and pages travel between nodes. Pure. */
 import type { NewRecord } from "../../engine/records/record.ts";
-import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
 import { elementsOf, membersOf, toJsonLine } from "../../lib/encoding/json-text.ts";
 import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -100,8 +100,7 @@ export function toEventRecord({ text }: EventText): NewRecord {
 }
 
 /** Decodes an event. An output is an ordinary stream to which a client can append anything, so any other record counts as progress. */
-export function fromEventRecord({ body }: NewRecord): EventText {
-  const text = utf8Decoder.decode(body ?? undefined);
+export function fromEventRecord({ text }: { readonly text: string }): EventText {
   const value = tryParseJson(text);
   if (isObject(value) && typeof value.type === "string") return { type: value.type, text };
   return valueEvent("progress", value === undefined ? JSON.stringify(text) : text);

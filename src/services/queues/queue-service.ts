@@ -177,6 +177,8 @@ export interface Message extends SentMessage {
   readonly firstReceivedAtMs: number;
   /** This is attempt 1, but not the first delivery. The job has been released, snoozed or redriven, and may have a result. */
   readonly isRedelivered?: boolean;
+  /** All of the job's steps so far, each as the JSON text that a worker's first read would return. Absent unless they are small and at hand. */
+  readonly steps?: { readonly texts: readonly string[]; readonly nowMs: number } | undefined;
   /** The message may have crashed its last worker, so the worker should run no other next to it. */
   readonly isAlone?: boolean;
   /** The later messages of its key wait for it. */
@@ -402,6 +404,11 @@ export interface QueueService {
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[];
   /** Rejects with `not_found` unless the queue exists and has this source. If it does, only the view is read. */
   requireSource(queue: string, source: string): Promise<void>;
+  /**
+   * Call it before a request that names a stream. If the name is that of a job's output which has events, the stream then exists with all
+   * of them. Returns null if there is nothing to wait for.
+   */
+  revealOutput(name: string, use: "read" | "change"): Promise<void> | null;
   /** If the append was a retry, remembers its parts for the call of `locate` that a sender up to 0.6.0 makes next. */
   noteRetriedSend(source: string, stamp: ProducerStamp, parts: readonly StoredPart[]): Promise<void>;
   /** Appends to the queue's source, wherever that is. */

@@ -7,7 +7,7 @@ import { applySettlement } from "../../../src/services/queues/endings/settlement
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/ended/history.ts";
 import { REDRIVEN_CHILDREN_MAX } from "../../../src/services/queues/state/ended/redriven-children.ts";
 import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
-import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../src/services/queues/state/format/record-format.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 
@@ -16,7 +16,7 @@ const SEGMENT = 2;
 const NAME = Uint8Array.of(1);
 
 const { encode, decode } = QUEUE_RECORD;
-const textOf = (record) => Buffer.from(encodeStateRecord(QUEUE_RECORD_VERSION, encode(record))).toString();
+const textOf = (record) => Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString();
 const inVersion5 = (golden: string) => golden.replace(/"version":\d/, '"version":5');
 
 /** Takes records in their stored form. */

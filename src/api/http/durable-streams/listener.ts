@@ -14,6 +14,7 @@ import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { withHandovers } from "../pipeline/handover-protocol.ts";
+import { revealJobOutput } from "../pipeline/job-outputs.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
@@ -90,6 +91,11 @@ function serve(protocol: StreamProtocol, exchange: Exchange): MaybePromise<Respo
   if (routed !== null) return routed;
   const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
   rejectAdminPrefix(protocol, exchange, name);
+  const revealed = revealJobOutput(protocol.context, exchange, name);
+  return revealed === null ? findAndServe(protocol, exchange, name) : revealed.then(() => findAndServe(protocol, exchange, name));
+}
+
+function findAndServe(protocol: StreamProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   const topic = findTopic(protocol.context, exchange, name);
   if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
   return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));

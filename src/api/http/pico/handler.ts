@@ -12,6 +12,7 @@ import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
+import { revealJobOutput } from "../pipeline/job-outputs.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
@@ -87,7 +88,7 @@ function serve(protocol: PicoProtocol, exchange: Exchange): MaybePromise<Respons
   if (routed !== null) return routed;
   const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
   rejectAdminPrefix(protocol, exchange, name);
-  const checked = checkQueueSource(protocol.context, exchange, name);
+  const checked = checkQueueSource(protocol.context, exchange, name) ?? revealJobOutput(protocol.context, exchange, name);
   return checked === null ? findAndServe(protocol, exchange, name) : checked.then(() => findAndServe(protocol, exchange, name));
 }
 

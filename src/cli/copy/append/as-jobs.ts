@@ -36,7 +36,7 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
   // A queue does not trim by default if a producer has created its source again first.
   const isTrimmed = [...here, ...former].some(({ trim }) => trim);
   if (here.length === 0 && !isTrimmed) return plan;
-  const workflows = describeWorkflows(plan, there);
+  const workflows = await describeWorkflows(plan, there);
   if (workflows !== null) throw new Refusal(`${workflows}, or accept that with --repeat-steps`, []);
   const jobs = isTrimmed ? await findUnfinishedJobs(source, there, target.name) : null;
   const original = ownLayout === null ? plan.original : await onlyTrimmedRecords(plan, ownLayout);
@@ -59,11 +59,13 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
 }
 
 /** Returns why the jobs of these queues of the original must not be appended, or null if they may be. */
-export function describeWorkflows({ workflowQueues }: CopyOptions, queues: readonly ReadingQueue[]): string | null {
-  const found = queues.find(({ queue }) => workflowQueues.has(queue));
-  if (found === undefined) return null;
-  const problem = `queue ${found.queue} has workflows, which would repeat their finished steps as new jobs`;
-  return `${problem}; finish them on a copy from pico restore --rehearsal`;
+export async function describeWorkflows({ hasWorkflows }: CopyOptions, queues: readonly ReadingQueue[]): Promise<string | null> {
+  for (const { queue } of queues) {
+    if (!(await hasWorkflows(queue))) continue;
+    const problem = `queue ${queue} has workflows, which would repeat their finished steps as new jobs`;
+    return `${problem}; finish them on a copy from pico restore --rehearsal`;
+  }
+  return null;
 }
 
 /** The record of a redriven job is its dead letter, and the source may have trimmed or thinned the one that was sent. */

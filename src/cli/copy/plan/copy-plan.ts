@@ -13,8 +13,8 @@ export interface CopyOptions {
   readonly backupAtMs: number | null;
   readonly keepsOffsets: boolean;
   readonly keepsRetention: boolean;
-  /** The queues of the backup whose jobs must not be appended, because they would repeat their steps. */
-  readonly workflowQueues: ReadonlySet<string>;
+  /** Whether the jobs of this queue of the backup must not be appended, because they would repeat their steps. */
+  readonly hasWorkflows: (queue: string) => Promise<boolean>;
   readonly pageBytes: number;
   readonly clock: Clock;
   readonly progress: Progress;

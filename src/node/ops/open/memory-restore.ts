@@ -14,8 +14,6 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { verifierOf } from "../../../services/auth/verifier.ts";
-import { queueStreamName } from "../../../services/queues/queue-service.ts";
-import { stepStreamPrefix } from "../../../services/queues/steps/step-format.ts";
 import { importDump } from "../backup/capture/dump.ts";
 import type { Image } from "../backup/core/archive-format.ts";
 import type { CopyDeps } from "../backup/core/setup.ts";
@@ -40,7 +38,6 @@ export interface MemoryRestore {
   readonly token: string;
   /** No node has had this id. A known one may have been drained or removed. */
   readonly freeNodeId: number;
-  readonly queuesWithSteps: ReadonlySet<string>;
 }
 
 /** `opened` closes the database. Verifies the image's database as a node's start does. */
@@ -59,7 +56,6 @@ export async function restoreInMemory(deps: CopyDeps, image: Image, opened: Asyn
       recovered,
       token: formatToken(token),
       freeNodeId: findFreeNodeId(metadata.view),
-      queuesWithSteps: findQueuesWithSteps(metadata.view),
     };
   } finally {
     await metadata.stop();
@@ -78,11 +74,4 @@ function findFreeNodeId(view: View): number {
   let nodeId = 1;
   while (view.node(nodeId) !== null) nodeId += 1;
   return nodeId;
-}
-
-function findQueuesWithSteps(view: View): Set<string> {
-  const prefix = queueStreamName("");
-  const queues = view.listStreams(prefix, null, Number.POSITIVE_INFINITY);
-  const withSteps = queues.filter(({ streamId }) => view.listStreams(stepStreamPrefix(streamId), null, 1).length > 0);
-  return new Set(withSteps.map(({ name }) => name.slice(prefix.length)));
 }

@@ -36,8 +36,7 @@ export interface OpenedGeneration extends AsyncDisposable {
   readonly atMs: number;
   /** What the backup lacks, and other notes for the operator. Reads that need a missing object fail. */
   readonly warnings: readonly string[];
-  /** The queues in which any job has stored a step or a signal. */
-  readonly queuesWithSteps: ReadonlySet<string>;
+  readonly hasSteps: RunningNode["hasSteps"];
   readonly node: Pick<RunningNode, "addresses" | "stopped">;
   /** Stops the node and releases the backup. It can be called more than once. */
   close(): Promise<void>;
@@ -52,7 +51,7 @@ export async function openGeneration(deps: CopyDeps, place: StorageSettings, opt
   const { listeners = "all", memoryLimit, startNode: start = startNode } = options;
   await using opening = new AsyncDisposableStack();
   const { image, objects, warnings } = await readBackup(deps, place, options.atMs, opening);
-  const { sql, recovered, token, freeNodeId, queuesWithSteps } = await restoreInMemory(deps, image, opening);
+  const { sql, recovered, token, freeNodeId } = await restoreInMemory(deps, image, opening);
   const store = new ReadThroughStore(objects, recovered);
   const settings = openedNodeSettings({ clusterId, nodeId: freeNodeId, listeners, memoryLimit });
   const node = await start(settings, log, new AbortController().signal, async () => memoryBackends(deps, settings, { sql, store }));
@@ -65,7 +64,7 @@ export async function openGeneration(deps: CopyDeps, place: StorageSettings, opt
     token,
     atMs: image.atMs,
     warnings,
-    queuesWithSteps,
+    hasSteps: (queue) => node.hasSteps(queue),
     node,
     close,
     [Symbol.asyncDispose]: close,

@@ -45,7 +45,7 @@ export class ChildCanceller {
   async withhold(parentQueueId: number | null, parentRef: string, refs: readonly string[], withholding: Withholding): Promise<void> {
     const { jobs, withholder } = this.deps;
     const parent = { ref: parentRef, endedAtMs: withholding.endedAtMs };
-    const children = await withholder.find(this.#originsOf(parentQueueId, parentRef, refs), async (child) => {
+    const children = await withholder.find(await this.#originsOf(parentQueueId, parentRef, refs), async (child) => {
       const original = await this.#originalOf(child);
       const found = await jobs.findJobOrCopy(original);
       return found !== null && this.#endsWith(parent, original, found) ? found : null;
@@ -57,7 +57,7 @@ export class ChildCanceller {
   async cancel(parentQueueId: number | null, parentRef: string, refs: readonly string[], endedAtMs?: number): Promise<void> {
     const { state, queue, queueId, nowMs } = this.context;
     const parent = { ref: parentRef, endedAtMs: endedAtMs ?? nowMs() };
-    const children = this.#originsOf(parentQueueId, parentRef, refs);
+    const children = await this.#originsOf(parentQueueId, parentRef, refs);
     const dead = await mapConcurrently(children, CONCURRENT_CANCELS_MAX, (child) => this.#cancelOne(parent, child));
     if (!state.config.hasCalls) return;
     const streams = dead
@@ -88,9 +88,9 @@ export class ChildCanceller {
     }
   }
 
-  #originsOf(parentQueueId: number | null, parentRef: string, refs: readonly string[]): JobOrigin[] {
+  async #originsOf(parentQueueId: number | null, parentRef: string, refs: readonly string[]): Promise<JobOrigin[]> {
     // Someone could choose a queue's name so that its jobs pass for those of another queue.
-    if (this.deps.finder.queuesOf(parentRef).some((queueId) => queueId !== parentQueueId)) return [];
+    if (await this.deps.finder.hasSteps(parentRef, parentQueueId)) return [];
     return refs.flatMap((ref) => parseRef(ref) ?? []).map(({ prefix, ...origin }) => origin);
   }
 

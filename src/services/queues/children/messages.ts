@@ -2,6 +2,7 @@
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { Withholding } from "../endings/withheld-jobs.ts";
 import { queueStreamName } from "../queue-service.ts";
@@ -34,6 +35,8 @@ export interface ChildMessages {
   readonly collectEnds: OwnerCall<CollectValues, CollectedEnds>;
   readonly notifyParents: OwnerCall<[childQueueId: number], void>;
   readonly withholdChildren: OwnerCall<WithholdValues, void>;
+  /** Whether the job with this first reference has steps. With null, whether any job of the queue has. */
+  readonly hasSteps: OwnerCall<[first: JobOrigin | null], boolean>;
   readonly cancelChildren: OwnerCall<CancelValues, void>;
 }
 

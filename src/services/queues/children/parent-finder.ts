@@ -1,9 +1,12 @@
-/** Finds, in the children's queue, the parent that a header names. A parent has steps until it ends, so the view suffices for that. */
+/** Finds, in the children's queue, the parent that a header names. A parent has steps until it ends, so its queue is asked about those. */
+import { isPicoError } from "../../../lib/errors.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { queueOfStream, queueStreamName } from "../queue-service.ts";
 import { stepStreamName } from "../steps/step-format.ts";
+import type { ChildMessages } from "./messages.ts";
 
 /** A purge cancels the children of many parents, and must not list all queues for each. */
 const QUEUE_LIST_AGE_MS_MAX = 1000;
@@ -12,26 +15,45 @@ export class ParentFinder {
   /** The queues whose references have the prefix that was last asked for. */
   #listed: { readonly prefix: string; readonly queueIds: readonly number[]; readonly atMs: number } | null = null;
 
-  constructor(private readonly context: QueueContext) {}
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: { readonly childMessages: ChildMessages },
+  ) {}
 
-  /** Returns the ids of the queues that have steps under this reference. It has only a short hash of its queue's name, so several may. */
-  queuesOf(parent: string): number[] {
+  /** Whether any queue but the given one has steps under this reference. It has only a short hash of its queue's name, so several may. */
+  async hasSteps(parent: string, ignoredQueueId: number | null = null): Promise<boolean> {
     const first = parseRef(parent);
-    if (first === null) return [];
-    const { view, cluster } = this.context;
+    if (first === null) return false;
+    for (const queueId of this.#queuesWith(first.prefix)) {
+      if (queueId !== ignoredQueueId && (await this.#hasStepsIn(queueId, first))) return true;
+    }
+    return false;
+  }
+
+  async #hasStepsIn(queueId: number, { segmentId, offset, timestampMs }: JobOrigin): Promise<boolean> {
+    const { cluster, view } = this.context;
+    const first = { segmentId, offset, timestampMs };
     // A queue may have been deleted since the list was made, and its steps stay until its children are cancelled.
-    const hasSteps = (queueId: number): boolean => liveEntry(view, queueId) !== null && cluster.exists(stepStreamName(queueId, first));
-    return this.#queuesWith(first.prefix).filter(hasSteps);
+    if (liveEntry(view, queueId) === null) return false;
+    if (cluster.exists(stepStreamName(queueId, first))) return true;
+    // Until then, the view has the steps of every job, and a coordinator may be too old to be asked.
+    if (!supports(view, "inlineRecords")) return false;
+    try {
+      return (await this.deps.childMessages.hasSteps(queueId, [first]))?.result ?? false;
+    } catch (error) {
+      // No job of that queue can run again.
+      if (isPicoError(error, "corrupt")) return false;
+      throw error;
+    }
   }
 
   /** Lets the output of an ended job expire, and returns true, unless it is a redriven child that one of its parents may still ask for. */
-  releaseOutput(job: JobOrigin): boolean {
+  async releaseOutput(job: JobOrigin): Promise<boolean> {
     const { duplicateLinks, redrivenChildren } = this.context.state;
     const parent = redrivenChildren.parentOf(job);
     if (parent === undefined) return true;
     // Sorting puts the parents of one queue together, so that they share one listing of the queues.
-    const parents = [parent, ...duplicateLinks.parentsOf(job)].sort();
-    if (parents.some((each) => this.queuesOf(each).length > 0)) return false;
+    for (const each of [parent, ...duplicateLinks.parentsOf(job)].sort()) if (await this.hasSteps(each)) return false;
     redrivenChildren.forget(job);
     return true;
   }

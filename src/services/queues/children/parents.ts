@@ -2,7 +2,7 @@
  * Looks after the jobs of a queue that have called children: it copies the children's ends into their steps, and wakes them.
  *
  * Invariants:
- * - The queue has its must-run flag and `hasCalls` before a call is stored. So every later coordinator looks for that call.
+ * - The queue has its must-run flag and `hasCalls` by the time that a call is stored. So every later coordinator looks for that call.
  * - Each open call is tracked, or a scan is pending. A scan skips a parent with any tracked call, so a failure drops all its calls.
  * - An end is stored before its parent is woken. An entry loses its trait `call` only together with a wake, so a crash in between leaves a
  *   parent that the next scan wakes.
@@ -106,7 +106,7 @@ export class Parents implements CallKeeper {
   }
 
   async storeCall(first: JobOrigin, step: NewStep, tail: number): Promise<boolean> {
-    const { queue, state, mustRunFlag, store } = this.context;
+    const { queue, state, mustRunFlag, jobStreams } = this.context;
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
     const call = parseCall(step);
@@ -122,7 +122,7 @@ export class Parents implements CallKeeper {
     return mustRunFlag.setFor(async () => {
       this.#noteActivity();
       if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
-      await store();
+      await jobStreams.prepare(stream, value.length);
       return this.#leaveToScanOnFailure(stream, () => streams.append(stream, [{ ...step, value }], tail));
     });
   }

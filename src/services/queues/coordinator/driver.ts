@@ -63,6 +63,7 @@ export class Driver {
     outputs.publishEndEvents();
     this.deps.watchers.react();
     this.deps.stepCleaner.react();
+    this.context.jobStreams.react();
     const tickDueAtMs = ticks?.poll() ?? Number.POSITIVE_INFINITY;
     let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
     dueInMs = Math.min(dueInMs, this.deps.finished.poll());

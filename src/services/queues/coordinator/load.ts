@@ -17,6 +17,7 @@ import { LetterLedger } from "../state/letter-ledger.ts";
 import { QueueState } from "../state/state.ts";
 import { stepStreamName, stepStreamPrefix } from "../steps/step-format.ts";
 import { wakeAll } from "../steps/waits.ts";
+import { hasJobStream, listJobStreams } from "../storage/loaded-streams.ts";
 import { forgetPurgePoints } from "../trimming/purge-points.ts";
 import { openQueueLog } from "./queue-log.ts";
 import { QueueTime } from "./queue-time.ts";
@@ -48,7 +49,8 @@ export interface LoadedQueue {
 /** Resolves once the state is durable, with any repair that a restore has called for. */
 export async function loadQueue(deps: LoadDeps, streamName: string): Promise<LoadedQueue> {
   const { metadata, clock } = deps;
-  const state = new QueueState(streamLookupsOf(metadata.view, streamName), deps.budgets);
+  const lookups = streamLookupsOf(metadata.view, streamName, () => state);
+  const state: QueueState = new QueueState(lookups, deps.budgets);
   const log = await openQueueLog(deps, streamName, (record) => state.apply(record));
   if (!state.hasConfig) throw settingsLost(streamName);
   log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
@@ -69,7 +71,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
   // The steps may be newer than the state, and hold the queue's first call.
   const mayHaveMissedCalls = isRestoreOrAcceptedLoss(historyBreak) && !state.config.hasCalls;
-  if (mayHaveMissedCalls && metadata.view.listStreams(stepStreamPrefix(log.streamId), null, 1).length > 0) {
+  if (mayHaveMissedCalls && listJobStreams(metadata.view, state, stepStreamPrefix(log.streamId), null, 1).length > 0) {
     state.configure({ ...state.config, hasCalls: true });
   }
   const isRestored = isRestoreOrAcceptedLoss(historyBreak) || (historyBreak !== "none" && hasLostCalls(metadata.view, log.streamId, state));
@@ -88,7 +90,7 @@ function hasLostCalls(view: View, queueId: number, state: QueueState): boolean {
   if (!state.config.hasCalls) return false;
   return state.entries.all().some((entry) => {
     const first = entry.isSnoozed && entry.traits?.call !== undefined ? firstOriginOfEntry(state, entry) : null;
-    return first !== null && view.streamByName(stepStreamName(queueId, first)) === null;
+    return first !== null && !hasJobStream(view, state, stepStreamName(queueId, first));
   });
 }
 

@@ -17,6 +17,7 @@ import { digestOf } from "../state/deduplication/message-ids.ts";
 import type { QueueRecord } from "../state/format/record.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
 import type { QueueState } from "../state/state.ts";
+import { repairJobStreams } from "../storage/restore-repair.ts";
 import { openQueueLog } from "./queue-log.ts";
 
 export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps;
@@ -43,6 +44,7 @@ export async function repairAfterRestore(
     await openQueueLog(deps, log.name, (record) => records.push(record));
     return records;
   };
+  await repairJobStreams(deps, { log, state, readRecords });
   await repairFinishedJobs(deps, { log, state, ledger, readRecords });
   const missing = await findLostLetters(deps, { log, state, ledger, readRecords });
   if (rewinds.size === 0 && missing.length === 0) return;

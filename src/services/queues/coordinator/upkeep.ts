@@ -52,6 +52,7 @@ export class Upkeep {
     return (
       !state.isEmpty ||
       state.stepEnds.isTracking ||
+      this.context.jobStreams.isBusy ||
       !this.context.mustRunFlag.isUnused ||
       mayNeedTrim(this.context) ||
       this.parts.trimmer.mustStayLoaded
@@ -68,7 +69,7 @@ export class Upkeep {
 
   /** Whether the queue has work that keeps its coordinator in memory, even without requests. */
   get #isBusy(): boolean {
-    if (this.parts.finished.mustRun) return true;
+    if (this.parts.finished.mustRun || this.context.jobStreams.isBusy) return true;
     const { entries, schedules } = this.context.state;
     const { receivers, deadLetters, stepCleaner, trimmer } = this.parts;
     const { leased, reserved, dead } = entries.counts;
@@ -90,6 +91,7 @@ export class Upkeep {
     intake.duplicates.index.prune();
     inBackground(this.context.mustRunFlag.keepUp());
     inBackground(stepCleaner.keepUp());
+    this.context.jobStreams.keepUp();
     this.parts.parents.keepUp();
     this.parts.watchers.keepUp();
     deadLetters.streamOptions.setInBackground();

@@ -8,7 +8,6 @@ import { originOf, wantsOutput } from "../message-format.ts";
 import { messageOfEntry, type QueueContext } from "../messages/context.ts";
 import type { Found } from "../messages/records.ts";
 import { readLastEvent } from "../messages/stored-result.ts";
-import { outputName } from "../output-streams.ts";
 import { endSequenceOf, isHole } from "../state/ended/finished-rows.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { FinishedRow } from "../state/format/record.ts";
@@ -157,10 +156,9 @@ export class BatchReader {
   }
 
   async #readResult({ origin }: ReadJob): Promise<Result | undefined> {
-    const { state, cluster, queueId } = this.context;
     if (origin === null) return undefined;
     try {
-      const event = await readLastEvent(cluster, outputName(state.config.settings.source, queueId, origin));
+      const event = await readLastEvent(this.context.jobStreams.openOutput(origin));
       return event?.type === "result" ? { text: membersOf(event.text).get("value") ?? null } : undefined;
     } catch (error) {
       if (isPicoError(error) && error.code !== "unavailable") return { text: null };

@@ -10,14 +10,14 @@
  * - `learnResults` takes the lock too, so its read comes after any append in flight.
  * - An ending that a result would prevent is applied only while the entry's result is not `unknown`.
  *
- * A report creates the stream before it takes the lock. Creating needs the database, and an ending must not wait for that.
+ * A report prepares its append before it takes the lock. That may need the database, and an ending must not wait for that.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type ErrorCode, isPicoError, unavailable } from "../../../lib/errors.ts";
-import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { type EventText, fromEventRecord, outputName } from "../output-streams.ts";
 import type { Entry } from "../state/entries/entry.ts";
+import type { OpenedJobStream } from "../storage/job-stream-types.ts";
 import type { QueueContext } from "./context.ts";
 
 const CONCURRENT_READS_MAX = 100;
@@ -29,14 +29,14 @@ const TRANSIENT_CODES: readonly ErrorCode[] = ["storage_failed", "database_faile
  * report may have made its result unknown again by the time that this returns.
  */
 export async function learnResults(context: QueueContext, entries: Iterable<Entry>): Promise<void> {
-  const { state, cluster, queueId, outputLocks } = context;
+  const { state, queueId, outputLocks } = context;
   const unknown = Array.from(entries).filter(({ result }) => result === "unknown");
   await mapConcurrently(unknown, CONCURRENT_READS_MAX, async (entry) => {
     const origin = originOfEntry(state, entry);
     if (origin === null) return;
     const name = outputName(state.config.settings.source, queueId, origin);
     await outputLocks.run(name, async () => {
-      if (entry.result === "unknown") entry.result = cluster.exists(name) && (await endsWithResult(context, name)) ? "stored" : "none";
+      if (entry.result === "unknown") entry.result = (await endsWithResult(context, name)) ? "stored" : "none";
     });
   });
 }
@@ -49,9 +49,9 @@ export function hasUnknownResult({ state }: QueueContext, entry: Entry | null | 
   return entry?.result === "unknown" && originOfEntry(state, entry) !== null;
 }
 
-async function endsWithResult({ cluster }: QueueContext, name: string): Promise<boolean> {
+async function endsWithResult({ jobStreams }: QueueContext, name: string): Promise<boolean> {
   try {
-    return (await readLastEvent(cluster, name))?.type === "result";
+    return (await readLastEvent(jobStreams.open(name)))?.type === "result";
   } catch (error) {
     // A stream that has expired or is corrupt must not hold up the queue's dead letters.
     if (isPicoError(error) && error.code !== "unavailable") return false;
@@ -60,11 +60,10 @@ async function endsWithResult({ cluster }: QueueContext, name: string): Promise<
 }
 
 /** Returns null if the output stream is empty or does not exist. Throws `unavailable` if it cannot be read now. */
-export async function readLastEvent(cluster: ClusterStreams, name: string): Promise<EventText | null> {
+export async function readLastEvent(opening: Promise<OpenedJobStream | null>): Promise<EventText | null> {
   try {
-    const [only] = await cluster.requireTails(name);
-    const [streamId, tail] = only ?? [0, 0];
-    const [last] = tail === 0 ? [] : (await cluster.readRange(streamId, tail - 1, tail)).records;
+    const output = await opening;
+    const [last] = output === null || output.tail === 0 ? [] : (await output.read(output.tail - 1, output.tail)).records;
     return last === undefined ? null : fromEventRecord(last);
   } catch (error) {
     if (!isPicoError(error) || !TRANSIENT_CODES.includes(error.code)) throw error;

@@ -1,7 +1,7 @@
 /**
  * Keeps the output of a job for as long as the job can run, however long it sleeps, waits or lies among the dead letters.
  *
- * An output is a stream with a TTL. When that runs out, the stream's owner asks the queue, and deletes the stream only if the job has ended.
+ * The stream of an output has a TTL. When that runs out, the stream's owner asks the queue, and deletes the stream only if the job has ended.
  * Otherwise the TTL starts again. Nothing is stored for this, so no crash, restore or delete of the queue can leave an output that never
  * expires, and a job costs nothing until its output's TTL runs out.
  *
@@ -31,10 +31,15 @@ interface Output {
 
 /** Whether the stream is a job's output whose queue must be asked before it expires. */
 export function isOutputOfQueue(view: View, { name, settings }: StreamEntry): boolean {
-  const output = (settings.ttlSeconds ?? 0) >= OUTPUT_TTL_MS_MIN / 1000 ? parseOutputName(name) : null;
+  return (settings.ttlSeconds ?? 0) >= OUTPUT_TTL_MS_MIN / 1000 && findOutputOfQueue(view, name) !== null;
+}
+
+/** Returns null unless an existing queue would give this name to the output of a job. */
+export function findOutputOfQueue(view: View, name: string): ReturnType<typeof parseOutputName> {
+  const output = parseOutputName(name);
   const queue = output === null ? null : liveEntry(view, output.queueId);
-  if (output === null || queue === null || !queue.name.startsWith(queueStreamName(""))) return false;
-  return name === outputName(sourceOfQueue(queue), output.queueId, output.origin);
+  if (output === null || queue === null || !queue.name.startsWith(queueStreamName(""))) return null;
+  return name === outputName(sourceOfQueue(queue), output.queueId, output.origin) ? output : null;
 }
 
 /** Asks each queue, in one call, which of these outputs may expire. The result is by stream id, and omits a queue whose call has failed. */

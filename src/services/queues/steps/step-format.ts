@@ -12,16 +12,18 @@
  *
  * `call-format.ts` has the two types of record about child jobs.
  *
- * A worker's record may end with the members `"seen":3` and `"outer":"<name>"` (see `StepMarks`).
+ * A worker's record may have the members `"seen":3` and `"outer":"<name>"` (see `StepMarks`).
+ *
+ * A record ends with its time, as in `"atMs":1798677349609`, so that a wait does not start again when its record is moved. Releases up to
+ * 0.7.0 ignore that member, and do not write it. They use the timestamp of the record in its stream instead.
  *
  * If a name has several values, several starts or several ends, only the first of each counts.
  * Values stay JSON text, because parsing them would round their numbers.
  */
-import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
-import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { depthOf, membersOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
 import { formatRef, type JobOrigin, parseRef, STEP_VALUE_DEPTH_MAX } from "../../../wire/jobs.ts";
 import type { NewStep } from "../queue-service.ts";
+import type { JobRecord } from "../storage/job-stream-types.ts";
 
 export const STEP_STREAM_PREFIX = "steps ";
 
@@ -44,13 +46,12 @@ export function parseStepStreamName(name: string): { readonly queueId: number; r
   return first === null ? null : { queueId: Number.parseInt(name.slice(STEP_STREAM_PREFIX.length, dashAt), 36), first };
 }
 
-export function toStepRecord(step: NewStep): NewRecord {
-  const value = step.value === null ? null : toJsonLine(step.value);
-  return { key: null, headers: [], body: utf8Encoder.encode(`{${formatMembers({ ...step, value })}}`) };
+export function toStepRecord(step: StoredStep): string {
+  return formatStep({ ...step, value: step.value === null ? null : toJsonLine(step.value) });
 }
 
-export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep {
-  const members = membersOf(utf8Decoder.decode(body ?? undefined));
+export function fromStepRecord({ text, timestampMs }: Omit<JobRecord, "offset">): StoredStep {
+  const members = membersOf(text);
   const parse = (name: string) => JSON.parse(members.get(name) ?? "null");
   const replayHints = {
     ...(members.has("seen") && { seen: parse("seen") }),
@@ -62,7 +63,7 @@ export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep 
     value: members.get("value") ?? null,
     ms: parse("ms"),
     ...replayHints,
-    atMs: timestampMs,
+    atMs: parse("atMs") ?? timestampMs,
   };
 }
 

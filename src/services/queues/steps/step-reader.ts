@@ -1,7 +1,7 @@
-/** Reads the streams that hold the steps of jobs, and caches their summaries. It works on any node, and also after their queue is gone. */
+/** Reads the streams that hold the steps of jobs, and caches their summaries. */
 import { KIB, MIB } from "../../../lib/units.ts";
-import type { QueueContext } from "../messages/context.ts";
 import type { StepPage } from "../queue-service.ts";
+import type { JobStreamSource } from "../storage/job-stream-types.ts";
 import { fromStepRecord, type StoredStep } from "./step-format.ts";
 import { StepSummaries, StepSummary } from "./step-summaries.ts";
 
@@ -19,13 +19,10 @@ interface ReadSteps {
 export class StepReader {
   protected readonly summaries = new StepSummaries();
 
-  constructor(private readonly deps: Pick<QueueContext, "view" | "cluster">) {}
+  constructor(private readonly source: JobStreamSource) {}
 
   async tailOf(name: string): Promise<number> {
-    const streamId = this.idOf(name);
-    const tail = streamId === undefined ? 0 : ((await this.deps.cluster.tails([streamId])).get(streamId) ?? 0);
-    if (typeof tail !== "number") throw tail;
-    return tail;
+    return (await this.source.open(name))?.tail ?? 0;
   }
 
   /** If `from` is beyond the tail, as it may be after a restore, the page is empty and its `next` is the tail. */
@@ -68,26 +65,16 @@ export class StepReader {
   }
 
   async #read(name: string, from: number, to: number, bytesMax: number): Promise<ReadSteps> {
-    const streamId = this.idOf(name);
-    if (streamId === undefined) return { steps: new Map(), next: to };
-    const { records, next } = await this.deps.cluster.readRange(streamId, from, to, bytesMax);
-    const wanted = records.filter(({ offset }) => offset < to);
-    return { steps: new Map(wanted.map((record) => [record.offset, fromStepRecord(record)])), next: Math.min(next, to) };
+    const { records, next } = await this.source.read(name, from, to, bytesMax);
+    return { steps: new Map(records.map((record) => [record.offset, fromStepRecord(record)])), next };
   }
 
   protected knownSummary(name: string): StepSummary {
-    const streamId = this.idOf(name);
-    return streamId === undefined ? new StepSummary() : this.summaries.of(streamId);
+    return this.source.exists(name) ? this.summaries.of(name) : new StepSummary();
   }
 
   protected note(name: string, summary: StepSummary, from: number, { steps, next }: ReadSteps): void {
-    const streamId = this.idOf(name);
     summary.extend(from, next, steps);
-    if (streamId !== undefined) this.summaries.keep(streamId, summary);
-  }
-
-  protected idOf(name: string): number | undefined {
-    const entry = this.deps.view.streamByName(name);
-    return entry === null || entry.isDeleted ? undefined : entry.streamId;
+    if (this.source.exists(name)) this.summaries.keep(name, summary);
   }
 }

@@ -30,24 +30,24 @@ export class StepSummary {
 }
 
 export class StepSummaries {
-  readonly #byStream = new LruMap<number, { readonly summary: StepSummary; readonly weight: number }>(Number.POSITIVE_INFINITY);
+  readonly #byStream = new LruMap<string, { readonly summary: StepSummary; readonly weight: number }>(Number.POSITIVE_INFINITY);
   #weight = 0;
 
   /** Returns an empty summary if the stream has none. Call `keep` after extending it. */
-  of(streamId: number): StepSummary {
-    return this.#byStream.get(streamId)?.summary ?? new StepSummary();
+  of(stream: string): StepSummary {
+    return this.#byStream.get(stream)?.summary ?? new StepSummary();
   }
 
-  keep(streamId: number, summary: StepSummary): void {
-    this.forget(streamId);
+  keep(stream: string, summary: StepSummary): void {
+    this.forget(stream);
     const weight = Math.min(1 + summary.waits.size + summary.calls.weight, WEIGHT_MAX);
-    this.#byStream.set(streamId, { summary, weight });
+    this.#byStream.set(stream, { summary, weight });
     this.#weight += weight;
-    while (this.#weight > WEIGHT_MAX) this.forget(this.#byStream.oldestKey ?? streamId);
+    while (this.#weight > WEIGHT_MAX) this.forget(this.#byStream.oldestKey ?? stream);
   }
 
-  forget(streamId: number): void {
-    this.#weight -= this.#byStream.get(streamId)?.weight ?? 0;
-    this.#byStream.delete(streamId);
+  forget(stream: string): void {
+    this.#weight -= this.#byStream.get(stream)?.weight ?? 0;
+    this.#byStream.delete(stream);
   }
 }

@@ -13,20 +13,22 @@ export interface FirstEntry {
   readonly tail: TailState;
   readonly records: NewRecords;
   readonly isClosed: boolean;
+  /** @default null */
+  readonly streamSeq?: string | null;
   /** @default "data" */
   readonly purpose?: WritePurpose;
 }
 
 /** Resolves when the entry is durable. The session that opens later finds it in the log cache. */
 export function writeFirstEntry(engine: Engine, entry: FirstEntry): Promise<void> {
-  const { streamId, records, isClosed, purpose = "data" } = entry;
+  const { streamId, records, isClosed, streamSeq = null, purpose = "data" } = entry;
   const tail = new TailFold(entry.tail);
   return new Promise((resolve, reject) => {
     const completion = completionOf(resolve, reject);
     const log = engine.openLog(streamId, entry.tail);
     const timestampMs = engine.nextTimestampMs(tail);
     try {
-      engine.append(log, tail, { records, timestampMs, producer: null, streamSeq: null, closes: isClosed, purpose }, completion);
+      engine.append(log, tail, { records, timestampMs, producer: null, streamSeq, closes: isClosed, purpose }, completion);
     } finally {
       // Frees the log now if the append was rejected. Otherwise it is freed with its entry, unless a session adopts it.
       engine.releaseLog(log);

@@ -6,7 +6,7 @@ import { endEntry, endJobs, endUnread } from "../../../../src/services/queues/en
 import { newSettings } from "../../../../src/services/queues/settings.ts";
 import { Entry } from "../../../../src/services/queues/state/entries/entry.ts";
 import type { QueueRecord } from "../../../../src/services/queues/state/format/record.ts";
-import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../../src/services/queues/state/format/record-format.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
 
@@ -18,7 +18,7 @@ const GOLDEN =
   '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null,null],null,null]],' +
   '"finishedProgress":[2000001,2000004,3],"finishedStops":[2000010]}';
 
-const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(QUEUE_RECORD_VERSION, QUEUE_RECORD.encode(record))).toString();
+const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
 
 function load(texts: Iterable<string> = [], finishedJobs: string | null = "/finished"): QueueState {
   const state = new QueueState(lookupsOfSegment(2));

@@ -15,10 +15,12 @@ import type {
   FinishedProgress,
   FinishedRow,
   IdRow,
+  InlineRow,
   JobTraits,
   KeyLockRow,
   OriginalRow,
   OverrideRow,
+  PackRow,
   QueueConfig,
   QueueRecord,
   RangeRow,
@@ -32,8 +34,13 @@ import type {
   UniqueRow,
 } from "./record.ts";
 
-/** Every record is written in this version. Each version has only added members and columns, so one decoder reads them all. */
-export const QUEUE_RECORD_VERSION = 5;
+/** The highest version. Each has only added members and columns, so one decoder reads them all. */
+export const QUEUE_RECORD_VERSION = 6;
+
+/** A record has the members of version 6 only with the feature `inlineRecords`. Any other is written in version 5, which 0.7.0 reads. */
+export function versionOfRecord({ inline, packs }: QueueRecord): number {
+  return inline === undefined && packs === undefined ? 5 : 6;
+}
 
 interface Codec<Named, Stored> {
   encode(named: Named): Stored;
@@ -333,6 +340,51 @@ const FINISHED: Codec<FinishedRow, StoredFinished> = {
   },
 };
 
+type StoredInline =
+  | [
+      kindCode: 0,
+      name: string,
+      from: number,
+      texts: readonly string[],
+      beganAtMs: number,
+      ttlSeconds: number | null,
+      streamSeq: string | null,
+      isClosed: 0 | 1,
+      wantsStream: 0 | 1,
+    ]
+  | [kindCode: 1, name: string, packOffset: number]
+  | [kindCode: 2, name: string, nodeId: number, nodeEpoch: number, batch: number]
+  | [kindCode: 3, name: string];
+
+const INLINE: Codec<InlineRow, StoredInline> = {
+  encode(row) {
+    if (row.kind === "packed") return [1, row.name, row.packOffset];
+    if (row.kind === "spilled") return [2, row.name, row.createdBy.nodeId, row.createdBy.nodeEpoch, row.createdBy.batch];
+    if (row.kind === "dropped") return [3, row.name];
+    return [0, row.name, row.from, row.texts, row.beganAtMs, row.ttlSeconds, row.streamSeq, row.isClosed ? 1 : 0, row.wantsStream ? 1 : 0];
+  },
+  decode(stored) {
+    if (stored[0] === 1) return { kind: "packed", name: stored[1], packOffset: stored[2] };
+    if (stored[0] === 3) return { kind: "dropped", name: stored[1] };
+    if (stored[0] === 2) {
+      const [, name, nodeId, nodeEpoch, batch] = stored;
+      return { kind: "spilled", name, createdBy: { nodeId, nodeEpoch, batch } };
+    }
+    const [, name, from, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream] = stored;
+    return {
+      kind: "records",
+      name,
+      from,
+      texts,
+      beganAtMs,
+      ttlSeconds,
+      streamSeq,
+      isClosed: isClosed === 1,
+      wantsStream: wantsStream === 1,
+    };
+  },
+};
+
 /** Converts between a record and the object that is stored as JSON. */
 export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   config: CONFIG,
@@ -354,4 +406,6 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   redrivenChildren: listOf(columns<RedrivenChildRow>("segmentId", "offset", "timestampMs", "parent")),
   finished: listOf(FINISHED),
   finishedProgress: columns<FinishedProgress>("from", "to", "partitionCount"),
+  inline: listOf(INLINE),
+  packs: listOf(columns<PackRow>("ttlSeconds", "segmentId", "block", "offset")),
 });

@@ -6,6 +6,7 @@
  * everything. Other records may come between them, and a snapshot that a crash has cut short is harmless too.
  */
 
+import type { RegistrationName } from "../../../../domain/identity/registration.ts";
 import type { FinishedOutcome, JobOrigin, JobOutcome, JobWait } from "../../../../wire/jobs.ts";
 import type { QueueSettings } from "../../../../wire/queue-settings.ts";
 import type { LastRun } from "../../queue-service.ts";
@@ -309,6 +310,48 @@ export interface DetailsRow {
   readonly entries: readonly { readonly streamId: number; readonly offset: number }[];
 }
 
+/** The records of a job's output or steps from the offset `from` on. A row from offset 0 replaces any earlier ones of its name. */
+export interface InlineRecordsRow {
+  readonly kind: "records";
+  /** The name that the job's own stream would have. */
+  readonly name: string;
+  readonly from: number;
+  /** Each is JSON text on one line. */
+  readonly texts: readonly string[];
+  readonly beganAtMs: number;
+  /** Null for steps. */
+  readonly ttlSeconds: number | null;
+  /** The latest one among all its appends. */
+  readonly streamSeq: string | null;
+  readonly isClosed: boolean;
+  /** A create of the job's own stream may have been sent. */
+  readonly wantsStream: boolean;
+}
+
+/** One of a registration's batches of commands. */
+export interface CommandPosition extends RegistrationName {
+  readonly batch: number;
+}
+
+/** The other kinds remove the records of a name. They say where those have gone, so that a load can tell if a restore has lost that place. */
+export type InlineRow =
+  | InlineRecordsRow
+  | { readonly kind: "packed"; readonly name: string; readonly packOffset: number }
+  | { readonly kind: "spilled"; readonly name: string; readonly createdBy: CommandPosition }
+  | { readonly kind: "dropped"; readonly name: string };
+
+/** `storage/pack-format.ts` explains the fields. */
+export interface PackBlock {
+  readonly ttlSeconds: number;
+  readonly segmentId: number;
+  readonly block: number;
+}
+
+export interface PackRow extends PackBlock {
+  /** The offset of the block's newest pack, or null if it no longer has any. */
+  readonly offset: number | null;
+}
+
 /**
  * The members are applied in this order. Their names are stored, so `marks`, `keyHolds` and `finishedStops` differ from those in memory.
  */
@@ -344,4 +387,8 @@ export interface QueueRecord {
   readonly finished?: readonly FinishedRow[];
   readonly finishedProgress?: FinishedProgress;
   readonly finishedStops?: readonly number[];
+  /** These three are since version 6. `storage/restore-repair.ts` explains the last. */
+  readonly inline?: readonly InlineRow[];
+  readonly packs?: readonly PackRow[];
+  readonly isRepairOfJobStreams?: true;
 }

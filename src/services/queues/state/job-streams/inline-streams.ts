@@ -1,0 +1,164 @@
+/**
+ * The outputs and steps that are kept in the queue's state, each under the name that its own stream would have. Only `storage/` uses this
+ * table, and explains it. Pure.
+ */
+import { formatRegistration } from "../../../../domain/identity/registration.ts";
+import { MIB } from "../../../../lib/units.ts";
+import type { CommandPosition, InlineRecordsRow, InlineRow } from "../format/record.ts";
+
+/** The memory that a stream and each of its records take besides their texts. */
+const STREAM_OVERHEAD_BYTES = 250;
+const RECORD_OVERHEAD_BYTES = 32;
+const SNAPSHOT_PART_BYTES = MIB;
+
+/** `InlineRecordsRow` explains the fields. */
+export interface InlineStream extends Omit<InlineRecordsRow, "kind" | "from"> {
+  readonly sizeBytes: number;
+}
+
+type MutableStream = { -readonly [Field in keyof InlineStream]: InlineStream[Field] } & { readonly texts: string[] };
+
+/** A marker has no records. It hides an older copy of its output in the packs, and is packed like an output. */
+export function isMarker({ isClosed, texts }: InlineStream): boolean {
+  return isClosed && texts.length === 0;
+}
+
+export function sizeOfTexts(texts: readonly string[]): number {
+  let sizeBytes = 0;
+  for (const text of texts) sizeBytes += Buffer.byteLength(text) + RECORD_OVERHEAD_BYTES;
+  return sizeBytes;
+}
+
+export class InlineStreams {
+  /** Oldest first. */
+  readonly #streams = new Map<string, MutableStream>();
+  #sizeBytes = 0;
+  #changedRows: InlineRow[] = [];
+  #changedBytes = 0;
+  /** The last spill of each registration among the loaded rows, since the last repair. */
+  readonly #loadedSpills = new Map<string, CommandPosition>();
+  #hasBeenRepaired = false;
+
+  get size(): number {
+    return this.#streams.size;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  get hasChanges(): boolean {
+    return this.#changedRows.length > 0 || this.#hasBeenRepaired;
+  }
+
+  /** The size of the texts that `takeChange` would return. */
+  get changedBytes(): number {
+    return this.#changedBytes;
+  }
+
+  get loadedSpills(): CommandPosition[] {
+    return [...this.#loadedSpills.values()];
+  }
+
+  find(name: string): InlineStream | undefined {
+    return this.#streams.get(name);
+  }
+
+  /** Oldest first. */
+  all(): IteratorObject<InlineStream> {
+    return this.#streams.values();
+  }
+
+  /** Applies the row, and adds it to the queue's next record. */
+  change(row: InlineRow): void {
+    const sizeBefore = this.#sizeBytes;
+    this.#put(row);
+    this.#changedRows.push(row);
+    this.#changedBytes += Math.max(0, this.#sizeBytes - sizeBefore);
+  }
+
+  /** Makes the next record say that the earlier rows have been compared with what a restore has kept. */
+  noteRepair(): void {
+    this.#hasBeenRepaired = true;
+  }
+
+  takeChange(): { readonly inline: InlineRow[]; readonly isRepairOfJobStreams?: true } {
+    const change = { inline: this.#changedRows, ...(this.#hasBeenRepaired && { isRepairOfJobStreams: true as const }) };
+    this.#changedRows = [];
+    this.#changedBytes = 0;
+    this.#hasBeenRepaired = false;
+    return change;
+  }
+
+  /** Applies the rows of a stored record. */
+  apply(rows: readonly InlineRow[], isRepair: boolean): void {
+    if (isRepair) this.#loadedSpills.clear();
+    for (const row of rows) {
+      if (row.kind === "spilled") this.#loadedSpills.set(formatRegistration(row.createdBy), row.createdBy);
+      this.#put(row);
+    }
+  }
+
+  #put(row: InlineRow): void {
+    if (row.kind === "records") {
+      this.#putRecords(row);
+      return;
+    }
+    const stream = this.#remove(row.name);
+    // Only a closed output can have been packed. Its stream may be deleted, and that copy must then stay hidden.
+    if (row.kind === "spilled" && stream?.isClosed === true) {
+      this.#putRecords({ ...stream, kind: "records", from: 0, texts: [], streamSeq: null, wantsStream: false });
+    }
+  }
+
+  /**
+   * The rows before `from` are missing if they were trimmed, and a later part of the snapshot then replaces the stream. They are also
+   * missing if a part of the WAL was lost, and the records that have survived are then kept.
+   */
+  #putRecords({ name, from, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineRecordsRow): void {
+    let stream = this.#streams.get(name);
+    if (stream === undefined || from === 0) {
+      this.#sizeBytes -= stream?.sizeBytes ?? 0;
+      const sizeBytes = STREAM_OVERHEAD_BYTES + name.length;
+      stream = { name, texts: [], beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, sizeBytes };
+      this.#streams.set(name, stream);
+      this.#sizeBytes += sizeBytes;
+    }
+    const addedBytes = sizeOfTexts(texts);
+    stream.texts.push(...texts);
+    stream.streamSeq = streamSeq;
+    stream.isClosed = isClosed;
+    stream.wantsStream = wantsStream;
+    stream.sizeBytes += addedBytes;
+    this.#sizeBytes += addedBytes;
+  }
+
+  #remove(name: string): InlineStream | undefined {
+    const stream = this.#streams.get(name);
+    this.#streams.delete(name);
+    this.#sizeBytes -= stream?.sizeBytes ?? 0;
+    return stream;
+  }
+
+  /** Each part has the streams as they are at that moment. A stream that begins meanwhile has all its rows after the snapshot's start. */
+  *snapshot(): Generator<InlineRow[]> {
+    let rows: InlineRow[] = [];
+    let partBytes = 0;
+    for (const name of [...this.#streams.keys()]) {
+      const stream = this.#streams.get(name);
+      if (stream === undefined) continue;
+      rows.push(toRow(stream));
+      partBytes += stream.sizeBytes;
+      if (partBytes < SNAPSHOT_PART_BYTES) continue;
+      yield rows;
+      rows = [];
+      partBytes = 0;
+    }
+    if (rows.length > 0) yield rows;
+  }
+}
+
+/** Returns the row that holds the whole stream. */
+export function toRow({ name, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineStream): InlineRecordsRow {
+  return { kind: "records", name, from: 0, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream };
+}

@@ -1,0 +1,83 @@
+/** The offset of the newest pack of each block of jobs. Only `storage/` uses this table, and `storage/pack-format.ts` explains it. Pure. */
+import { SortedMap } from "../../../../lib/collections/sorted-map.ts";
+import type { PackBlock, PackRow } from "../format/record.ts";
+
+/** By the number of the block. A day of results has tens of thousands, which a B+ tree holds as plain arrays of numbers. */
+type Offsets = SortedMap<number, number>;
+
+export class PackIndex {
+  /** By TTL, and then by segment. No map is empty. */
+  readonly #offsets = new Map<number, Map<number, Offsets>>();
+  #changedRows: PackRow[] = [];
+
+  get hasChanges(): boolean {
+    return this.#changedRows.length > 0;
+  }
+
+  /** The TTLs that have packs, in seconds. There are several only after the queue's setting has changed. */
+  get ttls(): number[] {
+    return [...this.#offsets.keys()];
+  }
+
+  get segmentIds(): number[] {
+    return [...new Set(this.#offsets.values().flatMap((bySegment) => bySegment.keys()))];
+  }
+
+  newestPackOf({ ttlSeconds, segmentId, block }: PackBlock): number | null {
+    return this.#offsets.get(ttlSeconds)?.get(segmentId)?.get(block) ?? null;
+  }
+
+  /** Returns the first block from this one on that has a pack of any TTL, or infinity. */
+  nextBlockFrom(segmentId: number, block: number): number {
+    const candidates = this.#offsets.values().map((bySegment) => bySegment.get(segmentId)?.nextHigherKey(block - 1));
+    return candidates.reduce((first: number, each) => Math.min(first, each ?? first), Number.POSITIVE_INFINITY);
+  }
+
+  /** Applies the row, and adds it to the queue's next record. */
+  change(row: PackRow): void {
+    this.put(row);
+    this.#changedRows.push(row);
+  }
+
+  takeChanged(): PackRow[] {
+    return this.#changedRows.splice(0);
+  }
+
+  put({ ttlSeconds, segmentId, block, offset }: PackRow): void {
+    const bySegment = this.#offsets.get(ttlSeconds) ?? new Map<number, Offsets>();
+    const offsets = bySegment.get(segmentId) ?? new SortedMap<number, number>(undefined, compareNumbers);
+    if (offset === null) offsets.delete(block);
+    else offsets.set(block, offset);
+    if (offsets.size > 0) bySegment.set(segmentId, offsets);
+    else bySegment.delete(segmentId);
+    if (bySegment.size > 0) this.#offsets.set(ttlSeconds, bySegment);
+    else this.#offsets.delete(ttlSeconds);
+  }
+
+  /** Forgets the blocks whose packs have all been trimmed. That is not stored, because the next coordinator sees the trim too. */
+  forgetBelow(ttlSeconds: number, startOffset: number): void {
+    const trimmed: PackRow[] = [];
+    for (const [segmentId, offsets] of this.#offsets.get(ttlSeconds) ?? []) {
+      offsets.forEachPair((block, offset) => {
+        if (offset < startOffset) trimmed.push({ ttlSeconds, segmentId, block, offset: null });
+      });
+    }
+    for (const row of trimmed) this.put(row);
+  }
+
+  /** The index may change between two rows. Each row is current, and a block that was there at the start is not missed. */
+  *all(): Generator<PackRow & { readonly offset: number }> {
+    for (const [ttlSeconds, bySegment] of [...this.#offsets]) {
+      for (const [segmentId, offsets] of [...bySegment]) {
+        for (const block of offsets.keysArray()) {
+          const offset = this.newestPackOf({ ttlSeconds, segmentId, block });
+          if (offset !== null) yield { ttlSeconds, segmentId, block, offset };
+        }
+      }
+    }
+  }
+}
+
+function compareNumbers(left: number, right: number): number {
+  return left - right;
+}

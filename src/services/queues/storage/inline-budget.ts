@@ -1,0 +1,46 @@
+/** Divides one node's memory for inline records among its queues. Pure. */
+import { MIB } from "../../../lib/units.ts";
+
+/** A queue's snapshots repeat its inline records, so even an idle node allows it no more. */
+const QUEUE_BYTES = 8 * MIB;
+/** A queue that must spill goes this much below its limit, so that it does not spill again for every new record. */
+const HEADROOM_SHARE = 0.1;
+
+/**
+ * Queues spill their oldest records once they have more than half of the budget together, or one has more than `QUEUE_BYTES`. That takes
+ * a while, so they accept new records until they have twice as much.
+ */
+export class InlineBudget {
+  /** The size of each queue that has inline records. */
+  readonly #sizes = new Map<object, number>();
+  #usedBytes = 0;
+
+  constructor(private readonly bytesMax: number) {}
+
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  setSize(queue: object, sizeBytes: number): void {
+    this.#usedBytes += sizeBytes - this.#sizeOf(queue);
+    if (sizeBytes === 0) this.#sizes.delete(queue);
+    else this.#sizes.set(queue, sizeBytes);
+  }
+
+  hasRoom(queue: object, addedBytes: number): boolean {
+    return this.#usedBytes + addedBytes <= this.bytesMax && this.#sizeOf(queue) + addedBytes <= 2 * QUEUE_BYTES;
+  }
+
+  /** Returns how much the queue must spill. If the node has too much, only the queues with more than an equal share spill. */
+  excessOf(queue: object): number {
+    const sizeBytes = this.#sizeOf(queue);
+    const nodeBytes = this.bytesMax / 2;
+    const nodeExcess = Math.min(this.#usedBytes - nodeBytes, sizeBytes - nodeBytes / Math.max(1, this.#sizes.size));
+    const excessBytes = Math.max(sizeBytes - QUEUE_BYTES, nodeExcess);
+    return excessBytes > 0 ? excessBytes + HEADROOM_SHARE * sizeBytes : 0;
+  }
+
+  #sizeOf(queue: object): number {
+    return this.#sizes.get(queue) ?? 0;
+  }
+}

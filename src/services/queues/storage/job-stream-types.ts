@@ -1,0 +1,58 @@
+/** How the rest of a queue sees the output or the steps of a job: as a stream of JSON texts, wherever those are kept. */
+
+export interface JobRecord {
+  readonly offset: number;
+  readonly text: string;
+  /** Only a rough time. A record whose time matters has it in its text, unless a release up to 0.7.0 has stored it. */
+  readonly timestampMs: number;
+}
+
+export interface JobRecordPage {
+  readonly records: readonly JobRecord[];
+  /** Where the next read starts. */
+  readonly next: number;
+}
+
+/** A job's stream as it was when it was opened. */
+export interface OpenedJobStream {
+  readonly tail: number;
+  /** Readers with the same key would get the same pages, so they can share their reads. It is null if a read costs next to nothing. */
+  readonly sharingKey: string | null;
+  /** Reads one page of `[from, to)`. */
+  read(from: number, to: number): Promise<JobRecordPage>;
+}
+
+/** The streams of jobs that can still run. */
+export interface JobStreamSource {
+  exists(name: string): boolean;
+  /** Resolves with null if there is no such stream. */
+  open(name: string): Promise<OpenedJobStream | null>;
+  /** Reads one page of `[from, to)`, which ends once it has `bytesMax`. */
+  read(name: string, from: number, to: number, bytesMax: number): Promise<JobRecordPage>;
+}
+
+export interface AppendTerms {
+  /** The append is a repeat unless this is higher than the last one. */
+  readonly streamSeq?: string | null;
+  /** The append is a repeat unless the stream ends here. */
+  readonly matchTail?: number;
+  readonly close?: boolean;
+}
+
+/** `offset` is that of the first record. */
+export type Appended = { readonly status: "stored"; readonly offset: number } | { readonly status: "repeat" | "closed" };
+
+/** An output that the view does not list. */
+export interface ListedOutput {
+  readonly name: string;
+  readonly ttlSeconds: number;
+  readonly isClosed: boolean;
+  readonly tail: number;
+}
+
+export interface OutputList {
+  /** In the order of their names. */
+  readonly outputs: readonly ListedOutput[];
+  /** The `after` of the next call, or null at the end. The list may have stopped before its limit, and even without an output. */
+  readonly next: string | null;
+}

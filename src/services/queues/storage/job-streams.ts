@@ -1,0 +1,299 @@
+/**
+ * Decides where the output and the steps of a job are kept. To the rest of the queue, each is a stream of JSON texts with a name. A real
+ * stream costs memory on every node, so a job gets one only if it needs one. Its records have the same offsets in all three places:
+ *
+ * 1. They begin *inline*, as rows of the queue's state. They share its writes, and need no database.
+ * 2. After its job has ended, an output is *packed* with others into a hidden stream (`packer.ts`). Steps are deleted instead.
+ * 3. They are *spilled* into a stream of their own (`spiller.ts`) if a client names that, or if they are large, old or too many.
+ *
+ * A lookup tries the state, the job's own stream and the packs, in this order. No code outside this folder knows of these places, which
+ * `test/source-rules.test.ts` enforces.
+ *
+ * An append may resolve before its records are durable. They are durable once the queue's state is, for which every response waits.
+ */
+import type { DiskSpace } from "../../../io/disk/disk-space.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
+import { hasFeature, supports } from "../../../metadata/commands/features.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { outputName } from "../output-streams.ts";
+import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
+import type { InlineBudget } from "./inline-budget.ts";
+import { InlineUpkeep } from "./inline-upkeep.ts";
+import type { Appended, AppendTerms, JobRecord, JobRecordPage, JobStreamSource, OpenedJobStream, OutputList } from "./job-stream-types.ts";
+import { listJobStreams } from "./loaded-streams.ts";
+import { listOutputsWithoutStreams } from "./output-list.ts";
+import { OwnStreams } from "./own-streams.ts";
+import { RENEWAL_SHARE } from "./pack-format.ts";
+import { PackReader } from "./pack-reader.ts";
+import { Packer } from "./packer.ts";
+import { firstRowOf, isOutput, Spiller } from "./spiller.ts";
+import type { StorageContext } from "./storage-context.ts";
+
+const INLINE_STREAM_BYTES_MAX = 64 * KIB;
+/** The queue writes a record once its new inline records have this size, even if no request is about to respond. */
+const UNWRITTEN_BYTES_MAX = MIB;
+/** The most outputs that get a stream together, for a reader of the view that comes late. */
+export const SPILLED_OUTPUTS_MAX = 10_000;
+/** Inline records of this age keep the queue's must-run flag set. Those of short jobs are gone sooner, and cost no command. */
+const LASTING_MS = 30_000;
+/** A delete of the queue that has not happened after this long has failed. */
+const DELETE_MS_MAX = 60_000;
+
+/** What the queues of one node share. */
+export interface JobStreamsDeps {
+  readonly inlineBudget: InlineBudget;
+  readonly space: Pick<DiskSpace, "allowedBytes">;
+}
+
+export class JobStreams implements JobStreamSource {
+  readonly #own: OwnStreams;
+  readonly #packs: PackReader;
+  readonly #spiller: Spiller;
+  readonly #packer: Packer;
+  readonly #upkeep: InlineUpkeep;
+  /** Until this monotonic time, the queue is about to be deleted, and these kinds of records must outlast it. */
+  #expectedDelete = { untilMs: Number.NEGATIVE_INFINITY, keepsOutputs: false };
+  /** A store of the state that has not begun yet. */
+  #nextStore: Promise<void> | null = null;
+
+  constructor(
+    private readonly context: StorageContext,
+    private readonly deps: JobStreamsDeps,
+  ) {
+    this.#own = new OwnStreams(context.metadata.view, context.cluster);
+    this.#packs = new PackReader(context);
+    this.#spiller = new Spiller(context, this.#own, this.#packs);
+    this.#packer = new Packer(context, this.#spiller);
+    this.#upkeep = new InlineUpkeep(context, deps.inlineBudget, this.#packer, this.#spiller);
+  }
+
+  /** Whether the coordinator must stay in memory. Nothing else would let inline records expire, or notice that their jobs are gone. */
+  get isBusy(): boolean {
+    return this.context.state.inlineStreams.size > 0 || this.#upkeep.isRunning || this.#packer.isHoldingPacks;
+  }
+
+  /** Whether the queue must be loaded again after a crash, for the same reasons. */
+  get mustRun(): boolean {
+    const [oldest] = this.context.state.inlineStreams.all();
+    return (oldest !== undefined && this.context.nowMs() - oldest.beganAtMs > LASTING_MS) || this.#packer.isHoldingPacks;
+  }
+
+  /** Call it after each change of the state. */
+  react(): void {
+    this.#upkeep.react();
+  }
+
+  keepUp(): void {
+    this.#packs.clearCache();
+    this.#upkeep.start();
+  }
+
+  /** For the output of a job that has ended, false proves nothing. Use `openOutput` for that. */
+  exists(name: string): boolean {
+    return this.#findInline(name) !== undefined || this.#own.exists(name);
+  }
+
+  /** Lists the names with this prefix for which `exists` is true. */
+  list(prefix: string, after: string | null, limit: number): string[] {
+    return listJobStreams(this.context.metadata.view, this.context.state, prefix, after, limit);
+  }
+
+  /** Returns those of the jobs whose outputs may still lack their last event. It loads no stream, and restarts no TTL. */
+  async withOpenOutputs(origins: readonly JobOrigin[]): Promise<JobOrigin[]> {
+    const { metadata, cluster } = this.context;
+    const idsOf = (origin: JobOrigin): number[] => streamsOf(metadata.view, this.#nameOf(origin)).map(({ streamId }) => streamId);
+    const tails = await cluster.peek(origins.flatMap(idsOf).sort((left, right) => left - right));
+    return origins.filter((origin) => {
+      const inline = this.#findInline(this.#nameOf(origin));
+      return inline === undefined ? idsOf(origin).some((streamId) => tails.get(streamId)?.isClosed !== true) : !inline.isClosed;
+    });
+  }
+
+  /** Lists the outputs that the view lacks. It may also have some that the view has. */
+  listOutputs(after: string, limit: number): Promise<OutputList> {
+    return listOutputsWithoutStreams(this.context, this.#packs, after, limit);
+  }
+
+  async open(name: string): Promise<OpenedJobStream | null> {
+    const inline = this.#findInline(name);
+    return inline === undefined ? this.#own.open(name) : openTexts(inline.texts, inline.beganAtMs);
+  }
+
+  /** Like `open`, for the output of a job that may have ended. As any read does, it restarts the output's TTL. */
+  async openOutput(origin: JobOrigin): Promise<OpenedJobStream | null> {
+    const { state, nowMs } = this.context;
+    const name = this.#nameOf(origin);
+    if (state.inlineStreams.find(name) !== undefined || this.#own.exists(name)) return this.open(name);
+    const copy = await this.#packs.find(origin);
+    // It may have been spilled during the lookup.
+    if (copy === null) return this.open(name);
+    const isOld = nowMs() - copy.packedAtMs > RENEWAL_SHARE * 1000 * copy.ttlSeconds;
+    const sizeBytes = sizeOfTexts(copy.texts);
+    if (isOld && this.#hasRoom(sizeBytes)) {
+      await this.#spiller.renew(name);
+      this.#upkeep.noteClosed(sizeBytes);
+    }
+    return openTexts(copy.texts, copy.packedAtMs);
+  }
+
+  async read(name: string, from: number, to: number, bytesMax: number): Promise<JobRecordPage> {
+    const inline = this.#findInline(name);
+    return inline === undefined ? this.#own.read(name, from, to, bytesMax) : pageOf(inline.texts, inline.beganAtMs, from, to, bytesMax);
+  }
+
+  /** Returns the texts of all records if that needs no read and they have at most this size, and otherwise null. */
+  textsAtHand(name: string, bytesMax: number): readonly string[] | null {
+    const inline = this.#findInline(name);
+    if (inline !== undefined) return inline.sizeBytes <= bytesMax ? inline.texts : null;
+    return this.#isEnabled && this.#fitsInline(name, 0) ? [] : null;
+  }
+
+  /**
+   * Does the slow part of an append of about this size, which may need the database. It also ensures that the queue's present state is
+   * durable no later than those records. Returns null if there is nothing to wait for.
+   */
+  prepare(name: string, sizeBytes: number): Promise<void> | null {
+    if (this.#isEnabled && this.#fitsInline(name, sizeBytes)) return null;
+    return this.#enable().then(() => (this.#isEnabled && this.#fitsInline(name, sizeBytes) ? undefined : this.requireStream(name)));
+  }
+
+  async append(name: string, texts: readonly string[], terms: AppendTerms): Promise<Appended> {
+    if (!this.#isEnabled) await this.#enable();
+    while (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
+    if (this.#isEnabled && this.#fitsInline(name, sizeOfTexts(texts))) return this.#appendInline(name, texts, terms);
+    await this.#spiller.spill(name);
+    return this.#own.append(name, texts, terms);
+  }
+
+  /** Gives the job a real stream, which clients can read by its name, and which expires only with the queue's consent. */
+  async requireStream(name: string): Promise<void> {
+    await Promise.all([this.storeSoon(), this.#spiller.spill(name)]);
+  }
+
+  /** Like `requireStream`, but does nothing if the job has no records. */
+  revealStream(name: string): Promise<void> {
+    return this.#spiller.spillIfAny(name);
+  }
+
+  /** Gives the newest outputs real streams. Returns false if there were more than `SPILLED_OUTPUTS_MAX`. */
+  async revealNewestOutputs(): Promise<boolean> {
+    const inline = [...this.context.state.inlineStreams.all()].filter(({ name }) => isOutput(name));
+    const names = new Set(
+      inline
+        .filter((each) => !isMarker(each))
+        .map(({ name }) => name)
+        .reverse(),
+    );
+    const hidden = new Set(inline.filter(isMarker).map(({ name }) => name));
+    for await (const { jobs } of this.#packs.newestFirst()) {
+      for (const { origin, eventCount } of jobs.toReversed()) {
+        const name = this.#nameOf(origin);
+        if (eventCount === 0) hidden.add(name);
+        else if (!hidden.has(name)) names.add(name);
+      }
+      if (names.size > SPILLED_OUTPUTS_MAX) break;
+    }
+    await this.#spiller.spillEach([...names].slice(0, SPILLED_OUTPUTS_MAX));
+    return names.size <= SPILLED_OUTPUTS_MAX;
+  }
+
+  /**
+   * Moves what must outlast the queue into real streams: the steps that name children, which are cancelled after the delete, and the
+   * outputs if they are kept. Returns the same as `revealNewestOutputs`.
+   */
+  async prepareDelete(keepsOutputs: boolean): Promise<boolean> {
+    const { state, clock } = this.context;
+    this.#expectedDelete = { untilMs: Number.POSITIVE_INFINITY, keepsOutputs };
+    try {
+      const steps = [...state.inlineStreams.all()].map(({ name }) => name).filter((name) => !isOutput(name));
+      if (state.config.hasCalls) await this.#spiller.spillEach(steps);
+      return !keepsOutputs || (await this.revealNewestOutputs());
+    } finally {
+      this.#expectedDelete = { untilMs: clock.monotonicMs() + DELETE_MS_MAX, keepsOutputs };
+    }
+  }
+
+  /** Only for steps. An output expires instead. */
+  async delete(name: string): Promise<void> {
+    const { inlineStreams } = this.context.state;
+    while (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
+    if (inlineStreams.find(name) !== undefined) inlineStreams.change({ kind: "dropped", name });
+    await this.#own.delete(name);
+  }
+
+  /** Lets the appends of one turn share a store of the state. It begins after each of their calls, so it covers what each has seen. */
+  storeSoon(): Promise<void> {
+    this.#nextStore ??= Promise.resolve().then(() => {
+      this.#nextStore = null;
+      return this.context.store();
+    });
+    return this.#nextStore;
+  }
+
+  get #isEnabled(): boolean {
+    return supports(this.context.metadata.view, "inlineRecords");
+  }
+
+  /** Does nothing while a node of the previous release is live. All records then get streams. */
+  async #enable(): Promise<void> {
+    const { metadata, clock } = this.context;
+    if (!this.#isEnabled && hasFeature(metadata.view, "inlineRecords")) await enableFeature(metadata, "inlineRecords", clock);
+  }
+
+  #fitsInline(name: string, addedBytes: number): boolean {
+    const { state, clock } = this.context;
+    const { untilMs, keepsOutputs } = this.#expectedDelete;
+    if (clock.monotonicMs() < untilMs && (keepsOutputs || !isOutput(name))) return false;
+    if (this.#spiller.isMoving(name) || this.#own.exists(name)) return false;
+    return (state.inlineStreams.find(name)?.sizeBytes ?? 0) + addedBytes <= INLINE_STREAM_BYTES_MAX && this.#hasRoom(addedBytes);
+  }
+
+  /** The queue's state may use the last space of a disk, which deletes need. Users' values must be refused before that. */
+  #hasRoom(addedBytes: number): boolean {
+    return this.#upkeep.hasRoom(addedBytes) && addedBytes < this.deps.space.allowedBytes("wal", "progress");
+  }
+
+  #appendInline(name: string, texts: readonly string[], { streamSeq = null, matchTail, close = false }: AppendTerms): Appended {
+    const { state, write } = this.context;
+    const stored = state.inlineStreams.find(name);
+    // A marker is all that is left of an output whose stream has been deleted, so the output begins again.
+    const inline = stored === undefined || isMarker(stored) ? null : stored;
+    const tail = inline?.texts.length ?? 0;
+    if (inline?.isClosed === true) return { status: "closed" };
+    if (matchTail !== undefined && matchTail !== tail) return { status: "repeat" };
+    if (streamSeq !== null && streamSeq <= (inline?.streamSeq ?? "")) return { status: "repeat" };
+    const before = inline === null ? firstRowOf(this.context, name) : toRow(inline);
+    const ttlSeconds = stored?.ttlSeconds ?? before.ttlSeconds;
+    state.inlineStreams.change({ ...before, from: tail, texts, ttlSeconds, streamSeq: streamSeq ?? before.streamSeq, isClosed: close });
+    if (close) this.#upkeep.noteClosed(state.inlineStreams.find(name)?.sizeBytes ?? 0);
+    if (state.inlineStreams.changedBytes >= UNWRITTEN_BYTES_MAX) write();
+    return { status: "stored", offset: tail };
+  }
+
+  /** Returns undefined unless there are inline records. */
+  #findInline(name: string): InlineStream | undefined {
+    const inline = this.context.state.inlineStreams.find(name);
+    return inline?.texts.length === 0 ? undefined : inline;
+  }
+
+  #nameOf(origin: JobOrigin): string {
+    return outputName(this.context.state.config.settings.source, this.context.queueId, origin);
+  }
+}
+
+function openTexts(texts: readonly string[], timestampMs: number): OpenedJobStream {
+  return { tail: texts.length, sharingKey: null, read: async (from, to) => pageOf(texts, timestampMs, from, to, Number.POSITIVE_INFINITY) };
+}
+
+function pageOf(texts: readonly string[], timestampMs: number, from: number, to: number, bytesMax: number): JobRecordPage {
+  const records: JobRecord[] = [];
+  let sizeBytes = 0;
+  for (const text of texts.slice(from, to)) {
+    if (sizeBytes >= bytesMax) return { records, next: from + records.length };
+    records.push({ offset: from + records.length, text, timestampMs });
+    sizeBytes += text.length;
+  }
+  return { records, next: to };
+}

@@ -1,0 +1,100 @@
+/**
+ * The hidden streams that hold the outputs of ended jobs: their names and records. Pure.
+ *
+ * A queue has one such stream for each TTL that its outputs have, `results {queue id}-{TTL in seconds}`. Its retention is what makes the
+ * outputs expire, so a change of the queue's setting affects no earlier output, and the queue need not be in memory.
+ *
+ * Each record is a *pack*, with outputs from one *block* of 128 offsets of the source. It points to the block's previous pack, and the
+ * queue's state points to the newest. In version 1 of this format, a pack is a line of JSON, followed by a line for each event:
+ *
+ *   {"version":1,"segmentId":0,"block":2,"previous":17,"jobs":[[256,1798677349609,2],[300,1798677349700,0]]}
+ *   {"type":"started","attempt":1}
+ *   {"type":"result","value":7}
+ *
+ * `jobs` has each job's offset, its timestamp and the number of its events. Only a job's newest entry counts. An entry without events is a
+ * marker, which says that the output has left the packs.
+ */
+import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { decodeStateRecord } from "../../coordination/state-log.ts";
+
+export const PACK_STREAM_PREFIX = "results ";
+export const BLOCK_OFFSETS = 128;
+/** A read packs an output again once it is older than this share of its TTL. Packs are kept that much longer than the TTL. */
+export const RENEWAL_SHARE = 0.1;
+
+const PACK_VERSION = 1;
+const NEWLINE = 0x0a;
+
+export interface PackedOutput {
+  readonly origin: JobOrigin;
+  /** Each is JSON text on one line. */
+  readonly texts: readonly string[];
+}
+
+export interface PackHeader {
+  readonly segmentId: number;
+  readonly block: number;
+  /** The offset of the block's previous pack, or null if this is its first. */
+  readonly previous: number | null;
+}
+
+interface StoredHeader extends PackHeader {
+  readonly jobs: readonly (readonly [offset: number, timestampMs: number, eventCount: number])[];
+}
+
+export interface PackedJob {
+  readonly origin: JobOrigin;
+  readonly eventCount: number;
+  /** The number of the pack's events that precede the job's. */
+  readonly firstEvent: number;
+}
+
+export interface Pack extends PackHeader {
+  readonly packedAtMs: number;
+  readonly jobs: readonly PackedJob[];
+  textsOf(job: PackedJob): string[];
+}
+
+export function packStreamPrefix(queueId: number): string {
+  return `${PACK_STREAM_PREFIX}${queueId.toString(36)}-`;
+}
+
+export function packStreamName(queueId: number, ttlSeconds: number): string {
+  return packStreamPrefix(queueId) + ttlSeconds;
+}
+
+export function retentionMsOf(ttlSeconds: number): number {
+  return Math.round(1000 * ttlSeconds * (1 + RENEWAL_SHARE));
+}
+
+export function blockOf({ offset }: Pick<JobOrigin, "offset">): number {
+  return Math.floor(offset / BLOCK_OFFSETS);
+}
+
+export function encodePack({ segmentId, block, previous }: PackHeader, outputs: readonly PackedOutput[]): NewRecord {
+  const jobs = outputs.map(({ origin, texts }) => [origin.offset, origin.timestampMs, texts.length]);
+  const lines = [JSON.stringify({ version: PACK_VERSION, segmentId, block, previous, jobs }), ...outputs.flatMap(({ texts }) => texts)];
+  return { key: null, headers: [], body: utf8Encoder.encode(`${lines.join("\n")}\n`) };
+}
+
+/** A lookup passes through most packs, so the events are decoded only on demand. Throws `incompatible` or `corrupt`. */
+export function decodePack({ offset, timestampMs, body }: StoredRecord, streamName: string): Pack {
+  const bytes = body ?? new Uint8Array(0);
+  const eventsAt = bytes.indexOf(NEWLINE) + 1;
+  const header = decodeStateRecord<StoredHeader>(PACK_VERSION, bytes.subarray(0, eventsAt), `record ${offset} of ${streamName}`);
+  const { segmentId, block, previous } = header;
+  const jobs: PackedJob[] = [];
+  let firstEvent = 0;
+  for (const [jobOffset, sentAtMs, eventCount] of header.jobs) {
+    jobs.push({ origin: { segmentId, offset: jobOffset, timestampMs: sentAtMs }, eventCount, firstEvent });
+    firstEvent += eventCount;
+  }
+  let lines: string[] | null = null;
+  const textsOf = (job: PackedJob): string[] => {
+    lines ??= utf8Decoder.decode(bytes.subarray(eventsAt)).split("\n");
+    return lines.slice(job.firstEvent, job.firstEvent + job.eventCount);
+  };
+  return { segmentId, block, previous, packedAtMs: timestampMs, jobs, textsOf };
+}

@@ -1,0 +1,95 @@
+/**
+ * Puts records back into a queue's state if a restore has lost the place that they had moved to.
+ *
+ * A backup copies the metadata first, and then each node's WAL at a different moment. So the queue's state may say that an output was
+ * spilled into a stream whose create the backup lacks, or packed at an offset that the backup lacks. That output may be much older than the
+ * backup. Its rows are still in the queue's hidden stream, because the trims of that are in the metadata too.
+ */
+import type { View } from "../../../metadata/state/view.ts";
+import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import type { StateLog } from "../../coordination/state-log.ts";
+import type { CommandPosition, InlineRow, QueueRecord } from "../state/format/record.ts";
+import { type InlineStream, InlineStreams, isMarker, toRow } from "../state/job-streams/inline-streams.ts";
+import { PackIndex } from "../state/job-streams/pack-index.ts";
+import type { QueueState } from "../state/state.ts";
+import { packStreamName } from "./pack-format.ts";
+
+interface RepairedQueue {
+  readonly log: StateLog<QueueRecord>;
+  readonly state: QueueState;
+  /** Reads the queue's hidden stream again. */
+  readonly readRecords: () => Promise<QueueRecord[]>;
+}
+
+/** By TTL, the offset of the first pack that is lost. */
+type LostPacks = ReadonlyMap<number, number>;
+
+/** Changes only the state in memory. The caller must store it before anything else. */
+export async function repairJobStreams(deps: RestoreCheckDeps, { log, state, readRecords }: RepairedQueue): Promise<void> {
+  const { view } = deps.metadata;
+  const lostPacks = await findLostPacks(deps, log, state.packIndex);
+  if (lostPacks.size === 0 && !state.inlineStreams.loadedSpills.some((position) => isLost(view, position))) return;
+  const { homeless, index } = replay(view, await readRecords(), lostPacks);
+  for (const row of [...state.packIndex.all()]) {
+    if (isLostPack(lostPacks, row.ttlSeconds, row.offset)) state.packIndex.change({ ...row, offset: index.newestPackOf(row) });
+  }
+  let count = 0;
+  for (const inline of homeless) {
+    const current = state.inlineStreams.find(inline.name);
+    const isReplaced = current !== undefined && (isMarker(inline) || !isMarker(current));
+    if (isReplaced || (!isMarker(inline) && deps.cluster.exists(inline.name))) continue;
+    state.inlineStreams.change(toRow(inline));
+    count += 1;
+  }
+  state.inlineStreams.noteRepair();
+  deps.log.warn("repaired a queue that was ahead of the outputs and steps of its jobs", { reader: log.name, count });
+}
+
+async function findLostPacks(deps: RestoreCheckDeps, log: StateLog<QueueRecord>, index: PackIndex): Promise<LostPacks> {
+  const ends = new Map<number, number>();
+  for (const { ttlSeconds, offset } of index.all()) ends.set(ttlSeconds, Math.max(ends.get(ttlSeconds) ?? 0, offset + 1));
+  const lostPacks = new Map<number, number>();
+  for (const [ttlSeconds, end] of ends) {
+    const stream = deps.metadata.view.streamByName(packStreamName(log.streamId, ttlSeconds));
+    // Such a stream is deleted only after its queue.
+    if (stream === null) lostPacks.set(ttlSeconds, 0);
+    else for (const [, to] of await findRewinds(deps, log, [[stream.streamId, end]])) lostPacks.set(ttlSeconds, to);
+  }
+  return lostPacks;
+}
+
+/**
+ * Returns the streams whose move is lost, as they were before it, and the index without the lost packs. The rows before an earlier repair
+ * count as they are, because that repair has dealt with them, and their offsets may have been used again since.
+ */
+function replay(view: View, records: readonly QueueRecord[], lostPacks: LostPacks): { homeless: InlineStream[]; index: PackIndex } {
+  const lastRepairAt = records.findLastIndex((record) => record.isRepairOfJobStreams === true);
+  const streams = new InlineStreams();
+  const index = new PackIndex();
+  const homeless = new Map<string, InlineStream>();
+  const isLostMove = (row: InlineRow, { ttlSeconds }: InlineStream): boolean => {
+    if (row.kind === "spilled") return isLost(view, row.createdBy);
+    return row.kind === "packed" && ttlSeconds !== null && isLostPack(lostPacks, ttlSeconds, row.packOffset);
+  };
+  for (const [at, record] of records.entries()) {
+    const mayBeLost = at > lastRepairAt;
+    for (const row of record.inline ?? []) {
+      const before = streams.find(row.name);
+      if (mayBeLost && before !== undefined && !homeless.has(row.name) && isLostMove(row, before)) homeless.set(row.name, before);
+      streams.apply([row], false);
+    }
+    for (const row of record.packs ?? []) {
+      if (!mayBeLost || row.offset === null || !isLostPack(lostPacks, row.ttlSeconds, row.offset)) index.put(row);
+    }
+  }
+  return { homeless: [...homeless.values()], index };
+}
+
+function isLostPack(lostPacks: LostPacks, ttlSeconds: number, offset: number): boolean {
+  return offset >= (lostPacks.get(ttlSeconds) ?? Number.POSITIVE_INFINITY);
+}
+
+/** Whether the command log ends before this position. The view forgets a registration only long after its end, so that one has lost nothing. */
+function isLost(view: View, position: CommandPosition): boolean {
+  return position.batch > (view.registration(position)?.lastBatch ?? Number.POSITIVE_INFINITY);
+}

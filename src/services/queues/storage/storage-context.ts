@@ -1,0 +1,18 @@
+/** What the files of this folder need from the queue's coordinator. `QueueContext` explains the members. */
+import type { Clock } from "../../../lib/clock.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import type { QueueState } from "../state/state.ts";
+
+export interface StorageContext {
+  readonly queueId: number;
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  readonly state: QueueState;
+  readonly cluster: ClusterStreams;
+  readonly ended: AbortSignal;
+  nowMs(): number;
+  store(): Promise<void>;
+  write(): void;
+  inBackground(work: Promise<unknown>): void;
+}
