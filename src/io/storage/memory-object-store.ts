@@ -68,7 +68,7 @@ export class MemoryObjectStore implements ObjectStore {
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
     this.#checkOpen("list");
-    checkListArguments(prefix, options.limit);
+    checkListArguments(prefix, options.limit, this.keyRule);
     const { after, limit } = options;
     const objects: ListedObject[] = [];
     const from = after !== null && after > prefix ? after : prefix;

@@ -9,7 +9,7 @@ import { PicoError } from "../../lib/errors.ts";
 const OBJECT_KEY_BYTES_MAX = 512;
 
 const SEGMENT: Readonly<Record<KeyRule, RegExp>> = { object: /^[A-Za-z0-9._-]+$/, file: /^[A-Za-z0-9._=~-]+$/ };
-const PREFIX = /^[A-Za-z0-9._/-]*$/;
+const PREFIX: Readonly<Record<KeyRule, RegExp>> = { object: /^[A-Za-z0-9._/-]*$/, file: /^[A-Za-z0-9._=~/-]*$/ };
 
 /** Whether `text` is a valid segment of a key. */
 export function isKeySegment(text: string, rule: KeyRule = "object"): boolean {
@@ -20,7 +20,7 @@ export function isObjectKey(key: string, rule: KeyRule = "object"): boolean {
   return key.length <= OBJECT_KEY_BYTES_MAX && key.split("/").every((segment) => isKeySegment(segment, rule));
 }
 
-/** The keys of exported files may also contain `=` and `~`. The prefix of a list may not. */
+/** The keys of exported files may also contain `=` and `~`. */
 export type KeyRule = "object" | "file";
 
 /** Throws `storage_failed` if `key` is invalid. */
@@ -34,9 +34,13 @@ export function checkObjectKey(operation: string, key: string, rule: KeyRule = "
 }
 
 /** Throws `storage_failed` if the prefix or limit of a list is invalid. */
-export function checkListArguments(prefix: string, limit: number): void {
+export function checkListArguments(prefix: string, limit: number, rule: KeyRule = "object"): void {
   const isValid =
-    PREFIX.test(prefix) && prefix.length <= OBJECT_KEY_BYTES_MAX && Number.isInteger(limit) && limit >= 1 && limit <= OBJECT_LIST_LIMIT_MAX;
+    PREFIX[rule].test(prefix) &&
+    prefix.length <= OBJECT_KEY_BYTES_MAX &&
+    Number.isInteger(limit) &&
+    limit >= 1 &&
+    limit <= OBJECT_LIST_LIMIT_MAX;
   if (isValid) return;
   throw new PicoError(
     "storage_failed",

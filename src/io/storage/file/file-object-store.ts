@@ -233,7 +233,7 @@ export class FileObjectStore implements ObjectStore {
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
     this.#checkOpen("list");
-    checkListArguments(prefix, options.limit);
+    checkListArguments(prefix, options.limit, this.#keyRule);
     const onEmpty = (directory: string) => {
       if (!this.#isReadOnly && this.#emptyDirectories.size < EMPTY_DIRECTORIES_MAX) this.#emptyDirectories.add(directory);
     };

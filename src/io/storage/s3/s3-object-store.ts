@@ -115,7 +115,7 @@ export class S3ObjectStore implements ObjectStore {
 
   async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
     this.#calls.checkOpen("list");
-    checkListArguments(prefix, options.limit);
+    checkListArguments(prefix, options.limit, this.#keyRule);
     return this.#lister.list(prefix, options.after, options.limit);
   }
 

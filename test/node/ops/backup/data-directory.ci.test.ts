@@ -159,3 +159,14 @@ test("a destination that is too full for the WAL's records fails the backup", as
   using _ = spyOn(FileObjectStore.prototype, "create").mockImplementation(() => Promise.reject(new PicoError("storage_full", "no space")));
   expect(await site.backUp()).toMatch(/^1 .*no space.*The unfinished copy was removed/);
 });
+
+test("a restore with --files looks there for the files of a stream whose name is escaped", async () => {
+  await using site = await makeSite();
+  await site.run(async (node) => {
+    await node.create("/Orders");
+    await node.write("/Orders", "one");
+    await new PicoClient({ url: node.url }).stream("/Orders").updateSettings({ files: "jsonl" });
+    await node.flush("/Orders");
+  });
+  expect(await site.restore(site.newPath(), "--from", site.data, "--files", site.newPath())).toStartWith("0 restored");
+});
