@@ -18,13 +18,13 @@ import { describeSibling, findLineage, type Lineage } from "./archive/lineage.ts
 import { statusOf } from "./archive/list.ts";
 import { assertOwnsArchive, findMixedOwners } from "./archive/owner-check.ts";
 import { dataDirectoryAt, isInStore } from "./archive/place.ts";
-import { noteFormerTables } from "./capture/former-tables.ts";
 import { type CopiedSetup, copyInRounds, type Destination, originalOf } from "./capture/rounds.ts";
 import { openSource, type Source } from "./capture/source.ts";
 import type { Sibling } from "./core/archive-format.ts";
 import { type Address, checkItem, checkStoredSize, compareTableFile, forEachItem } from "./core/item-copy.ts";
 import { type CopyReport, formatMoment, reportOf, summarize } from "./core/report.ts";
 import { type CopyDeps, openStore, type Setup, unusableLocation } from "./core/setup.ts";
+import { type KeptTables, keepUnlistedTables, noteDroppedTables } from "./losses/earlier-tables.ts";
 import { findLosses, type Losses } from "./losses/losses.ts";
 import { withoutRejectedUploads } from "./losses/lost-payloads.ts";
 
@@ -63,6 +63,7 @@ interface Backup {
 /** A moment of the cluster, compared with the archive. */
 interface Comparison extends Losses, Lineage {
   readonly copied: CopiedSetup;
+  readonly keptTables: KeptTables;
   /** Null if nobody has chosen a number. */
   readonly chosenKeep: number | null;
 }
@@ -110,11 +111,12 @@ async function makeRoom(backup: Backup, archive: Archive, room: DiskRoom | null,
   const countBefore = archive.generations.length;
   if (countBefore === 0 || pruneCount > 1) return FREE_SPACE;
   const hasPruned = pruneCount > 0;
-  const { copied, obstacles, chosenKeep, siblings } = await compare(backup, archive, checkItem, opened);
+  const { copied, keptTables, obstacles, chosenKeep, siblings } = await compare(backup, archive, checkItem, opened);
   if (hasPruned && chosenKeep !== null) return NOTHING_TO_DELETE;
   if (obstacles.length > 0 && !backup.options.isForced) {
     return `No generation was deleted to make room, because the cluster lacks data: ${describeRefusal(obstacles, "--force")}`;
   }
+  if (keptTables.needsOlderGenerations) return `No generation was deleted to make room: ${copied.listingFailure}`;
   const spareBytes = await measureSpareBytes(deps.random, place, room);
   const { image } = copied;
   const keep = hasPruned
@@ -134,9 +136,11 @@ async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveR
   await using opened = new AsyncDisposableStack();
   const faults = isVerifying ? await verifyCopies(deps, source, archive) : [];
   const comparison = await compare(backup, archive, (task, from) => archive.copy(task, from, isVerifying), opened);
-  const { copied, chosenKeep, losses, obstacles, restoredAtMs, siblings } = comparison;
+  const { copied, keptTables, chosenKeep, losses, obstacles, restoredAtMs, siblings } = comparison;
   const keep = chosenKeep ?? KEEP_DEFAULT;
-  const image = { ...copied.image, items: [...copied.image.items, ...comparison.keptPayloads], keep, losses, restoredAtMs, siblings };
+  const items = [...copied.image.items, ...comparison.keptPayloads, ...keptTables.items];
+  const tableFiles = [...copied.image.tableFiles, ...keptTables.tableFiles];
+  const image = { ...copied.image, items, tableFiles, keep, losses, restoredAtMs, siblings };
   await archive.addGeneration(chosenKeep === null ? { ...image, isKeepDefault: true } : image);
 
   const isNew = new Set(obstacles.map(({ message }) => message));
@@ -146,7 +150,7 @@ async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveR
   const remedy = "If that copy is gone, confirm it once with --force. If both run, give each its own --to";
   for (const sibling of siblings) warnings.push(`${describeSibling(sibling)}. ${remedy}`);
   warnings.push(...(await findRisks(backup, archive)));
-  warnings.push(...(await noteFormerTables(source, copied.copy.metadata)));
+  warnings.push(...keptTables.warnings, ...noteDroppedTables(source, comparison.previous, copied));
   const hindrance = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
   const mixedOwners = hindrance === null ? null : await findMixedOwners(place, deps.clusterId);
   if (mixedOwners !== null) faults.push(mixedOwners);
@@ -195,8 +199,10 @@ async function compare(backup: Backup, archive: Archive, copy: Destination["copy
     throw copyRefusal("not backed up", [...obstacles, ...lineage.siblings.map(siblingObstacle)]);
   }
   const chosenKeep = options.keep ?? rememberedKeep(archive, previous);
-  if (!isForced) return { ...lineage, ...losses, copied, chosenKeep };
-  return { ...lineage, ...losses, copied, chosenKeep, obstacles: [...obstacles, ...lineage.siblings.map(siblingObstacle)], siblings: [] };
+  const keptTables = await keepUnlistedTables(deps.clusterId, source, archive, copied);
+  const comparison = { ...lineage, ...losses, copied, keptTables, chosenKeep };
+  if (!isForced) return comparison;
+  return { ...comparison, obstacles: [...obstacles, ...lineage.siblings.map(siblingObstacle)], siblings: [] };
 }
 
 /** Returns null if nobody has chosen a number. */

@@ -12,7 +12,6 @@ import { isRehearsal } from "../../../metadata/state/restores.ts";
 import { hasSubscriptions } from "../../consistency/copy-warnings.ts";
 import { copyRefusal, describeAccepted } from "../../consistency/obstacles.ts";
 import { DiskRoom } from "../backup/archive/disk-room.ts";
-import { noteFormerTables } from "../backup/capture/former-tables.ts";
 import { type CopiedSetup, copyInRounds, originalOf } from "../backup/capture/rounds.ts";
 import { openSource } from "../backup/capture/source.ts";
 import type { Item } from "../backup/core/archive-format.ts";
@@ -126,11 +125,11 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   for (const { item } of uncopied) await destination.salvage(item, originalOf(source, item));
 
   const warnings = [...obstacles.map((obstacle) => describeAccepted(obstacle, "--force")), ...excusedTables.map(({ message }) => message)];
+  if (copied.listingFailure !== null) warnings.push(copied.listingFailure);
   const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
   const summary = summaryOf(deps.clusterId, copied);
-  const formerTables = await noteFormerTables(source, copy.metadata);
   const notes = await destination.finish(image, copy);
-  return { report, summary, notes: [...noteExportedFiles(image, copy.metadata.view), ...formerTables, ...notes] };
+  return { report, summary, notes: [...noteExportedFiles(image, copy.metadata.view), ...notes] };
 }
 
 function summaryOf(clusterId: string, { image, copy: { metadata } }: CopiedSetup): SourceSummary {

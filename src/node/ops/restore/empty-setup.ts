@@ -34,6 +34,7 @@ import { describeDueStreams } from "./due-streams.ts";
 import { findTablesInUse, mayBeOriginalRoot } from "./files-root.ts";
 import { markRehearsal, recoverNodes } from "./recover-nodes.ts";
 import { raiseLogToFloor } from "./registrations.ts";
+import { writeTableVersions } from "./table-versions.ts";
 
 export interface FillOptions {
   /** Goes on without data that is missing, and takes tables that `--files` already has back to the backup. */
@@ -109,7 +110,7 @@ export class EmptySetup implements Destination {
   }
 
   async has({ store, key, sizeBytes }: Item): Promise<boolean> {
-    // The keys of tables may have characters that cannot be listed.
+    // The files root is not listed, because it may hold many other files.
     const foundBytes = store === "files" ? await this.stores.files.size(key) : null;
     if (foundBytes !== null) this.sizes.files.set(key, foundBytes);
     return this.sizes[store].get(key) === sizeBytes && !this.options.isVerifying;
@@ -149,11 +150,7 @@ export class EmptySetup implements Destination {
     const isGiven = isFilesRootGiven(setup);
     // Obstacles are left only if the operator has passed them.
     const isInDoubt = isGiven && this.obstacles.length === 0 && (await mayBeOriginalRoot(stores.files, copy.metadata, image.filesRoot));
-    for (const { key, value } of image.tableFiles) {
-      // A later hint stays, because the committer finds the versions to discard by it.
-      if (key.endsWith(".json")) await stores.files.replace(key, value);
-      else await stores.files.create(key, value);
-    }
+    const warnings = await writeTableVersions(deps, stores.files, copy.metadata, image.tableFiles);
     const { purpose = "backup" } = options;
     const isMarked = purpose === "rehearsal" || (purpose === "backup" && isRehearsal(copy.metadata.view));
     const amend = async (): Promise<void> => {
@@ -178,7 +175,7 @@ export class EmptySetup implements Destination {
     await this.#deleteUnused([...image.items, ...recoveredItems]).catch((error: unknown) => {
       deps.log.warn(`the copy is complete, but has unused objects: ${messageOf(error)}`);
     });
-    const warnings = purpose === "backup" ? [] : await describeDueStreams(deps, copy.metadata, stores.objects);
+    if (purpose !== "backup") warnings.push(...(await describeDueStreams(deps, copy.metadata, stores.objects)));
     const mayHaveLaterFiles = purpose === "recovery" && (isGiven || root === image.filesRoot);
     if (mayHaveLaterFiles) warnings.push(...noteLaterFiles(image, copy.metadata.view, root));
     return isInDoubt ? [describeUnclaimedRoot(root), ...warnings] : warnings;

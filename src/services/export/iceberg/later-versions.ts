@@ -5,18 +5,17 @@
  * A committer that crashed also leaves a later version. But it leaves only one, which adds exactly the first waiting files.
  */
 
-import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { ColumnSet, TablePointer } from "../../../metadata/state/table-export.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import { encodeTableMetadata } from "./table-metadata.ts";
-import { keyOfUrl, metadataKey, versionHintKey } from "./table-paths.ts";
+import { keyOfUrl, metadataKey } from "./table-paths.ts";
 
 /** Returns the last version that must be discarded, or null if there is none. The result holds only if `pointer` is still current then. */
 export async function findLaterVersions(directory: TableDirectory, pointer: TablePointer): Promise<number | null> {
-  const hint = await directory.store.read(versionHintKey(directory.key));
   // A copy can have the hint of a version without that version.
-  let last = Math.max(pointer.version, Number(/^\d{1,9}$/.exec(decodeUtf8(hint ?? new Uint8Array()) ?? "")?.[0] ?? 0));
+  let last = Math.max(pointer.version, await directory.readHint());
   while (await directory.hasVersion(last + 1)) last += 1;
   if (last === pointer.version) return null;
   if (last > pointer.version + 1) return last;

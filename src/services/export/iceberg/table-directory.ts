@@ -1,7 +1,7 @@
 /** Reads, writes and deletes the files of one table. */
 
 import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
-import { utf8Encoder } from "../../../lib/bytes.ts";
+import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import { loadParquet } from "../formats/load-encoder.ts";
@@ -93,6 +93,12 @@ export class TableDirectory {
     } catch (error) {
       throw new PicoError("corrupt", `${url} is damaged: ${messageOf(error)}`, { where: url }, error);
     }
+  }
+
+  /** Returns 0 if the hint is missing or damaged. */
+  async readHint(): Promise<number> {
+    const hint = await this.store.read(versionHintKey(this.key));
+    return Number(/^\d{1,9}$/.exec(decodeUtf8(hint ?? new Uint8Array()) ?? "")?.[0] ?? 0);
   }
 
   /** A node that is behind may overwrite a later hint, so each writer then looks for a later version. */

@@ -6,7 +6,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { FilledRows } from "../../../metadata/commands/table-commands.ts";
 import type { ColumnSet } from "../../../metadata/state/table-export.ts";
 import type { DataFile } from "./manifest.ts";
-import { DAY_FIELD, type TableSchema, tableSchemaOf } from "./table-schema.ts";
+import { columnListOf, DAY_FIELD, type TableSchema, tableSchemaOf } from "./table-schema.ts";
 
 export interface Snapshot {
   readonly "snapshot-id": number;
@@ -87,6 +87,13 @@ export function decodeTableMetadata(bytes: Uint8Array, what: string): TableVersi
   const filled = isJson(properties[FILLED]) ? JSON.parse(properties[FILLED]) : undefined;
   const root = properties[ROOT];
   return { uuid: file["table-uuid"], root, updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays, filled };
+}
+
+/** For a table that the view no longer has. `decodeTableMetadata` must have accepted the file. */
+export function decodeColumns(bytes: Uint8Array): ColumnSet {
+  const { schemas, "current-schema-id": schemaId, "last-column-id": lastColumnId } = JSON.parse(decodeUtf8(bytes) ?? "");
+  const schema = schemas.find((each: TableSchema) => each["schema-id"] === schemaId);
+  return { schemaId, nextColumnId: lastColumnId + 1, list: columnListOf(schema) };
 }
 
 /** A `replace` promises that no row has changed, so a reader of changes may skip it. An `overwrite` does not. */

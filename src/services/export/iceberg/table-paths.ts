@@ -23,6 +23,11 @@ export function streamDirectoryOfKey(key: string): string | null {
   return second?.startsWith("date=") ? first : null;
 }
 
+/** Returns the `tableDirectory` in the key of a table's file. */
+export function tableDirectoryOfKey(key: string): string {
+  return key.split("/", 3).join("/");
+}
+
 /** The random part keeps a file from being taken for one that another attempt wrote, or one from before a restore. */
 export function dataFileKey(directory: string, timestampMs: number, label: string, random: Random): string {
   return `${directory}/data/${dateOf(timestampMs)}/${label}-${randomHex(random, NAME_RANDOM_BYTES)}.parquet`;
@@ -38,6 +43,12 @@ export function avroFileKey(directory: string, label: string, random: Random): s
 
 export function metadataKey(directory: string, version: number): string {
   return `${directory}/metadata/v${version}.metadata.json`;
+}
+
+/** Returns null unless the key is a `metadataKey`. */
+export function versionOfKey(key: string): number | null {
+  const digits = /\/metadata\/v(\d+)\.metadata\.json$/.exec(key)?.[1];
+  return digits === undefined ? null : Number(digits);
 }
 
 export function versionHintKey(directory: string): string {

@@ -1,6 +1,6 @@
 /** The schema and the partitioning of a table, as Iceberg writes them in JSON. The field ids are those of the Parquet files. */
 import type { ColumnType } from "../../../domain/typed-column.ts";
-import type { ColumnSet } from "../../../metadata/state/table-export.ts";
+import { type ColumnSet, FIRST_COLUMN_ID } from "../../../metadata/state/table-export.ts";
 
 export interface TableSchema {
   readonly type: "struct";
@@ -34,6 +34,15 @@ const COMMON_FIELDS = [
   optional(11, "payload_sha256", "string"),
   optional(12, "event_time", "timestamptz"),
 ];
+
+/** Returns columns for which `tableSchemaOf` gives this schema again. A schema has neither their paths, nor which strings are JSON. */
+export function columnListOf({ fields }: TableSchema): ColumnSet["list"] {
+  const typed = (fields as readonly { id: number; name: string; type: string }[]).filter(({ id }) => id >= FIRST_COLUMN_ID);
+  return typed.map(({ id, name, type }) => {
+    const own = Object.entries(TYPES).find(([, icebergType]) => icebergType === type)?.[0] ?? type.replace(", ", ",");
+    return { id, name, path: name, type: own as ColumnType, misfitCount: 0 };
+  });
+}
 
 export function tableSchemaOf({ schemaId, list }: ColumnSet): TableSchema {
   const typed = list.map(({ id, name, type }) => optional(id, name, TYPES[type] ?? type.replace(",", ", ")));

@@ -1,21 +1,139 @@
-import { expect, test } from "bun:test";
-import { cpSync } from "node:fs";
+/** The tables of deleted and expired streams, which the metadata no longer names. */
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import fs from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { PicoClient } from "../../../../src/client/index.ts";
+import { FileObjectStore } from "../../../../src/io/storage/file/file-object-store.ts";
+import { PicoError } from "../../../../src/lib/errors.ts";
+import { decodeManifest } from "../../../../src/services/export/iceberg/manifest.ts";
+import { decodeManifestList } from "../../../../src/services/export/iceberg/manifest-list.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { makeSite, onlyFile, pico } from "./site.ts";
+import { type FileNode, filesIn, makeSite, onlyFile, pico } from "./site.ts";
 
-test("a backup and a move name the table of a deleted stream, which they leave out", async () => {
+setDefaultTimeout(120_000);
+
+type Site = Awaited<ReturnType<typeof makeSite>>;
+
+/** The directory of `/Gone`, whose capital is escaped. */
+const GONE = "_iceberg/~47one";
+const COLUMNS = "at:timestamp,local:timestamp_ntz,price:decimal(12,2),extra:json,count:long";
+
+async function makeTable(node: FileNode): Promise<void> {
+  await node.makeTable("/Gone");
+  expect(await pico("topic", "set", "/Gone", "--columns", COLUMNS, "--endpoint", node.url)).toStartWith("0 ");
+  await node.write("/Gone", "{}");
+  await node.flush("/Gone");
+}
+
+/** The metadata has the table until its final export has ended. A backup that cannot list the files then lacks it. */
+async function deleteStream(site: Site, node: FileNode): Promise<void> {
+  await new PicoClient({ url: node.url }).stream("/Gone").delete();
+  using _ = failListing();
+  await eventually("the table has left the metadata", async () => {
+    const directory = site.newPath();
+    expect(await pico("backup", "--data-dir", site.data, "--to", directory)).toMatch(/^0 .*backup is incomplete.*cannot list/s);
+    return filesIn(directory, `files/${GONE}/**`).length === 0;
+  });
+}
+
+async function makeSiteWithFormerTable(): Promise<Site> {
+  const site = await makeSite();
+  await site.run(async (node) => {
+    await makeTable(node);
+    await deleteStream(site, node);
+  });
+  return site;
+}
+
+function failListing(): Disposable {
+  const { list } = FileObjectStore.prototype;
+  return spyOn(FileObjectStore.prototype, "list").mockImplementation(function (this: FileObjectStore, prefix, page) {
+    return prefix === "_iceberg/" ? Promise.reject(new PicoError("storage_failed", "access denied")) : list.call(this, prefix, page);
+  });
+}
+
+/** Follows the hint and the absolute URLs as a query engine does, and expects every file inside the root. */
+function readTable(root: string) {
+  const hint = onlyFile(root, `${GONE}/*/metadata/version-hint.text`);
+  const metadata = JSON.parse(fs.readFileSync(join(dirname(hint), `v${fs.readFileSync(hint)}.metadata.json`), "utf8"));
+  const read = (url: string): Buffer => {
+    expect(fileURLToPath(url)).toStartWith(root);
+    return fs.readFileSync(fileURLToPath(url));
+  };
+  const manifests = decodeManifestList(read(metadata.snapshots.at(-1)["manifest-list"]), "list");
+  const entries = manifests.flatMap(({ url }) => decodeManifest(read(url), url));
+  return {
+    schema: metadata.schemas.at(-1),
+    lastColumnId: metadata["last-column-id"],
+    rowCount: entries.reduce((sum, { file }) => sum + file.recordCount, 0),
+    files: entries.map(({ file }) => Bun.hash(read(file.url))).sort(),
+  };
+}
+
+async function readRestoredTable(site: Site, ...flags: string[]) {
+  const directory = site.newPath();
+  expect(await site.restore(directory, ...flags)).toStartWith("0 restored");
+  return readTable(join(directory, "files"));
+}
+
+test("an archive and a data directory have the table, which a restore makes readable in its new place", async () => {
+  await using site = await makeSiteWithFormerTable();
+  const original = readTable(join(site.data, "files"));
+  expect(original.rowCount).toBe(3);
+  // Stands for a table that is created after the backup's moment.
+  const table = join(onlyFile(site.data, `files/${GONE}/*/metadata/version-hint.text`), "../..");
+  fs.cpSync(table, table.replace(/-\d+$/, "-999999"), { recursive: true });
+
+  expect(await site.backUp("--keep", "1")).not.toContain("warn");
+  expect(await site.backUp()).toContain(" 0 bytes copied");
+  const directory = site.newPath();
+  expect(await pico("backup", "--data-dir", site.data, "--to", directory)).toContain("contains everything");
+  fs.rmSync(site.data, { recursive: true });
+
+  expect(await readRestoredTable(site)).toEqual(original);
+  expect(readTable(join(directory, "files"))).toEqual(original);
+  expect(await readRestoredTable(site, "--from", directory)).toEqual(original);
+});
+
+test("a restore changes nothing in a --files that still has the table", async () => {
+  await using site = await makeSiteWithFormerTable();
+  const root = join(site.data, "files");
+  const contents = () => filesIn(root, `${GONE}/**`).map((path) => [path, Bun.hash(fs.readFileSync(path))]);
+  const before = contents();
+  await site.backUp("--keep", "1");
+  expect(await site.restore(site.newPath(), "--files", root)).toStartWith("0 restored");
+  expect(contents()).toEqual(before);
+
+  fs.writeFileSync(onlyFile(root, `${GONE}/*/metadata/version-hint.text`), "1");
+  expect(await site.restore(site.newPath(), "--files", root)).toMatch(/^0 .*is left at its version 1/s);
+});
+
+test("a backup that cannot list the files says so, and keeps the table from earlier backups", async () => {
   await using site = await makeSite();
   await site.run(async (node) => {
-    for (const name of ["/a", "/gone", "/z"]) await node.makeTable(name);
-    // Stands for a table that is created after the backup's moment.
-    const hint = onlyFile(site.data, "files/_iceberg/z/*/metadata/version-hint.text");
-    cpSync(hint, hint.replace(/-\d+\/metadata/, "-999999/metadata"));
-    expect(await site.backUp("--keep", "2")).not.toContain("not copied");
-    await fetch(`${node.url}/gone`, { method: "DELETE" });
-    // The table is still backed up until its final export has ended.
-    await eventually(async () => (await site.backUp()).includes("not copied"));
+    await makeTable(node);
+    await site.backUp("--keep", "1");
+    await deleteStream(site, node);
   });
-  const note = /^0 .*not copied: 1 table .*_iceberg\/gone\//s;
-  expect(await site.backUp()).toMatch(note);
-  expect(await pico("restore", "--from", site.data, "--data-dir", site.newPath())).toMatch(note);
-}, 120_000);
+  using _ = failListing();
+  for (let night = 0; night < 2; night++) expect(await site.backUp()).toMatch(/^0 .*cannot list .*access denied.*keeps 1 such table/s);
+  expect(await site.times()).toHaveLength(1);
+  expect(await readRestoredTable(site)).toEqual(readTable(join(site.data, "files")));
+});
+
+test("a damaged table is a loss, and a removed one is named once and expires", async () => {
+  await using site = await makeSiteWithFormerTable();
+  await site.backUp("--keep", "1");
+  const manifests = filesIn(site.data, `files/${GONE}/*/metadata/manifest-*`);
+  for (const path of manifests) fs.renameSync(path, `${path}.away`);
+  expect(await site.backUp()).toMatch(/^1 .*deleted or expired stream is not in the backup, because .* is missing; to drop it, remove/s);
+  expect(await site.times()).toHaveLength(2);
+  for (const path of manifests) fs.renameSync(`${path}.away`, path);
+  expect(await site.backUp()).toStartWith("0 ");
+
+  fs.rmSync(join(site.data, "files", GONE), { recursive: true });
+  expect(await site.backUp()).toMatch(/^0 .*~47one.* counts as dropped/s);
+  expect(await site.backUp()).not.toContain("dropped");
+  expect(filesIn(site.archive, "*/files/*")).toEqual([]);
+});

@@ -178,7 +178,7 @@ test("a restored table that lacks an earlier snapshot moves, and leaves no file 
   await stage.table().directory.delete(snapshots.slice(-2, -1).map((snapshot) => snapshot["manifest-list"]));
   await moveTo(stage, NEW);
   await expectTable(stage, NEW, "abc");
-  const { current } = await findTableFiles(stage.table());
+  const { current } = await findTableFiles(stage.table().directory, stage.table().pointer);
   expect(current.map(({ key }) => key).sort()).toEqual([...stage.store.keys].filter((key) => /\.(avro|parquet)$/.test(key)).sort());
 });
 

@@ -8,8 +8,9 @@ import { metadataKey } from "../../../../services/export/iceberg/table-paths.ts"
 import { findTable, type Table, tableScopeIds } from "../../../../services/export/table-lookup.ts";
 import type { Item } from "../core/archive-format.ts";
 import { isOnFiles, unusableLocation } from "../core/setup.ts";
+import { type FormerTable, findFormerTables } from "./former-tables.ts";
 import type { Source } from "./source.ts";
-import { findTableFiles } from "./table-files.ts";
+import { findTableFiles, type TableFiles } from "./table-files.ts";
 
 export interface Contents {
   /** Data objects, and the current files of tables. */
@@ -18,6 +19,8 @@ export interface Contents {
   readonly optional: Item[];
   readonly tableFiles: SnapshotRow[];
   readonly unreadableTables: UnreadableTable[];
+  /** Says why the tables of deleted and expired streams are left out, or is null if they are not. */
+  readonly listingFailure: string | null;
 }
 
 export interface UnreadableTable {
@@ -33,7 +36,8 @@ export interface UnreadableTable {
 export async function findContents(source: Source, metadata: MetadataLog): Promise<Contents> {
   const { view } = metadata;
   const { clusterId } = source.setup;
-  const contents: Contents = { required: [], optional: [], tableFiles: [], unreadableTables: [] };
+  const { tables: formerTables, listingFailure } = await findFormerTables(source.files, metadata);
+  const contents: Contents = { required: [], optional: [], tableFiles: [], unreadableTables: [], listingFailure };
   for (const entry of view.objects()) {
     if (entry.state !== "live") continue;
     contents.required.push({ store: "objects", key: objectKey(clusterId, entry), sizeBytes: entry.summary?.sizeBytes ?? 0 });
@@ -49,6 +53,7 @@ export async function findContents(source: Source, metadata: MetadataLog): Promi
     const table = findTable(metadata, source.files, scopeId);
     if (table !== null) await addTable(contents, table);
   }
+  for (const table of formerTables) await addFormerTable(contents, table);
   return contents;
 }
 
@@ -64,14 +69,33 @@ async function addTable(contents: Contents, table: Table): Promise<void> {
     return leaveOut(true, `files are missing from ${directory.location}; check the --files of pico backup`);
   }
   try {
-    const { current, earlier, versions } = await findTableFiles(table);
-    for (const item of current) contents.required.push(item);
-    for (const item of earlier) contents.optional.push(item);
-    contents.tableFiles.push(...versions);
+    addFiles(contents, await findTableFiles(directory, pointer));
   } catch (error) {
     if (!isPicoError(error, "conflict") && !isPicoError(error, "corrupt")) throw error;
     leaveOut(false, messageOf(error));
   }
+}
+
+/** No node reads such a table, so it may also have lost its permissions, or have gone to a storage class such as Glacier. */
+async function addFormerTable(contents: Contents, { directory, listedVersion }: FormerTable): Promise<void> {
+  let version = listedVersion;
+  try {
+    version = Math.max(version, await directory.readHint());
+    // Without a version, the directory has only the files of a first commit that never happened.
+    if (version > 0) addFiles(contents, await findTableFiles(directory, { version, waiting: [] }));
+  } catch (error) {
+    if (!isPicoError(error)) throw error;
+    // The error's own remedy needs the stream.
+    const [problem] = messageOf(error).split("; ");
+    const message = `the table of a deleted or expired stream is not in the backup, because ${problem}; to drop it, remove ${directory.location}`;
+    contents.unreadableTables.push({ key: directory.key, version, isAbsent: false, message });
+  }
+}
+
+function addFiles(contents: Contents, { current, earlier, versions }: TableFiles): void {
+  for (const item of current) contents.required.push(item);
+  for (const item of earlier) contents.optional.push(item);
+  contents.tableFiles.push(...versions);
 }
 
 /** Returns the size of each object, by its key. Adds the keys of those in a storage class such as Glacier to `frozenKeys`. */

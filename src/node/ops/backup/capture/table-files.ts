@@ -1,11 +1,12 @@
-/** Finds the files that a table needs at the version in the copied metadata. */
+/** Finds the files that a table needs at one version. */
 import type { SnapshotRow } from "../../../../io/sql/sql-store.ts";
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { utf8Encoder } from "../../../../lib/bytes.ts";
 import { isPicoError } from "../../../../lib/errors.ts";
+import type { TablePointer } from "../../../../metadata/state/table-export.ts";
+import type { TableDirectory } from "../../../../services/export/iceberg/table-directory.ts";
 import type { Snapshot } from "../../../../services/export/iceberg/table-metadata.ts";
 import { keyOfUrl, metadataKey, versionHintKey } from "../../../../services/export/iceberg/table-paths.ts";
-import type { Table } from "../../../../services/export/table-lookup.ts";
 import type { Item } from "../core/archive-format.ts";
 import { CONCURRENT_COPIES } from "../core/item-copy.ts";
 
@@ -18,7 +19,10 @@ export interface TableFiles {
 }
 
 /** Throws `conflict` if a current file is missing. */
-export async function findTableFiles({ directory, pointer: { version, waiting } }: Table): Promise<TableFiles> {
+export async function findTableFiles(
+  directory: TableDirectory,
+  { version, waiting }: Pick<TablePointer, "version" | "waiting">,
+): Promise<TableFiles> {
   // By key, because a file of a table that has moved can have several URLs.
   const items = new Map<string, Item>();
   const add = (url: string, sizeBytes: number) => {
