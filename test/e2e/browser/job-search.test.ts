@@ -82,6 +82,27 @@ describeInBrowser("finding jobs", () => {
   );
 
   test(
+    "a bulk cancel keeps its jobs from the workers until their turn",
+    async () => {
+      const queue = await createQueue("unwanted");
+      await queue.send("first");
+      const last = await queue.send("last");
+      const page = await dashboard.open("#/queues/unwanted?tab=ready");
+      const received: unknown[] = [];
+      await page.route(`**/${last}`, async (route) => {
+        received.push(...(await queue.receive({ max: 2 })));
+        await route.continue();
+      });
+      await button(page, "Cancel all 2").click();
+      await page.getByLabel("Type the name of the queue").fill("unwanted");
+      await button(page, "Cancel permanently").click();
+      await page.getByText("Cancelled 2 ready jobs.", { exact: true }).waitFor();
+      expect(received).toEqual([]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "a job can be sent, a long search can be stopped and continued, and an ignored filter is refused",
     async () => {
       await createQueue("long");
