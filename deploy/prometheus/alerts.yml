@@ -117,6 +117,16 @@ groups:
           remedy: Above the limit it forgets idle producers. Give the node more memory, add nodes, or use fewer producers that live longer.
           runbook: docs/operate/recovery/alerts.md#picomanyproducers
 
+      - alert: PicoManyStreams
+        expr: pico_streams{job="picomq"} / pico_streams_capacity{job="picomq"} >= 0.7
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster has {{ $value | humanizePercentage }} of the streams with which {{ $labels.instance }} can restart."
+          remedy: Give every node more memory, delete unused streams, or shorten the TTLs of chats and of followed outputs. More nodes do not help.
+          runbook: docs/operate/recovery/alerts.md#picomanystreams
+
       - alert: PicoCertificateExpiring
         expr: pico_tls_certificate_expiry_timestamp_seconds{job="picomq"} - time() < 7 * 86400
         for: 15m

@@ -27,6 +27,7 @@ import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
 import { type GarbageMeter, MemoryGovernor, systemHeap } from "../domain/memory/memory-governor.ts";
 import { MemoryGuard, systemMemory } from "../domain/memory/memory-guard.ts";
+import { watchStreamCount } from "../domain/memory/stream-capacity.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
 import { createPortProbe } from "../io/port-probe.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
@@ -234,6 +235,13 @@ class Node implements RunningNode {
     memory.start();
     this.#stopping.signal.addEventListener("abort", () => memory.stop(), { once: true });
     void watchWalCost(this.#settings, systemClock, this.#log, () => engine.stats.wal, this.#stopping.signal);
+    if (settings.memoryLimit !== undefined) {
+      const streamCount = (): number => metadata.view.streamCount;
+      void watchStreamCount(
+        { clock: systemClock, log: this.#log, streamCount, stopping: this.#stopping.signal },
+        settings.memoryLimit.bytes,
+      );
+    }
     this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
     if (this.#access !== null && metadata.view.tokenCount === 0) {
       this.#log.warn("auth is required, but no token exists; create the first one with pico auth init");

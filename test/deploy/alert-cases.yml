@@ -236,6 +236,21 @@ tests:
         eval_time: 6m
         exp_samples: [{ labels: '{instance="small"}', value: 1 }]
 
+  - name: the alert on streams comes well before the capacity, and names only the node that is too small
+    interval: 1m
+    input_series:
+      - { series: 'pico_streams{job="picomq", instance="small"}', values: 260000+6000x10 }
+      - { series: 'pico_streams_capacity{job="picomq", instance="small"}', values: 393216x10 }
+      - { series: 'pico_streams{job="picomq", instance="large"}', values: 260000+6000x10 }
+      - { series: 'pico_streams_capacity{job="picomq", instance="large"}', values: 917504x10 }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicoManyStreams"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PicoManyStreams", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{instance="small"}', value: 1 }]
+
   - name: the alert on sleepers comes before the stall, and goes by the limit of the queue's node
     interval: 1m
     input_series:

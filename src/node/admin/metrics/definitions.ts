@@ -5,6 +5,7 @@
  */
 
 import { ERROR_CODES, type RequestStats, STATUS_CLASSES } from "../../../api/http/server/request-stats.ts";
+import { streamCapacityOf } from "../../../domain/memory/stream-capacity.ts";
 import { STORE_OPERATIONS, type StoreCallStats } from "../../../io/storage/metered-object-store.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import {
@@ -128,6 +129,11 @@ const STREAMS: readonly MetricDefinition[] = [
     "pico_streams",
     "Streams in the cluster, including the segments of topics, and deleted streams that are retained for their forks",
     ({ streamCount }) => streamCount,
+  ),
+  gauge(
+    "pico_streams_capacity",
+    "Streams with which this node can still restart within its memory limit; more are not refused",
+    ({ memoryLimitBytes }) => (memoryLimitBytes === null ? null : streamCapacityOf(memoryLimitBytes)),
   ),
   coreGauge("pico_open_streams", "Streams in use on this node", ({ openCount }) => openCount),
   coreGauge(

@@ -260,6 +260,7 @@ const EXPECTED = {
   pico_read_duration_seconds_count: 0,
   pico_read_duration_seconds_sum: 0,
   pico_streams: 110,
+  pico_streams_capacity: 131_072,
   pico_open_streams: 111,
   pico_producers: 1111,
   pico_producers_bytes: 1112,
