@@ -129,8 +129,11 @@ describe("results", () => {
     // Storing so many records would take seconds, so the worker gets copies of one.
     await scene.job.signal("filler");
     const withCopies = (_, value) => (value?.[0]?.name === "filler" ? Array(STEP_RECORDS_MAX - room).fill(value[0]) : value);
+    const withoutSteps = (name, value) => (name === "steps" ? undefined : value);
     scene.intercept = async (url, _, send) => {
       const response = await send();
+      // A server sends no steps along with a message if there are this many.
+      if (url.endsWith("/receive")) return Response.json(JSON.parse(await response.text(), withoutSteps));
       return url.endsWith("/steps") ? Response.json(JSON.parse(await response.text(), withCopies)) : response;
     };
     expect(await scene.deliver((message) => message.callEach("each", scene.children, jobsOf(1, 2)))).toBe(state);

@@ -21,6 +21,8 @@ export class ScriptedQueue {
   readonly checks: string[][] = [];
   /** The query and the body of each write of output that the server has accepted. */
   readonly written: string[] = [];
+  /** The body of each request for one job's steps. The server stores every step, and has no others. */
+  readonly stepRequests: object[] = [];
   readonly errors: string[] = [];
   readonly stale: string[] = [];
   /** Null lets the request succeed. */
@@ -82,6 +84,12 @@ export class ScriptedQueue {
       return Response.json({ status: text.includes('"result"') ? "finished" : "running" });
     }
     const body = JSON.parse(text);
+    if (url.pathname.endsWith("/steps")) {
+      if (body.requests !== undefined) return respond(404, signal);
+      this.stepRequests.push(body);
+      const stored = body.step !== undefined;
+      return Response.json({ status: "running", stored, steps: [], next: body.from + Number(stored), nowMs: 0, takesMarks: true });
+    }
     if (url.pathname.endsWith("/reports")) {
       this.batches.push({ requests: body.requests, signal });
       return respond(this.batchReply, signal);

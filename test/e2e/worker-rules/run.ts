@@ -73,7 +73,8 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
   const caller = awaitResult(job, leaving.signal);
   try {
     const hasTokenFunction = failure?.times === "token";
-    const working = worker.work({ url: failure === undefined ? url : proxy.url, queue: name, hasTokenFunction, options, handler });
+    const usesProxy = failure !== undefined || expected.hasSavedRead !== undefined;
+    const working = worker.work({ url: usesProxy ? proxy.url : url, queue: name, hasTokenFunction, options, handler });
     const deadlineMs = performance.now() + 1000 * Number(flags.timeout);
     while (!(await Promise.race([working, Bun.sleep(WAKE_INTERVAL_MS)]))) {
       if (worker.hasExited) return ["the worker's process has exited"];
@@ -82,7 +83,9 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
       if (failure === undefined && (await job.describe()).isSnoozed) await job.retryAndDescribe({}, "delayed");
     }
     if (failure !== undefined && injector.injectedCount === 0) return ["the worker has sent no such request"];
-    return compare(await readEnding(job, urgent, await working, caller), expected);
+    const ending = await readEnding(job, urgent, await working, caller);
+    const firstReads = proxy.requests.filter(({ body }) => Buffer.from(body).includes('"from":0}'));
+    return compare({ ...ending, hasSavedRead: firstReads.length < ending.deliveries }, expected);
   } finally {
     leaving.abort();
     await proxy.close();
@@ -108,7 +111,12 @@ async function awaitResult(job: PicoJob, signal: AbortSignal): Promise<Heard> {
   }
 }
 
-async function readEnding(job: PicoJob, urgent: PicoQueue | null, report: WorkerReport, caller: Promise<Heard>): Promise<Ending> {
+async function readEnding(
+  job: PicoJob,
+  urgent: PicoQueue | null,
+  report: WorkerReport,
+  caller: Promise<Heard>,
+): Promise<Omit<Ending, "hasSavedRead">> {
   const { state, outcome, error } = await job.describe();
   const heard = outcome === "succeeded" ? await caller : { reports: 0, hasResult: false, callerError: "" };
   const { ready, leased } = (await urgent?.describe()) ?? { ready: 0, leased: 0 };

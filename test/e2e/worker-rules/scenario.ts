@@ -99,6 +99,8 @@ export interface Ending {
   /** A `failure`, an `outage` or a `warning` for each call of `onError`, sorted. */
   readonly reported: string;
   readonly urgentJobsLeft: number;
+  /** Whether some delivery has not asked the server for the job's steps from their start. */
+  readonly hasSavedRead: boolean;
 }
 
 export interface WorkerOptions {

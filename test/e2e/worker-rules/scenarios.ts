@@ -6,6 +6,7 @@
  */
 import type { Fault } from "../../client/case-stage.ts";
 import { CALL_SCENARIOS } from "./call-scenarios.ts";
+import { DELIVERED_STEP_SCENARIOS } from "./delivered-step-scenarios.ts";
 import { OPTION_SCENARIOS } from "./option-scenarios.ts";
 import type { Action, Failure, RequestKind, Rule, Scenario } from "./scenario.ts";
 
@@ -179,7 +180,8 @@ const HALTS: readonly Scenario[] = [
   },
   {
     name: "a cancel tells the handler to stop, and no step starts",
-    handler: [{ do: "cancel the job" }, { do: "retry until stopped", body: [CHARGE] }],
+    // For 100 ms, the delivery itself confirms the lease.
+    handler: [{ do: "cancel the job" }, { do: "pause", ms: 150 }, { do: "retry until stopped", body: [CHARGE] }],
     expected: { worker: "returns", job: "cancelled", deliveries: 1, effects: 0 },
   },
 ];
@@ -257,4 +259,12 @@ const RESULTS: readonly Scenario[] = [
   },
 ];
 
-export const SCENARIOS: readonly Scenario[] = [...RESULTS, ...RETRIES, ...OPTION_SCENARIOS, ...HALTS, ...LIMITS, ...CALL_SCENARIOS];
+export const SCENARIOS: readonly Scenario[] = [
+  ...RESULTS,
+  ...RETRIES,
+  ...OPTION_SCENARIOS,
+  ...HALTS,
+  ...LIMITS,
+  ...CALL_SCENARIOS,
+  ...DELIVERED_STEP_SCENARIOS,
+];

@@ -32,6 +32,8 @@ export interface DeliveryDeps {
 }
 
 export class Delivery {
+  /** The monotonic time at which the message arrived. */
+  readonly arrivedAtMs: number;
   #state: DeliveryState = "running";
   #halt: { readonly reason: unknown } | null = null;
   #hasProgressed = false;
@@ -47,7 +49,8 @@ export class Delivery {
     private readonly deps: DeliveryDeps,
     readonly message: QueueMessage,
   ) {
-    this.#leaseStartedAtMs = deps.clock.monotonicMs();
+    this.arrivedAtMs = deps.clock.monotonicMs();
+    this.#leaseStartedAtMs = this.arrivedAtMs;
   }
 
   get state(): DeliveryState {

@@ -12,6 +12,7 @@ import { readDocument } from "../../group/documents.ts";
 import type { HttpRequest, Transport } from "../../http/transport.ts";
 import { readJsonRecord } from "../../pico/records.ts";
 import type { JobCallStep } from "./child-jobs.ts";
+import { keepDeliveredSteps } from "./delivered-steps.ts";
 import { DeadLetter, QueueMessage } from "./message.ts";
 
 export const QUEUES_PATH = "/_sys/queues";
@@ -392,7 +393,7 @@ function withRef<Read extends object>(read: (item: JsonObject) => Read): (item: 
 
 function readMessage(item: JsonObject): QueueMessage {
   const segment = readOptionalInteger(item, "segment");
-  return new QueueMessage(
+  const message = new QueueMessage(
     readJsonRecord(item),
     segment,
     readText(item, "receipt"),
@@ -404,6 +405,8 @@ function readMessage(item: JsonObject): QueueMessage {
     item.holdsSlot === true,
     item.redelivered === true,
   );
+  keepDeliveredSteps(message, item);
+  return message;
 }
 
 /** A node of 0.6.0 or older rejects a request that names a failed step, and does nothing. It gets the request again without the names. */

@@ -7,6 +7,7 @@
 import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
 import type { ClientClock } from "../../core/environment.ts";
 import { isStreamError } from "../../core/errors/stream-error.ts";
+import { type DeliveredSteps, takeDeliveredSteps } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
 import type { StepExchange } from "../core/routes.ts";
 import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";
@@ -149,8 +150,11 @@ export class StepLog {
   }
 
   async #exchange(task: Task): Promise<void> {
-    const response = await this.#send(task);
-    this.respondedAtMs = this.deps.clock.monotonicMs();
+    const { clock } = this.deps;
+    // A delivery's first task is always a read, so no other can get the delivered steps.
+    const delivered = takeDeliveredSteps(this.delivery, clock.monotonicMs());
+    const response = delivered === null ? await this.#send(task) : responseWith(delivered);
+    this.respondedAtMs = delivered === null ? clock.monotonicMs() : this.delivery.arrivedAtMs;
     // The response to a poll may come after the delivery's own result has ended the lease.
     if (task === "poll" && this.delivery.hasReached("writing")) return;
     this.#noteStatus(response);
@@ -193,6 +197,11 @@ export class StepLog {
     if (typeof task !== "string" && stored) this.records.add({ ...JSON.parse(formatMarked(task)), atMs: nowMs });
     else for (const record of steps) this.records.add(record);
   }
+}
+
+/** Returns what a read would have got at the message's arrival. No node that rejects marks can be in the cluster of such a server. */
+function responseWith({ steps, nowMs }: DeliveredSteps): StepExchange {
+  return { status: "running", stored: false, takesMarks: true, nowMs, steps, next: steps.length, more: false };
 }
 
 function formatMarked({ value, ...members }: NewStep): string {

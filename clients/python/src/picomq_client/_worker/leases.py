@@ -36,7 +36,10 @@ class Lease:
         #: The attempt as the queue counts it now.
         self.attempt: int = message["attempt"]
         self.is_first_delivery = self.attempt == 1 and not message.get("redelivered")
-        self.started_at = time.monotonic()
+        self.arrived_at = time.monotonic()
+        self.started_at = self.arrived_at
+        #: The job's steps and the server's time, if they came with the message. `StepLog` takes them.
+        self.delivered_steps: Document | None = message.get("steps")
         #: `writing` lasts from the end of the handler until its output is stored, and `settling` until the queue has the outcome.
         self.phase: Literal["running", "writing", "settling"] = "running"
         #: Whether the server has said that the lease is over.

@@ -25,6 +25,8 @@ from .records import KINDS, Records
 INTERNAL_ERRORS_MAX = 5
 #: While a wait is parked and the job is awake, the worker reads the records this long after its last request.
 POLL_SECONDS = 1.0
+#: A read also confirms the lease, and finds new signals. So the steps of a message stand in for one only this soon after its arrival.
+FRESH_SECONDS = 0.1
 
 
 @dataclass(frozen=True)
@@ -106,7 +108,7 @@ class StepLog:
                 write = next(iter(self.writes.values()), None)
             outcome: Document | BaseException
             try:
-                outcome = self._exchange(write)
+                outcome = self._take_delivered_steps() or self._exchange(write)
             except BaseException as error:
                 outcome = error
             with self._lock:
@@ -121,7 +123,7 @@ class StepLog:
         if isinstance(outcome, BaseException):
             self._on_request_end([] if write is None else [self.writes.pop(write.name).call], outcome)
             return
-        self.responded_at = self._request_ended_at
+        self.responded_at = outcome["respondedAt"]
         ended: list[Call] = []
         for record in outcome["steps"]:
             self.records.add(record)
@@ -136,6 +138,18 @@ class StepLog:
             ended.append(self.writes.pop(write.name).call)
         self.count = max(self.count, outcome["next"])
         self._on_request_end(ended, None)
+
+    def _take_delivered_steps(self) -> Document | None:
+        """Returns what `_exchange` would have for a read when the message arrived. A delivery's first request is always a read."""
+        delivered = self._lease.delivered_steps
+        self._lease.delivered_steps = None
+        arrived_at = self._lease.arrived_at
+        if delivered is None or time.monotonic() - arrived_at > FRESH_SECONDS:
+            return None
+        self._clock_offset = delivered["nowMs"] / 1000 - arrived_at
+        # A server that sends steps cannot share a cluster with a node that rejects marks.
+        self.takes_marks = True
+        return {"status": "running", "next": len(delivered["steps"]), "steps": delivered["steps"], "respondedAt": arrived_at}
 
     def _exchange(self, write: _Write | None) -> Document:
         """Returns the last response, with all new records as its `steps`, including the one that was stored."""
@@ -155,7 +169,7 @@ class StepLog:
         while response["more"]:
             response = self._request(response["next"], None)
             records += response["steps"]
-        return {"status": response["status"], "next": response["next"], "steps": records}
+        return {"status": response["status"], "next": response["next"], "steps": records, "respondedAt": time.monotonic()}
 
     def _encode(self, write: _Write) -> bytes:
         members = {"type": encode_json(write.record_type), "name": encode_json(write.name), **write.members}
