@@ -166,14 +166,15 @@ export class PicoJob<Value = unknown> {
     checkOptionNames("result", options, ["onAttempt", "onProgress", "parse", "signal"]);
     const { onAttempt, onProgress, parse = JSON.parse, signal } = options;
     const wantsEvents = onAttempt !== undefined || onProgress !== undefined;
+    const batchedEnd = wantsEvents ? null : await this.#routes.waitForEndInBatch(this.#ref, signal);
+    if (batchedEnd !== null) return resultOfEnd(batchedEnd, parse) as Result;
     for (let from = 0; ; ) {
       const body = await this.#routes.waitForOutput(this.#ref, wantsEvents ? from : undefined, signal);
       const page = readDocument(body);
       const texts = membersOf(utf8Decoder.decode(body));
       if (wantsEvents) await passOnEvents(texts.get("events") ?? "[]", options);
-      const end = page.end as JobEnd | undefined;
-      if (end?.type === "result") return parse(membersOf(texts.get("end") ?? "").get("value") ?? "null") as Result;
-      if (end !== undefined) throw new JobError(end);
+      const end = texts.get("end");
+      if (end !== undefined) return resultOfEnd(end, parse) as Result;
       from = readInteger(page, "next");
     }
   }
@@ -250,6 +251,13 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
 function hasMovedOn(before: JsonObject, now: JsonObject): boolean {
   if (before.retryTag !== undefined && now.retryTag !== undefined) return before.retryTag !== now.retryTag;
   return ["state", "dueAt", "deadAt", "wait"].some((name) => name in before && JSON.stringify(before[name]) !== JSON.stringify(now[name]));
+}
+
+/** Takes the JSON text of a job's end. Returns its result, or throws `JobError`. */
+function resultOfEnd(endJson: string, parse: (json: string) => unknown): unknown {
+  const members = membersOf(endJson);
+  if (members.get("type") === '"result"') return parse(members.get("value") ?? "null");
+  throw new JobError(JSON.parse(endJson) as Exclude<JobEnd, { readonly type: "result" }>);
 }
 
 /** Takes the JSON text of an array of events, and calls their callbacks one at a time. */

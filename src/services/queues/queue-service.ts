@@ -331,6 +331,9 @@ export interface StepExchange extends StepPage {
 /** The requests of several jobs. One is null if the protocol has rejected it. */
 export type JobBatch<Request> = readonly (readonly [ref: string, request: Request] | null)[];
 
+/** What a wait for many results says about one job. `alone` means that the caller must read that job's output by itself. */
+export type BatchedResult = { readonly status: "ended"; readonly endJson: string } | { readonly status: "open" | "alone" };
+
 export interface JobChange {
   readonly changed: boolean;
   readonly previousState: JobState;
@@ -360,6 +363,8 @@ export interface JobService {
   reportBatch(requests: JobBatch<Report>): Promise<(ReportStatus | null)[]>;
   /** Returns the JSON text of the response. */
   readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
+  /** Waits until any of the jobs has ended. A job gets `alone` if its reference is null, or if `readOutput` might reject it. */
+  readResults(refs: readonly (string | null)[], waitMs: number, signal: AbortSignal): Promise<BatchedResult[]>;
   /** Here and in `listSteps`, a page ends once it has `pageBytes`. */
   exchangeSteps(ref: string, request: StepRequest, pageBytes?: number): Promise<StepExchange>;
   /**

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import math
 import os
 import ssl
@@ -10,12 +11,14 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from ._appends import Appender
+from ._concurrency.per_process import PerProcess
 from ._durations import DAY, Seconds, checked_seconds
 from ._http.transport import Transport
 from ._listing import Listing, checked_page_size
 from ._new_jobs import Inject, checked_inject
 from ._paths import QUEUES_PATH
 from ._queue.queue import Queue
+from ._result_waits import ResultWaits
 from ._sender import Sender
 from ._stream import Stream
 from ._value_types import Body
@@ -74,13 +77,14 @@ class Client:
         self._inject = checked_inject(inject)
         self._appender = Appender(self._transport)
         self._sender = Sender(self._transport, self._appender)
+        self._result_waits = PerProcess(functools.partial(ResultWaits, self._transport))
 
     def __repr__(self) -> str:
         return f"<Client {self._transport.url}>"
 
     def queue(self, name: str) -> Queue[Body]:
         """Returns the handle of a queue, without a request. To type its jobs, write `emails: Queue[Email] = client.queue("emails")`."""
-        return Queue(self._transport, self._sender, name, self._inject)
+        return Queue(self._transport, self._sender, self._result_waits, name, self._inject)
 
     def list_queues(self, *, prefix: str = "", page_size: int | None = None) -> Listing[str]:
         """Lists the names of the queues, in byte order. Use the result with `for`, or with `async for`.

@@ -10,12 +10,14 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, overload
 
 from ._concurrency.loops import awaitable, call_back, in_thread
+from ._concurrency.per_process import PerProcess
 from ._durations import Seconds, optional_seconds, to_milliseconds, to_seconds
 from ._errors import JobError, PicoError
 from ._http.messages import JSON_HEADERS, Request
 from ._http.transport import Transport
 from ._json import Document, encode_json
 from ._paths import job_path, query
+from ._result_waits import ResultWaits
 
 OUTPUT_WAIT_SECONDS = 20
 #: A request that starts just before the deadline of `result` still gets this long for its response.
@@ -107,9 +109,11 @@ class CallStep:
 class JobHandle:
     """A handle to one job, which `Queue.job` returns. Any process that has the job's reference can make one."""
 
-    def __init__(self, transport: Transport, queue: str, ref: str) -> None:
+    def __init__(self, transport: Transport, result_waits: PerProcess[ResultWaits], queue: str, ref: str) -> None:
         self.ref = ref
         self._transport = transport
+        self._result_waits = result_waits
+        self._queue = queue
         self._path = job_path(queue, ref)
 
     def __repr__(self) -> str:
@@ -136,24 +140,15 @@ class JobHandle:
             PicoError: With the code `bad_request` if the job was sent without `output=True`, and has not ended yet.
         """
         deadline = math.inf if timeout is None else time.monotonic() + to_seconds("timeout", timeout)
-        wants_events = on_progress is not None or on_attempt is not None
-        position = 0
-        while True:
-            is_overdue = time.monotonic() >= deadline
-            page = self._wait_for_output(position if wants_events else None, deadline)
-            for event in page["events"]:
-                if event["type"] == "started" and on_attempt is not None:
-                    call_back(functools.partial(on_attempt, event["attempt"]), _async_callback_error)
-                elif event["type"] == "progress" and on_progress is not None:
-                    call_back(functools.partial(on_progress, event.get("value")), _async_callback_error)
-            end = page.get("end")
-            if end is not None and end["type"] == "result":
-                return end.get("value")
-            if end is not None:
-                raise JobError(end["error"], reason=end["type"], outcome=end.get("outcome"))
-            if is_overdue:
-                raise TimeoutError(f"job {self.ref} has not ended in time; it goes on, so call result again, or cancel it")
-            position = page["next"]
+        if on_progress is None and on_attempt is None:
+            waits = self._result_waits.get()
+            with waits.counting(self._queue):
+                end = waits.wait_for_end(self._queue, self.ref, deadline) or self._wait_alone(deadline, None, None)
+        else:
+            end = self._wait_alone(deadline, on_progress, on_attempt)
+        if end["type"] == "result":
+            return end.get("value")
+        raise JobError(end["error"], reason=end["type"], outcome=end.get("outcome"))
 
     def cancel(self) -> bool:
         """Removes the job or its dead letter. A running handler sees `Job.cancelled`.
@@ -241,6 +236,27 @@ class JobHandle:
 
     def _call(self, request: Request, *required: str) -> Document:
         return self._transport.call(request, lambda response: response.document(*required))
+
+    def _wait_alone(
+        self, deadline: float, on_progress: Callable[[Any], object] | None, on_attempt: Callable[[int], object] | None
+    ) -> Document:
+        """Returns the job's end, after it has passed the earlier events to the callbacks."""
+        wants_events = on_progress is not None or on_attempt is not None
+        position = 0
+        while True:
+            is_overdue = time.monotonic() >= deadline
+            page = self._wait_for_output(position if wants_events else None, deadline)
+            for event in page["events"]:
+                if event["type"] == "started" and on_attempt is not None:
+                    call_back(functools.partial(on_attempt, event["attempt"]), _async_callback_error)
+                elif event["type"] == "progress" and on_progress is not None:
+                    call_back(functools.partial(on_progress, event.get("value")), _async_callback_error)
+            end: Document | None = page.get("end")
+            if end is not None:
+                return end
+            if is_overdue:
+                raise TimeoutError(f"job {self.ref} has not ended in time; it goes on, so call result again, or cancel it")
+            position = page["next"]
 
     def _wait_for_output(self, position: int | None, deadline: float) -> Document:
         """Without a position, it waits for the job's end, and otherwise for its next event."""

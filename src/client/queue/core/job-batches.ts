@@ -1,5 +1,5 @@
 /**
- * Lets the jobs of one worker share requests for their steps, or for their reports. A small one costs less than its HTTP request does.
+ * Lets the jobs of one client share requests for their steps, reports or results. A small one costs less than its HTTP request does.
  *
  * A batch is only a shortcut. If it fails, or has no response for a job, that job repeats its request alone, and gets its own error there.
  * The batch may have taken effect by then, so every request must be safe to repeat.
@@ -39,7 +39,7 @@ interface Waiting<Response> extends JobRequest<Response> {
 }
 
 export class JobBatches<Response> {
-  /** In the order of arrival. A job has one request at a time, so the worker's number of jobs bounds this. */
+  /** In the order of arrival. A job has one request at a time, so the number of running or awaited jobs bounds this. */
   readonly #waiting = new Set<Waiting<Response>>();
   #inFlight = 0;
   #isSendDue = false;
@@ -122,7 +122,7 @@ export class JobBatches<Response> {
       if (batch.every(({ signal }) => signal?.aborted)) abandoned.abort();
     };
     for (const waiting of batch) waiting.onAbort = abortIfAbandoned;
-    const requests = batch.map(({ ref, json }) => `{"ref":"${ref}",${json.slice(1)}`);
+    const requests = batch.map(({ ref, json }) => (json === "{}" ? `{"ref":"${ref}"}` : `{"ref":"${ref}",${json.slice(1)}`));
     try {
       return await this.sendBatch(`{"requests":[${requests.join(",")}]}`, abandoned.signal);
     } catch (error) {

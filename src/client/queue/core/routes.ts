@@ -1,9 +1,10 @@
 /** The requests under `/_sys/queues`, and their documents. A method of `QueueRoutes` makes one attempt, unless it says that it retries. */
 
 import { REQUEST_BYTES_MAX } from "../../../domain/limits.ts";
-import { utf8Encoder } from "../../../lib/bytes.ts";
+import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import { elementsOf, membersOf } from "../../../lib/encoding/json-text.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
-import { type JobStep, QUEUE_PARAMETER, type StepMarks } from "../../../wire/jobs.ts";
+import { type JobStep, QUEUE_PARAMETER, RESULT_BATCH_WAIT_MS, type StepMarks } from "../../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import { isStreamError, malformed, StreamError } from "../../core/errors/stream-error.ts";
 import { normalizeName, pathOf, queryOf } from "../../core/stream/stream-path.ts";
@@ -14,6 +15,7 @@ import { readJsonRecord } from "../../pico/records.ts";
 import type { JobCallStep } from "./child-jobs.ts";
 import { keepDeliveredSteps } from "./delivered-steps.ts";
 import { DeadLetter, QueueMessage } from "./message.ts";
+import { type BatchedWait, ResultWaits } from "./result-waits.ts";
 
 export const QUEUES_PATH = "/_sys/queues";
 /**
@@ -284,6 +286,21 @@ export class QueueRoutes {
     return body;
   }
 
+  /** Waits briefly for a job's end, in requests that it shares with other jobs. Returns its JSON text, or null if it is not known yet. */
+  waitForEndInBatch(ref: string, signal: Signal): Promise<string | null> {
+    const sendBatch = (json: string, abandoned: AbortSignal) => {
+      const timeoutMs = RESULT_BATCH_WAIT_MS + this.#exchangeMs;
+      const request = {
+        ...this.#handlerRequest("/results", json, abandoned),
+        timeoutMs,
+        waitMs: RESULT_BATCH_WAIT_MS,
+        backsOffAtLimit: true,
+      };
+      return this.#transport.exchange(request, ({ body }) => readBatchedWaits(body));
+    };
+    return ResultWaits.of(this.#transport, this.queue, sendBatch).waitForEnd(ref, signal);
+  }
+
   /** Finds the jobs of a sender's last append, with retries. It changes nothing. */
   locate(append: object, signal: Signal): Promise<JsonObject> {
     const request = { ...this.#request("POST", "/locate", signal, append), mayArriveLate: true };
@@ -368,6 +385,17 @@ function readReceived(document: JsonObject): Received {
 function readReportStatus({ status }: JsonObject): ReportStatus {
   if (status === "running" || status === "finished" || status === "stale") return status;
   throw malformed("status is not running, finished or stale");
+}
+
+/** An end stays JSON text, so that its numbers keep their digits. */
+function readBatchedWaits(body: Uint8Array): (BatchedWait | null)[] {
+  const items = readObjects(readDocument(body), "responses");
+  const texts = elementsOf(membersOf(utf8Decoder.decode(body)).get("responses") ?? "[]");
+  return items.map(({ status }, at) => {
+    if (status === "open") return { endJson: null };
+    const endJson = status === "ended" ? membersOf(texts[at] ?? "{}").get("end") : undefined;
+    return endJson === undefined ? null : { endJson };
+  });
 }
 
 export function readStepPage(document: JsonObject): StepPage {

@@ -35,4 +35,4 @@ class Queue(
 
     def job(self, ref: str) -> JobHandle:
         """Returns the handle of one job, without a request."""
-        return JobHandle(self._transport, self.name, ref)
+        return JobHandle(self._transport, self._result_waits, self.name, ref)

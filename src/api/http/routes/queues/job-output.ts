@@ -31,11 +31,13 @@ const Removed = t.Object(
   { $id: "JobRemoved" },
 );
 
+export const JobEnd = t.Union([Result, Dead, Removed]);
+
 const OutputPage = t.Object(
   {
     events: t.Array(t.Union([Started, Progress, Result, Dead, Removed])),
     next: Count("The `from` of the next request"),
-    end: t.Optional(t.Union([Result, Dead, Removed])),
+    end: t.Optional(JobEnd),
   },
   { $id: "JobOutput" },
 );

@@ -1,0 +1,133 @@
+"""Lets the calls of `result` that wait at the same time share requests.
+
+That is only a shortcut: after any failure, a call waits alone, and gets its own error there.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import threading
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from ._concurrency.scope import Scope, current_scope
+from ._concurrency.threads import start_in_thread
+from ._errors import PicoError
+from ._http.messages import JSON_HEADERS, Request
+from ._http.transport import Transport
+from ._json import Document, encode_json
+from ._paths import queue_path
+
+BATCH_JOBS_MAX = 100
+#: A batch ends with its first job. So a call waits alone after this many, or a slow job would be named again whenever another ends.
+BATCHES_MAX = 4
+#: Calls that begin together are on different threads, so a batch stays open this long for them.
+GATHER_SECONDS = 0.002
+#: How long the server holds a batch.
+BATCH_WAIT_SECONDS = 1
+BATCH_TIMEOUT_SECONDS = 10
+#: After an older server or a proxy has refused a batch, or has not responded to it, calls wait alone for this long.
+REFUSAL_PAUSE_SECONDS = 60
+
+
+@dataclass
+class _Wait:
+    ref: str
+    is_over: threading.Event = field(default_factory=threading.Event)
+    #: The job's item in the batch's response, if it has one.
+    response: Document | None = None
+
+
+@dataclass
+class _QueueWaits:
+    #: The calls of `result` in progress, including those that wait alone.
+    call_count: int = 0
+    #: The batch that has not been sent yet.
+    gathering: list[_Wait] | None = None
+
+
+class ResultWaits:
+    """The waits of one client in one process."""
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        self._lock = threading.Lock()
+        #: The queues that have calls in progress.
+        self._queues: dict[str, _QueueWaits] = {}
+        self._paused_until = -math.inf
+
+    @contextlib.contextmanager
+    def counting(self, queue: str) -> Iterator[None]:
+        """Surrounds a whole call, so that later calls know that they have company."""
+        with self._lock:
+            waits = self._queues.setdefault(queue, _QueueWaits())
+            waits.call_count += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                waits.call_count -= 1
+                if waits.call_count == 0:
+                    del self._queues[queue]
+
+    def wait_for_end(self, queue: str, ref: str, deadline: float) -> Document | None:
+        """Returns the job's end, or None if the caller must wait alone. Call it within `counting`."""
+        scope = current_scope() or Scope()
+        for _ in range(BATCHES_MAX):
+            time_left = deadline - time.monotonic()
+            wait = self._join_batch(queue, ref) if time_left > 0 else None
+            if wait is None:
+                return None
+            with scope.on_cancel(wait.is_over.set):
+                wait.is_over.wait(min(time_left, threading.TIMEOUT_MAX))
+            scope.raise_if_cancelled()
+            response = wait.response or {}
+            if response.get("status") != "open":
+                return response.get("end")
+        return None
+
+    def _join_batch(self, queue: str, ref: str) -> _Wait | None:
+        """Returns None if there is no other call, so that a lone one loses no time."""
+        with self._lock:
+            waits = self._queues[queue]
+            if waits.call_count == 1 or time.monotonic() < self._paused_until:
+                return None
+            if waits.gathering is None or len(waits.gathering) == BATCH_JOBS_MAX:
+                batch: list[_Wait] = []
+                # A thread of its own sends the batch, because each of the calls may time out or be cancelled.
+                start_in_thread(lambda: self._gather_and_send(queue, waits, batch))
+                waits.gathering = batch
+            wait = _Wait(ref)
+            waits.gathering.append(wait)
+            return wait
+
+    def _gather_and_send(self, queue: str, waits: _QueueWaits, batch: list[_Wait]) -> None:
+        time.sleep(GATHER_SECONDS)
+        with self._lock:
+            if waits.gathering is batch:
+                waits.gathering = None
+        # Whatever has failed here, such as a token function's wrong type, fails again in each call, which can raise it.
+        with contextlib.suppress(Exception):
+            if len(batch) > 1:
+                self._send(queue, batch)
+        for wait in batch:
+            wait.is_over.set()
+
+    def _send(self, queue: str, batch: list[_Wait]) -> None:
+        body = encode_json({"requests": [{"ref": wait.ref} for wait in batch]})
+        path = f"{queue_path(queue)}/results"
+        request = Request("POST", path, body, JSON_HEADERS, wait=BATCH_WAIT_SECONDS, timeout=BATCH_TIMEOUT_SECONDS)
+        started_at = time.monotonic()
+        try:
+            responses = self._transport.attempt(request).document("responses")["responses"]
+        except PicoError as error:
+            # A gateway's 404 counts as temporary. A 500 does not, but says nothing about the next batch.
+            is_refused = (not error.is_temporary and error.status != 500) or error.status == 404
+            has_timed_out = time.monotonic() - started_at >= min(BATCH_TIMEOUT_SECONDS, self._transport.timeout)
+            if is_refused or has_timed_out:
+                self._paused_until = time.monotonic() + REFUSAL_PAUSE_SECONDS
+            return
+        for wait, response in zip(batch, responses, strict=True):
+            wait.response = response
