@@ -20,6 +20,8 @@ export interface ClusterOptions {
   readonly checkout?: string;
   /** Run this instead of the checkout's program. */
   readonly executable?: string;
+  /** The URI of a bucket for the data and the WALs of several nodes. They still share a SQLite database. */
+  readonly storage?: string;
   /** Replaces a node's flags for the database, the store and the WAL. */
   readonly flagsOf?: (nodeId: number) => readonly string[];
   /** More flags for every node. */
@@ -59,20 +61,20 @@ export class LocalCluster {
     this.nodes.push(await this.#startNode(this.nodes.length + 1, this.#options));
   }
 
+  /** Stops all nodes gracefully, and keeps their data. `addNode` then starts them again, on other ports. */
+  async stopAll(): Promise<void> {
+    await Promise.all(this.nodes.map(({ server }) => server.stop()));
+    this.nodes.length = 0;
+  }
+
   async #startNode(
     nodeId: number,
-    { nodeCount, fromSource, executable, flagsOf, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
+    { nodeCount, fromSource, executable, storage, flagsOf, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
   ): Promise<BenchNode> {
     const at = (path: string) => join(this.#directory, path);
-    const files = [
-      "--meta-url",
-      `sqlite:${at("meta.db")}`,
-      "--storage",
-      `1@file://${at("objects")}`,
-      "--wal",
-      `2@file://${at(`wal-${nodeId}`)}`,
-    ];
-    const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), ...(flagsOf?.(nodeId) ?? files)];
+    const localStores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
+    const stores = ["--meta-url", `sqlite:${at("meta.db")}`, ...(storage === undefined ? localStores : ["--storage", storage])];
+    const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), ...(flagsOf?.(nodeId) ?? stores)];
     const prepared = await ourServer({ id: "pico", checkout, fromSource, executable, flags: [...flags, ...more] }).prepare(
       at(`data-${nodeId}`),
     );

@@ -2,7 +2,10 @@
  * Compares child jobs with BullMQ's flows, for one parent with many children and for as many parents with one child each. PicoMQ also runs
  * a parent with a tenth of the children and one with ten times as many.
  *
- *   bun bench/queues/child-jobs.ts [--count 1000] [--rounds 3] [--source]
+ *   bun bench/queues/child-jobs.ts [--count 1000] [--rounds 3] [--warm-up 0] [--repeats 1] [--baseline CHECKOUT] [--source]
+ *
+ * `--baseline` adds the server and the client of another checkout. Bun keeps compiling for thousands of parents, so `--warm-up` runs each
+ * case that many times before it is measured. `--repeats` then takes the mean of that many runs.
  *
  * The time runs from the first send until the last parent has its results, all of which are checked. CPU time counts until the
  * parents are acknowledged. In each round, each system gets a fresh server on the local disk, and a warm-up. A last run, on the stand-in
@@ -13,7 +16,7 @@ import { CALL_CHILDREN_MAX } from "../../src/wire/jobs.ts";
 import { CloudBucket } from "../bucket/cloud-bucket.ts";
 import { startCpuMeter } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
-import { median, spread } from "../lib/statistics.ts";
+import { median, spread, sum } from "../lib/statistics.ts";
 import { type ChildSystem, numbersOf, startBullMq, startPico } from "./child-systems.ts";
 
 const WARM_UP_RUNS = 3;
@@ -40,6 +43,9 @@ const { values } = parseArgs({
   options: {
     count: { type: "string", default: "1000" },
     rounds: { type: "string", default: "3" },
+    "warm-up": { type: "string", default: "0" },
+    repeats: { type: "string", default: "1" },
+    baseline: { type: "string" },
     source: { type: "boolean", default: false },
   },
 });
@@ -56,10 +62,16 @@ const pico: Subject = {
   start: () => startPico({ fromSource: values.source }),
 };
 const bullMq: Subject = { label: "BullMQ, appendfsync always", shapes: compared, start: startBullMq };
+const { baseline: checkout } = values;
+const baseline: Subject | null =
+  checkout === undefined
+    ? null
+    : { label: "PicoMQ, baseline", shapes: compared, start: () => startPico({ fromSource: values.source, checkout }) };
 const subjects: Subject[] = [
   pico,
   { label: "PicoMQ, sleepAfterMs 0", shapes: compared, start: () => startPico({ fromSource: values.source, sleepAfterMs: 0 }) },
   bullMq,
+  ...(baseline === null ? [] : [baseline]),
 ];
 
 const runs: (Measurement & { readonly subject: Subject; readonly shape: Shape })[] = [];
@@ -68,7 +80,7 @@ for (let round = 1; round <= Number(values.rounds); round++) {
     await using system = await subject.start();
     for (let run = 0; run < WARM_UP_RUNS; run++) await measure(system, { parentCount: 10, childCount: count / 10 });
     for (const shape of subject.shapes) {
-      const measurement = await measure(system, shape);
+      const measurement = compared.includes(shape) ? await measureRepeatedly(system, shape) : await measure(system, shape);
       runs.push({ ...measurement, subject, shape });
       console.error(`round ${round}, ${subject.label}, ${labelOf(shape)}: ${JSON.stringify(measurement)}`);
     }
@@ -76,6 +88,14 @@ for (let round = 1; round <= Number(values.rounds); round++) {
 }
 console.log(`${renderComparison()}\n\n${renderCosts()}\n`);
 console.log(await measureOnBucket());
+
+async function measureRepeatedly(system: ChildSystem, shape: Shape): Promise<Measurement> {
+  for (let run = 0; run < Number(values["warm-up"]); run++) await measure(system, shape);
+  const repeats: Measurement[] = [];
+  while (repeats.length < Number(values.repeats)) repeats.push(await measure(system, shape));
+  const meanOf = (figure: keyof Measurement): number => sum(repeats.map((repeat) => repeat[figure])) / repeats.length;
+  return { elapsedMs: meanOf("elapsedMs"), cpuMs: meanOf("cpuMs") };
+}
 
 async function measure(system: ChildSystem, { parentCount, childCount }: Shape): Promise<Measurement> {
   const parents = Array.from({ length: parentCount }, (_, index) => ({ firstNumber: 1 + index * childCount, childCount }));
@@ -114,10 +134,12 @@ async function measureOnBucket(): Promise<string> {
 }
 
 function renderComparison(): string {
-  const cellsOf = (subject: Subject, shape: Shape, figure: "elapsedMs" | "cpuMs"): string[] => {
+  const references = baseline === null ? [bullMq] : [bullMq, baseline];
+  const cellsOf = (subject: Subject, shape: Shape, figure: keyof Measurement): string[] => {
     const samples = roundsOf(subject, shape).map((round) => round[figure]);
-    const ratios = roundsOf(bullMq, shape).map((round, index) => (samples[index] ?? Number.NaN) / round[figure]);
-    return [cellOf(samples, 0), subject === bullMq ? "" : cellOf(ratios, 1)];
+    const ratiosTo = (reference: Subject): number[] =>
+      roundsOf(reference, shape).map((round, index) => (samples[index] ?? Number.NaN) / round[figure]);
+    return [cellOf(samples, 0), ...references.map((reference) => (subject === reference ? "" : cellOf(ratiosTo(reference), 2)))];
   };
   const rows = compared.flatMap((shape) =>
     subjects.map((subject) => [
@@ -127,7 +149,8 @@ function renderComparison(): string {
       ...cellsOf(subject, shape, "cpuMs"),
     ]),
   );
-  return renderTable([["parents x children", "system", "ms", "ratio to BullMQ", "server CPU ms", "ratio to BullMQ"], ...rows]);
+  const ratioNames = references.map((reference) => (reference === bullMq ? "ratio to BullMQ" : "ratio to the baseline"));
+  return renderTable([["parents x children", "system", "ms", ...ratioNames, "server CPU ms", ...ratioNames], ...rows]);
 }
 
 function renderCosts(): string {

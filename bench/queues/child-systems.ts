@@ -1,8 +1,9 @@
 /** The systems that `child-jobs.ts` compares. Each has a worker for parents and one for children, and a child doubles its number. */
-import { PicoClient, type QueueMessage } from "../../src/client/index.ts";
+import { resolve } from "node:path";
+import type { QueueMessage } from "../../src/client/index.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { startRedis } from "../lib/redis.ts";
-import { CONCURRENCY, importPeer } from "./systems.ts";
+import { CONCURRENCY, importPeer, THIS_CHECKOUT } from "./systems.ts";
 
 /** Its children have consecutive numbers. */
 export interface Parent {
@@ -23,13 +24,16 @@ export function numbersOf({ firstNumber, childCount }: Parent): number[] {
 
 interface PicoOptions {
   readonly fromSource: boolean;
+  /** Runs the server and the client of another checkout. */
+  readonly checkout?: string;
   readonly flags?: readonly string[];
   readonly sleepAfterMs?: number;
 }
 
-export async function startPico({ fromSource, flags = [], ...parentOptions }: PicoOptions): Promise<ChildSystem> {
+export async function startPico({ fromSource, checkout = THIS_CHECKOUT, flags = [], ...parentOptions }: PicoOptions): Promise<ChildSystem> {
+  const { PicoClient }: typeof import("../../src/client/index.ts") = await import(resolve(checkout, "src/client/index.ts"));
   await using starting = new AsyncDisposableStack();
-  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags }));
+  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags, checkout }));
   const client = new PicoClient({ url: cluster.first.pico });
   const parents = client.queue<Parent>("parents");
   const children = client.queue<number>("children");

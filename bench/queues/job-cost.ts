@@ -6,14 +6,14 @@
  *     [--results-only]
  *
  * `--baseline` adds the server and the client of another checkout. The systems take turns, and the table has the medians. The time to
- * delete an output stream a day later is not included. BullMQ needs `redis-server`, and only that process counts as its server.
+ * remove a result a day later is not included. BullMQ needs `redis-server`, and only that process counts as its server.
  *
  * Bun keeps compiling for tens of thousands of jobs with a result. `--warm-up`, in seconds, decides how much of that is counted.
  */
 import { parseArgs } from "node:util";
 import { startCpuMeter } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
-import { median, spread } from "../lib/statistics.ts";
+import { median, ratio, spread } from "../lib/statistics.ts";
 import { runJobs } from "./steady-load.ts";
 import { baselineSystem, type Job, type JobSystem, SYSTEMS } from "./systems.ts";
 
@@ -51,6 +51,16 @@ const cell = (samples: number[], digits: number): string =>
   samples.length === 0 ? "-" : `${median(samples).toFixed(digits)} ± ${Math.round(100 * spread(samples))} %`;
 const rows = results.map(({ definition, plainMs, resultMs }) => [definition.label, cell(plainMs, 4), cell(resultMs, 3)]);
 console.log(renderTable([["system", "server CPU ms, plain job", "job with a result"], ...rows]));
+
+const ours = results.find(({ definition }) => definition.id === "pico");
+if (ours !== undefined && results.length > 1) {
+  const ratioCell = (samples: number[], references: number[]): string =>
+    samples.length === 0 ? "-" : ratio(samples, references).toFixed(2);
+  const ratioRows = results
+    .filter((other) => other !== ours)
+    .map(({ definition, plainMs, resultMs }) => [definition.label, ratioCell(ours.plainMs, plainMs), ratioCell(ours.resultMs, resultMs)]);
+  console.log(`\n${renderTable([["PicoMQ's CPU time, relative to", "plain job", "job with a result"], ...ratioRows])}`);
+}
 
 /** Returns the server's CPU time for each job, in ms. */
 async function measure(system: JobSystem, send: (job: Job) => Promise<unknown>): Promise<number> {

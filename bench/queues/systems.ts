@@ -9,7 +9,7 @@ import { startRedis } from "../lib/redis.ts";
 import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
 export const CONCURRENCY = 100;
-const THIS_CHECKOUT = join(import.meta.dir, "../..");
+export const THIS_CHECKOUT = join(import.meta.dir, "../..");
 const PACKAGES = ["@dbos-inc/dbos-sdk@5.3.0", "bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0", "resumable-stream@2.2.13"];
 const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
 

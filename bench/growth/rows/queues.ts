@@ -138,7 +138,7 @@ export const QUEUE_ROWS: readonly Row[] = [
       trial.inBackground((signal) => queue.work(() => "done", { signal }));
       await trial.measure(() => inTurn(50, async (index) => queue.job(await send(index)).result()));
     },
-    check: { size: 200, limits: { commands: 0.5, streams: 0.1 }, offBecause: "each result is a stream of its own" },
+    check: { size: 200, limits: { commands: 0.5, streams: 0.1 } },
   },
 ];
 
