@@ -59,6 +59,7 @@ test("another node passes reports on in one call, with their values as written",
 test("a report that is not durable gets alone, and does not hold up the others", async () => {
   await using cluster = new PayloadCluster();
   const [queue, stuck, other] = await leasedJobs(cluster, 2);
+  await queue.openOutput(stuck.ref);
   const { promise: released, resolve: release } = Promise.withResolvers();
   const { append } = ClusterStreams.prototype;
   using _append = spyOn(ClusterStreams.prototype, "append").mockImplementation(async function (name, ...values) {

@@ -5,17 +5,19 @@ import { fromStepRecord, isSameValue, stepStreamName, toStepRecord } from "../..
 import { QUEUE_LOOKAHEAD } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
+import { countJobsWithSteps } from "./stored-steps.ts";
 
 const DAY_MS = 86_400_000;
 const UPKEEP_MS = 11_000;
 const CHARGE = { type: "step", name: "charge", value: 7 };
+/** Large enough to get the job a stream of its own. */
+const LARGE = { type: "step", name: "large", value: "x".repeat(70_000) };
 const WAIT = { type: "wait", name: "approval", ms: DAY_MS };
 
 const exchange = (queue, { ref, receipt }, from, step = undefined) => queue.call("POST", `/messages/${ref}/steps`, { receipt, from, step });
 const signal = async (queue, ref, name, value) => (await queue.call("POST", `/messages/${ref}/signals`, { name, value })).accepted;
 const namesOf = async (queue, ref) => (await queue.call("GET", `/messages/${ref}/steps`)).steps.map(({ name }) => name);
 const nested = (depth) => JSON.parse("[".repeat(depth) + "]".repeat(depth));
-const streamCount = ({ node }) => node.core.metadata.view.listStreams("steps ", null, 100).length;
 const postText = async (queue, path, body) => (await fetch(`${queue.node.url}/_sys/queues/jobs${path}`, { method: "POST", body })).text();
 
 async function leasedJob(cluster, settings = {}) {
@@ -36,8 +38,11 @@ describe("the stored form", () => {
       '{"type":"step","name":"a","value":1,"seen":0,"outer":"\\"b\\""}',
     ],
   ])("of %j is pinned", (step, text) => {
-    expect(Buffer.from(toStepRecord(step).body).toString()).toBe(text);
-    expect(fromStepRecord({ body: Buffer.from(text), timestampMs: 5 })).toEqual({ ...step, atMs: 5 });
+    const withTime = `${text.slice(0, -1)},"atMs":7}`;
+    expect(toStepRecord({ ...step, atMs: 7 })).toBe(withTime);
+    expect(fromStepRecord({ text: withTime, timestampMs: 5 })).toEqual({ ...step, atMs: 7 });
+    // Releases up to 0.7.0 have stored no time.
+    expect(fromStepRecord({ text, timestampMs: 5 })).toEqual({ ...step, atMs: 5 });
   });
 
   test("of a stream's name is pinned", () => {
@@ -153,7 +158,8 @@ test("a wait that would outlast the retention makes a dead letter that names it,
 test("a start, the upkeep and the list of sleeping jobs open none of their streams", async () => {
   await using cluster = new PayloadCluster();
   const { queue: before, message } = await leasedJob(cluster);
-  await exchange(before, message, 0, WAIT);
+  await exchange(before, message, 0, LARGE);
+  await exchange(before, message, 1, WAIT);
   await before.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
   const queue = await before.restart();
   expect((await queue.call("GET", "/messages?state=delayed")).messages).toMatchObject([{ snoozed: true, wait: { name: "approval" } }]);
@@ -186,7 +192,7 @@ test("the steps of a moved job stay while its copy waits behind a long backlog",
   expect([await signal(queue, message.ref, "approval", 1), await namesOf(queue, message.ref)]).toEqual([true, ["charge", "approval"]]);
   await queue.call("POST", "/purge");
   await cluster.clock.advance(UPKEEP_MS);
-  expect([streamCount(queue), await signal(queue, message.ref, "approval", 1)]).toEqual([0, false]);
+  expect([await countJobsWithSteps(queue.node), await signal(queue, message.ref, "approval", 1)]).toEqual([0, false]);
 });
 
 test("the steps of a deleted queue go even if the node crashes directly after the delete", async () => {
@@ -195,10 +201,10 @@ test("the steps of a deleted queue go even if the node crashes directly after th
   const other = new JobRequests(cluster, before.node, "other");
   await other.call("PUT", "", {});
   await signal(other, await other.post(), "early", 1);
-  await exchange(before, message, 0, CHARGE);
+  await exchange(before, message, 0, LARGE);
   await before.fetch("DELETE", "");
-  expect(streamCount(before)).toBe(2);
-  expect(streamCount(await before.restart())).toBe(1);
+  expect(await countJobsWithSteps(before.node)).toBe(2);
+  expect(await countJobsWithSteps((await before.restart()).node)).toBe(1);
 });
 
 test("the duplicate that a repeated move leaves does not take the steps of the copy that runs", async () => {
@@ -251,7 +257,7 @@ test("each bad request of a batch gets alone, and the others are served", async 
 test("polls, waits, signals and lookups read no step again", async () => {
   await using cluster = new PayloadCluster();
   const { queue: before, message } = await leasedJob(cluster);
-  await exchange(before, message, 0, CHARGE);
+  await exchange(before, message, 0, LARGE);
   const queue = await before.restart();
   const [{ streamId }] = queue.node.core.metadata.view.listStreams("steps ", null, 1);
   using reads = spyOn(ClusterStreams.prototype, "readRange");

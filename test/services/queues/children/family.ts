@@ -2,6 +2,7 @@
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
+import { countJobsWithSteps } from "../stored-steps.ts";
 
 export const UPKEEP_MS = 11_000;
 const SETTINGS = { leaseMs: HOUR_MS };
@@ -96,9 +97,9 @@ export class Family {
     await eventually(async () => (await this.parents.job(ref)).children.open === count);
   }
 
-  /** Waits until this many streams of steps are left. The children of the others have been cancelled by then. */
+  /** Waits until this many jobs still have steps. The children of the others have been cancelled by then. */
   async untilCleaned(count = 0): Promise<void> {
-    await eventually(() => this.parents.node.core.metadata.view.listStreams("steps ", null, 100).length === count);
+    await eventually(async () => (await countJobsWithSteps(this.parents.node)) === count);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

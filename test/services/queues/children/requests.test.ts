@@ -24,8 +24,8 @@ const resultOf = (value: string) => `{"type":"result","value":${value}}`;
 const tooLarge = (text: string) => ({ type: "removed", outcome: "succeeded", error: expect.stringContaining(text) });
 
 describe("the stored form", () => {
-  const textOf = (step) => Buffer.from(toStepRecord(step).body).toString();
-  const stepOf = (text: string) => fromStepRecord({ body: Buffer.from(text), timestampMs: 5 });
+  const textOf = (step) => toStepRecord({ ...step, atMs: 5 }).replace(/,"atMs":5}$/, "}");
+  const stepOf = (text: string) => fromStepRecord({ text, timestampMs: 5 });
 
   test("of a call is pinned", () => {
     const text = '{"type":"call","name":"bill","value":{"queue":"invoices","queueId":9,"parent":"a-0-1-5","refs":["b-0-2-6"]},"seen":0}';

@@ -135,6 +135,7 @@ test.each([
   const [ref] = await stage.send(job("a", { "pico-output": "true" }));
   const [{ receipt }] = await stage.receive();
   await settled(stage.jobs.report(ref, { receipt, seq: null, isStart: false, progress: [], result: "7" }));
+  await settled(stage.jobs.openOutput(ref));
   await stage.settle({ ack: [receipt] });
   using reads = spyOn(ClusterStreams.prototype, "requireTails").mockRejectedValueOnce(new PicoError(code, "the read has failed"));
   await stage.advance(500);

@@ -11,6 +11,8 @@ import type { Entry } from "../entries/entry.ts";
 
 /** Beyond this many ends, a sweep is cheaper than remembering them. */
 const ENDED_MAX = 100_000;
+/** Steps may take memory until they are deleted, so this many do not wait for the next upkeep. */
+const ENDED_BATCH_SIZE = 256;
 
 export interface StepEnd {
   readonly first: JobOrigin;
@@ -23,6 +25,8 @@ export class StepEnds {
   #needsSweep = false;
   #sweepRequestedAtMs = 0;
   #ended: StepEnd[] = [];
+  /** How many of those have failed before. They must not start another attempt. */
+  #postponedCount = 0;
   readonly #urgent: StepEnd[] = [];
   readonly #withDeadChildren = new WeakSet<Entry>();
   /** The jobs that have steps, and that the sweep in progress has not found yet. */
@@ -63,6 +67,16 @@ export class StepEnds {
     else this.#ended.push({ first, endedAtMs });
   }
 
+  /** Notes that the job's steps could not be deleted, so that the next cleanup tries again. */
+  postpone({ first, endedAtMs }: StepEnd): void {
+    this.#postponedCount += 1;
+    this.end(first, endedAtMs);
+  }
+
+  get hasManyEnded(): boolean {
+    return this.#ended.length - this.#postponedCount >= ENDED_BATCH_SIZE;
+  }
+
   /** Like `end`, for a job that may have unfinished children. */
   endUrgently(first: JobOrigin | null, endedAtMs: number): void {
     if (first === null || this.#urgent.length >= ENDED_MAX) this.end(first, endedAtMs);
@@ -89,6 +103,7 @@ export class StepEnds {
   takeEnded(): StepEnd[] {
     const ended = this.#ended;
     this.#ended = [];
+    this.#postponedCount = 0;
     return ended;
   }
 
