@@ -163,6 +163,7 @@ test("the queue must run from its first call until a while after its last", asyn
   expect(isFlagged()).toBe(true);
   await family.finishChild(1);
   await family.woken(parent);
+  await family.parents.ackAll();
   await family.cluster.clock.advance(8 * UPKEEP_MS);
   expect(isFlagged()).toBe(false);
 });

@@ -1,0 +1,225 @@
+/** Where outputs and steps are kept, and what makes them move. The model and the simulator check that no move changes what is read. */
+import { expect, spyOn, test } from "bun:test";
+import { PicoError } from "../../../../src/lib/errors.ts";
+import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
+import { FinishedRows } from "../../../../src/services/queues/state/ended/finished-rows.ts";
+import { advanceUntil } from "../../../support/manual-clock.ts";
+import { PayloadCluster } from "../../payloads/payload-cluster.ts";
+import { JobRequests } from "../job-requests.ts";
+
+const UPKEEP_MS = 11_000;
+const MINUTE_MS = 60_000;
+const SETTINGS = { leaseMs: 12 * 60 * MINUTE_MS, outputTtlMs: 100 * MINUTE_MS };
+
+const namesOf = (queue, prefix) => queue.node.core.metadata.view.listStreams(prefix, null, 1000).map(({ name }) => name);
+const outputStreams = (queue) => namesOf(queue, `${queue.source}/output/`);
+const report = (queue, { ref, receipt }, body) => queue.call("POST", `/messages/${ref}/output`, { receipt, ...body });
+const outputOf = (queue, ref) => queue.call("GET", `/messages/${ref}/output?from=0`);
+const resultOf = async (queue, ref) => (await outputOf(queue, ref)).end?.value;
+const valuesOf = (events) => events.map(({ value }) => value);
+
+function streamOf(queue, ref) {
+  const { streamId } = queue.node.core.metadata.view.streamByName(`queue ${queue.name}`);
+  return `${queue.source}/output/${streamId.toString(36)}${ref.slice(ref.indexOf("-"))}`;
+}
+
+async function running(queue) {
+  await queue.post({ output: true });
+  return queue.receiveOne();
+}
+
+async function finished(queue, result) {
+  const job = await running(queue);
+  await report(queue, job, { result });
+  await queue.settle({ ack: [job.receipt] });
+  return job.ref;
+}
+
+/** Lets time pass as if the machine had slept, and then lets the upkeep and retention run. */
+async function pass(cluster, ms) {
+  cluster.clock.stall(ms);
+  await cluster.clock.advance(UPKEEP_MS);
+}
+
+test("results share one hidden stream, and are found there after a crash", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const refs = [];
+  for (const result of [1, 2, 3]) {
+    refs.push(await finished(queue, result));
+    await cluster.clock.advance(UPKEEP_MS);
+  }
+  queue = await queue.restart();
+  expect(await Promise.all(refs.map((ref) => resultOf(queue, ref)))).toEqual([1, 2, 3]);
+  expect([outputStreams(queue), namesOf(queue, "results ").length]).toEqual([[], 1]);
+});
+
+test("reports and steps need no database", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  await finished(queue, "first");
+  const job = await running(queue);
+  cluster.isDatabaseDown = true;
+  const step = { type: "step", name: "charge", value: 7 };
+  expect(await queue.call("POST", `/messages/${job.ref}/steps`, { receipt: job.receipt, from: 0, step })).toMatchObject({ stored: true });
+  expect(await report(queue, job, { result: 7 })).toEqual({ status: "finished" });
+});
+
+test("an output that outgrows the state keeps its offsets, and still knows a repeated report", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const job = await running(queue);
+  const large = "x".repeat(40_000);
+  await report(queue, job, { seq: 0, progress: [1, large] });
+  expect(outputStreams(queue)).toEqual([]);
+  await report(queue, job, { seq: 0, progress: [1, large] });
+  await report(queue, job, { seq: 1, progress: [large] });
+  expect(valuesOf(await queue.eventsOf(outputStreams(queue)[0]))).toEqual([1, large, large]);
+});
+
+test("a wait keeps its deadline when its steps get a stream after ten minutes", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const { ref, receipt } = await running(queue);
+  await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: 0, step: { type: "sleep", name: "rest", ms: 60 * MINUTE_MS } });
+  await queue.settle({ snooze: [{ receipt, delayMs: 60 * MINUTE_MS }] });
+  const before = await queue.call("GET", `/messages/${ref}/steps`);
+  await pass(cluster, MINUTE_MS);
+  expect(namesOf(queue, "steps ")).toEqual([]);
+  // No request loads the queue after this crash.
+  queue = await queue.restart();
+  await pass(cluster, 10 * MINUTE_MS);
+  expect(namesOf(queue, "steps ")).toHaveLength(1);
+  expect(await queue.call("GET", `/messages/${ref}/steps`)).toEqual(before);
+});
+
+test("a message comes with its job's steps, unless they are large", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  let job = await running(queue);
+  const storeAndReceive = async (from, value) => {
+    await queue.call("POST", `/messages/${job.ref}/steps`, { receipt: job.receipt, from, step: { type: "step", name: `s${from}`, value } });
+    await queue.settle({ snooze: [{ receipt: job.receipt, delayMs: 0 }] });
+    job = await queue.receiveOne();
+  };
+  await storeAndReceive(0, 7);
+  const { steps } = await queue.call("POST", `/messages/${job.ref}/steps`, { receipt: job.receipt, from: 0 });
+  expect(job.steps).toEqual({ steps, nowMs: expect.any(Number) });
+  expect((await running(queue)).steps.steps).toEqual([]);
+  await storeAndReceive(1, "x".repeat(5000));
+  expect(job.steps).toBeUndefined();
+});
+
+test.each([0, UPKEEP_MS])("a result whose stream is deleted after %d ms does not come back", async (ageMs) => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const [deleted, kept] = [await finished(queue, "secret"), await finished(queue, "kept")];
+  await cluster.clock.advance(ageMs);
+  await queue.node.delete(streamOf(queue, deleted));
+  for (let round = 0; round < 2; round++) {
+    expect([await resultOf(queue, deleted), await resultOf(queue, kept)]).toEqual([undefined, "kept"]);
+    expect((await fetch(queue.node.url + streamOf(queue, deleted))).status).toBe(404);
+    await cluster.clock.advance(UPKEEP_MS);
+    queue = await queue.restart();
+  }
+});
+
+test("a result expires without its queue in memory, a read renews it, and each keeps the TTL with which it began", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const [unread, read] = [await finished(queue, "unread"), await finished(queue, "read")];
+  await queue.call("PATCH", "", { outputTtlMs: 20 * MINUTE_MS });
+  const short = await finished(queue, "short");
+  await cluster.clock.advance(UPKEEP_MS);
+  await pass(cluster, 95 * MINUTE_MS);
+  expect([await resultOf(queue, read), await resultOf(queue, short)]).toEqual(["read", undefined]);
+  await cluster.clock.advance(UPKEEP_MS);
+  queue = await queue.restart();
+  const startOffsets = () => queue.node.core.metadata.view.listStreams("results ", null, 10).map(({ startOffset }) => startOffset);
+  await pass(cluster, 95 * MINUTE_MS);
+  expect(startOffsets()).toEqual([1, 1]);
+  expect([await resultOf(queue, unread), await resultOf(queue, read)]).toEqual([undefined, "read"]);
+});
+
+test("no result expires while the stream of finished jobs is behind", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  await finished(queue, 7);
+  const startOffset = () => queue.node.core.metadata.view.listStreams("results ", null, 1)[0].startOffset;
+  {
+    using _ = spyOn(FinishedRows.prototype, "isBehind").mockReturnValue(true);
+    await cluster.clock.advance(2 * UPKEEP_MS);
+    await pass(cluster, 200 * MINUTE_MS);
+    expect(startOffset()).toBe(0);
+  }
+  await advanceUntil(cluster.clock, () => startOffset() === 1, { stepMs: UPKEEP_MS });
+});
+
+test("a stream whose create takes effect long after it has timed out gets the whole output", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const job = await running(queue);
+  await report(queue, job, { seq: 0, progress: [1] });
+  const { ensure } = ClusterStreams.prototype;
+  let lateCreate;
+  {
+    using _ = spyOn(ClusterStreams.prototype, "ensure").mockImplementation(async function (name, ...values) {
+      if (!name.startsWith("/")) return ensure.call(this, name, ...values);
+      lateCreate ??= () => ensure.call(this, name, ...values);
+      throw new PicoError("unknown_outcome", "the database has not responded");
+    });
+    expect((await queue.fetch("PUT", `/messages/${job.ref}/output`)).ok).toBe(false);
+    await report(queue, job, { seq: 1, result: 2 });
+    await queue.settle({ ack: [job.receipt] });
+    await cluster.clock.advance(2 * UPKEEP_MS);
+  }
+  await lateCreate();
+  expect(await resultOf(queue, job.ref)).toBe(2);
+  await cluster.clock.advance(UPKEEP_MS);
+  expect(valuesOf(await queue.eventsOf(outputStreams(queue)[0]))).toEqual([1, 2]);
+});
+
+test("the queues of a node share one budget, and the oldest records leave first", async () => {
+  await using cluster = new PayloadCluster();
+  cluster.budgets = { ...cluster.budgets, inlineBytes: 100_000 };
+  const first = await JobRequests.create(cluster, SETTINGS);
+  const second = new JobRequests(cluster, first.node, "second");
+  await second.call("PUT", "", SETTINGS);
+  const value = "x".repeat(9000);
+  const jobs = [];
+  for (const queue of [first, first, second, second, second, second]) {
+    const job = await running(queue);
+    await report(queue, job, { progress: [value] });
+    jobs.push({ queue, ...job });
+  }
+  await cluster.clock.advance(UPKEEP_MS);
+  expect(outputStreams(first)).toEqual([]);
+  expect(outputStreams(second)).toContain(streamOf(second, jobs[2].ref));
+  expect(outputStreams(second)).not.toContain(streamOf(second, jobs[5].ref));
+  for (const { queue, ref } of jobs) expect(valuesOf((await outputOf(queue, ref)).events)).toEqual([value]);
+});
+
+test.each([
+  ["with its source", "", 0],
+  ["without its source", "?keepSource=true", 2],
+])("a queue that is deleted %s leaves no packs, even after a crash", async (_, query, streamCount) => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  await finished(queue, "packed");
+  await cluster.clock.advance(UPKEEP_MS);
+  await finished(queue, "inline");
+  expect((await queue.fetch("DELETE", query)).status).toBe(204);
+  queue = await queue.restart();
+  expect(namesOf(queue, "results ")).toEqual([]);
+  const events = await Promise.all(outputStreams(queue).map((name) => queue.eventsOf(name)));
+  expect(valuesOf(events.flat())).toEqual(["packed", "inline"].slice(0, streamCount));
+});
+
+test("while a node of 0.7.0 is live, each output gets a stream", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  await cluster.start(2, 13);
+  await finished(queue, 1);
+  await cluster.clock.advance(UPKEEP_MS);
+  expect([outputStreams(queue).length, namesOf(queue, "results ")]).toEqual([1, []]);
+});

@@ -1,0 +1,83 @@
+/** The stored forms of inline records and of packs. If one of these texts has to change, its format needs a new version. */
+import { expect, test } from "bun:test";
+import { encodeStateRecord } from "../../../../src/services/coordination/state-log.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/format/record-format.ts";
+import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { decodePack, encodePack, packStreamName } from "../../../../src/services/queues/storage/pack-format.ts";
+import { lookupsOfSegment } from "../stream-lookups.ts";
+
+const textOf = (record) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
+
+const RECORDS = {
+  kind: "records",
+  name: "/a/output/c-0-1-5",
+  from: 1,
+  texts: ['{"type":"result","value":9007199254740993}'],
+  beganAtMs: 7,
+  ttlSeconds: 300,
+  streamSeq: "2-3",
+  isClosed: true,
+  wantsStream: false,
+};
+
+function load(records) {
+  const state = new QueueState(lookupsOfSegment());
+  for (const record of records) state.apply(QUEUE_RECORD.decode(JSON.parse(textOf(record))));
+  return state;
+}
+
+test("the members of version 6 are pinned", () => {
+  const record = {
+    inline: [
+      RECORDS,
+      { kind: "packed", name: "/a/output/c-0-2-5", packOffset: 17 },
+      { kind: "spilled", name: "/a/output/c-0-3-5", createdBy: { nodeId: 1, nodeEpoch: 900, batch: 4 } },
+      { kind: "dropped", name: "steps c-0-4-5" },
+    ],
+    packs: [
+      { ttlSeconds: 300, segmentId: 2, block: 3, offset: 17 },
+      { ttlSeconds: 300, segmentId: 2, block: 4, offset: null },
+    ],
+    isRepairOfJobStreams: true,
+  };
+  const golden =
+    '{"version":6,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],7,300,"2-3",1,0],' +
+    '[1,"/a/output/c-0-2-5",17],[2,"/a/output/c-0-3-5",1,900,4],[3,"steps c-0-4-5"]],' +
+    '"packs":[[300,2,3,17],[300,2,4,null]],"isRepairOfJobStreams":true}';
+  expect(textOf(record)).toBe(golden);
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 6, ...record });
+});
+
+test("a record without those members is written in the version that 0.7.0 reads", () => {
+  expect(textOf({ dropped: [3] })).toBe('{"version":5,"dropped":[3]}');
+});
+
+test("a snapshot replaces a stream whose first rows have been trimmed", () => {
+  const late = { ...RECORDS, from: 2, texts: ["3"], isClosed: false };
+  const state = load([{ inline: [late] }, { inline: [{ ...late, from: 0, texts: ["1", "2", "3"] }] }, { inline: [{ ...late, from: 3 }] }]);
+  expect(state.inlineStreams.find(RECORDS.name).texts).toEqual(["1", "2", "3", "3"]);
+  const reloaded = load([...state.inlineStreams.snapshot()].map((inline) => ({ inline })));
+  expect(reloaded.inlineStreams.find(RECORDS.name)).toEqual(state.inlineStreams.find(RECORDS.name));
+  expect(reloaded.inlineStreams.sizeBytes).toBe(state.inlineStreams.sizeBytes);
+});
+
+test("a pack is pinned", () => {
+  const outputs = [
+    { origin: { segmentId: 2, offset: 256, timestampMs: 5 }, texts: ['{"type":"started","attempt":1}', '{"type":"result","value":"é"}'] },
+    { origin: { segmentId: 2, offset: 300, timestampMs: 6 }, texts: [] },
+    { origin: { segmentId: 2, offset: 257, timestampMs: 5 }, texts: ['{"type":"result","value":7}'] },
+  ];
+  const golden =
+    '{"version":1,"segmentId":2,"block":2,"previous":17,"jobs":[[256,5,2],[300,6,0],[257,5,1]]}\n' +
+    '{"type":"started","attempt":1}\n{"type":"result","value":"é"}\n{"type":"result","value":7}\n';
+  expect(Buffer.from(encodePack({ segmentId: 2, block: 2, previous: 17 }, outputs).body).toString()).toBe(golden);
+  const pack = decodePack({ offset: 18, timestampMs: 9, body: Buffer.from(golden) }, "results c-300");
+  expect(pack).toMatchObject({ segmentId: 2, block: 2, previous: 17, packedAtMs: 9 });
+  expect(pack.jobs.map((job) => ({ origin: job.origin, texts: pack.textsOf(job) }))).toEqual(outputs);
+  expect(packStreamName(36 ** 2, 300)).toBe("results 100-300");
+});
+
+test("a pack of a later version is refused", () => {
+  const record = { offset: 18, timestampMs: 9, body: Buffer.from('{"version":2}\n') };
+  expect(() => decodePack(record, "results c-300")).toThrow("record 18 of results c-300 has version 2");
+});
