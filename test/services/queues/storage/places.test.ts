@@ -73,8 +73,8 @@ test("an output that outgrows the state keeps its offsets, and still knows a rep
   await report(queue, job, { seq: 0, progress: [1, large] });
   expect(outputStreams(queue)).toEqual([]);
   await report(queue, job, { seq: 0, progress: [1, large] });
-  await report(queue, job, { seq: 1, progress: [large] });
-  expect(valuesOf(await queue.eventsOf(outputStreams(queue)[0]))).toEqual([1, large, large]);
+  await report(queue, job, { seq: 1, progress: [2] });
+  expect(valuesOf(await queue.eventsOf(outputStreams(queue)[0]))).toEqual([1, large, 2]);
 });
 
 test("a wait keeps its deadline when its steps get a stream after ten minutes", async () => {
@@ -161,7 +161,7 @@ test("a stream whose create takes effect long after it has timed out gets the wh
   const job = await running(queue);
   await report(queue, job, { seq: 0, progress: [1] });
   const { ensure } = ClusterStreams.prototype;
-  let lateCreate;
+  let lateCreate = null;
   {
     using _ = spyOn(ClusterStreams.prototype, "ensure").mockImplementation(async function (name, ...values) {
       if (!name.startsWith("/")) return ensure.call(this, name, ...values);
