@@ -190,14 +190,6 @@ export class OutputChecker {
     if (values.length > 0 && before.gone.size === 0 && job.hasEnded) this.world.trace.count("output read after its job's end");
   }
 
-  /** `listed` are the jobs whose outputs a list has named. No request may run meanwhile. */
-  sawList(listed: ReadonlySet<OutputJob>): void {
-    for (const job of this.jobs) {
-      const mustExist = job.stored.size > 0 && !job.mayBeDeleted && !this.#mayHaveExpired({ job, usedMs: job.usedMs });
-      this.world.check(!mustExist || listed.has(job), () => `the list of streams lacks the output of ${job.label}`);
-    }
-  }
-
   #checkValues({ job, gone }: OutputKnowledge, values: readonly string[]): void {
     const { world } = this;
     for (const value of values) {
@@ -234,7 +226,7 @@ export class OutputChecker {
     job.usedMs = Math.max(job.usedMs, sentAtClusterMs);
   }
 
-  #mayHaveExpired({ job, usedMs }: Pick<OutputKnowledge, "job" | "usedMs">): boolean {
+  #mayHaveExpired({ job, usedMs }: OutputKnowledge): boolean {
     return job.hasExpired || (job.mayHaveEnded && this.time.latestMs() - usedMs >= this.#ttlMsOf(job));
   }
 

@@ -8,6 +8,7 @@
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
 import type { Retention } from "../../../src/metadata/commands/retention.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
+import { PACK_STREAM_PREFIX } from "../../../src/services/queues/storage/pack-format.ts";
 import type { Batch } from "../model/batch.ts";
 import type { Model } from "../model/model.ts";
 import type { StreamModel } from "../model/stream-model.ts";
@@ -35,6 +36,7 @@ interface Retained {
 export class RetentionChecker {
   /** By stream id, or by topic id for all of a topic's segments. */
   readonly #limits = new Map<number, Retention>();
+  readonly #packStreamIds = new Set<number>();
 
   constructor(
     private readonly world: World,
@@ -44,19 +46,21 @@ export class RetentionChecker {
 
   /** Call it for each applied command, in log order. `atMs` is the time of its row. */
   noteApplied(command: Command, { trimmedCount = 0, topicId = 0 }: Outcome["details"], atMs: number): void {
-    if (command.type === "create_stream") this.#limits.set(command.streamId, command.settings.retention ?? NO_LIMITS);
+    if (command.type === "create_stream" && command.name.startsWith(PACK_STREAM_PREFIX)) this.#packStreamIds.add(command.streamId);
+    else if (command.type === "create_stream") this.#limits.set(command.streamId, command.settings.retention ?? NO_LIMITS);
     else if (command.type === "set_retention")
       this.#limits.set(command.streamId, { ...this.#limitsOf(command.streamId), ...command.change });
     else if (command.type === "create_topic") this.#limits.set(topicId, command.retention ?? NO_LIMITS);
     else if (command.type === "configure_topic")
       this.#limits.set(command.topicId, { ...this.#limitsOf(command.topicId), ...command.retention });
-    else if (command.type === "trim_for_retention" && trimmedCount > 0) this.#checkTrim(command.streamId, command.startOffset, atMs);
+    else if (command.type === "trim_for_retention" && trimmedCount > 0 && !this.#packStreamIds.has(command.streamId))
+      this.#checkTrim(command.streamId, command.startOffset, atMs);
   }
 
   /** Describes a stream that still has a record outside its limits, or returns null if there is none. No appends may be running. */
   overdue(view: View): string | null {
     for (const streamId of view.streamIdsWithRetention()) {
-      // A stream of finished jobs has no model, and its retention is longer than any run.
+      // Finished jobs and packs have no model here. The former outlast any run, and `OutputChecker` watches the latter.
       if (isHiddenStream(view.streamById(streamId)?.name ?? "")) continue;
       const stream = this.#retained(streamId);
       const { ms, bytes } = stream.limits;

@@ -57,6 +57,14 @@ export class StepValueChecker {
     this.#stepsOf(job).areGone = true;
   }
 
+  /** A delivery that brings the job's steps replaces the worker's first read, so it must have them all. */
+  sawDelivered(before: StepKnowledge, values: readonly string[]): void {
+    const { job, count } = before;
+    this.world.check(values.length >= count, () => `${job.label} is delivered with ${values.length} steps, but had ${count}`);
+    this.sawValues(before, 0, values);
+    if (count > 0) this.world.trace.count("steps delivered with their job");
+  }
+
   #stepsOf(job: OutputJob): KnownSteps {
     const steps = this.#byJob.get(job) ?? { values: [], areGone: false };
     this.#byJob.set(job, steps);

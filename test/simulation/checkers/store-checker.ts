@@ -130,6 +130,11 @@ export class StoreChecker {
     this.#beats.set(name, beats);
   }
 
+  /** Call it when all clocks skip ahead. To the nodes, that is a gap in every registration's heartbeats. */
+  noteSkip(): void {
+    for (const beats of this.#beats.values()) beats.sinceMs = this.world.nowMs;
+  }
+
   noteCommit(wal: RegistrationName, to: number, index: number): void {
     const key = formatRegistration(wal);
     const marks = this.#commits.get(key) ?? [];

@@ -227,6 +227,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       sessionsMax: options.sessionsMax,
       recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? AMPLE_BUDGETS.recoveryBatchBytes,
       scrubIntervalMs: 0,
+      budgets: { ...AMPLE_BUDGETS, inlineBytes: options.inlineBytes ?? AMPLE_BUDGETS.inlineBytes },
       ...(options.files === null ? {} : { fileBytes: options.files.fileBytes, tableUpkeep: options.files.tableUpkeep }),
     };
   }

@@ -4,6 +4,7 @@ import { isLossNotice } from "../../../src/services/coordination/history-break.t
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { STEP_STREAM_PREFIX } from "../../../src/services/queues/steps/step-format.ts";
+import { PACK_STREAM_PREFIX } from "../../../src/services/queues/storage/pack-format.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
 import { COORDINATOR_STREAMS } from "../../../src/services/transactions/coordinator-table.ts";
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
@@ -23,6 +24,7 @@ export function isDeletableHiddenStream(name: string): boolean {
     FAMILY_PREFIX,
     OUTPUT_SOURCE,
     STEP_STREAM_PREFIX,
+    PACK_STREAM_PREFIX,
     queueStreamName(STEP_QUEUE_PREFIX),
     `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`,
   ];
@@ -37,6 +39,7 @@ export function isHiddenStream(name: string): boolean {
     queueStreamName(""),
     QUEUE_SOURCE,
     STEP_STREAM_PREFIX,
+    PACK_STREAM_PREFIX,
     SUBSCRIPTION_STREAM_PREFIX,
     WAKE_STREAM_PREFIX,
     COMPACTED_STREAM,

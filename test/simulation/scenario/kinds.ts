@@ -1,3 +1,5 @@
+import { JOB_STREAM_KINDS } from "../cluster/watch-job-streams.ts";
+
 /** The event kinds that must occur at least once across a suite's seeds. A missing kind means that the simulator no longer tests it. */
 export function requiredKinds(isCluster: boolean): readonly string[] {
   return isCluster ? [...COMMON_KINDS, ...CLUSTER_KINDS] : [...COMMON_KINDS, ...SINGLE_KINDS];
@@ -126,6 +128,7 @@ const COMMON_KINDS: readonly string[] = [
   "steps cancel of a leased job",
   "steps of a moved job",
   "steps queue deleted",
+  "steps delivered with their job",
   ...["result", "dead", "removed"].map((type) => `child's end ${type}`),
   ...["succeeded", "duplicate", "cancelled", "purged", "dead"].map((outcome) => `finished job ${outcome}`),
   "output followed midway",
@@ -134,6 +137,9 @@ const COMMON_KINDS: readonly string[] = [
   "output read after its delete",
   "output read after its expiry",
   "output TTL changed",
+  ...JOB_STREAM_KINDS,
+  "records struck by a crash during a pack",
+  "records struck by a crash during a spill",
   "redrive of a job with output",
   "finished job with its result",
   "outbox row relayed",

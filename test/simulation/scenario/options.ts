@@ -46,6 +46,8 @@ export interface SimulationOptions {
   readonly hasTransactions?: boolean;
   /** When the coordinators of transactions and groups write a snapshot, if not by the server's default. */
   readonly stateSnapshotAfterBytes?: number;
+  /** Each node's budget for the outputs and steps in its queues' state, if not the server's, which a run would not reach. */
+  readonly inlineBytes?: number;
   readonly abortedPageRangesMin?: number;
   /** Whether some streams are compacted. @default false */
   readonly hasCompaction?: boolean;

@@ -28,6 +28,8 @@ export interface OutputOptions {
   readonly skipEveryMs: number | null;
   /** Mean time between transfers of the queue's stream, or null for never. Only for clusters. */
   readonly moveEveryMs: number | null;
+  /** The probability that a pack or a spill meets a crash or a pause. */
+  readonly strikeChance: number;
   /** Whether the queue's upkeep runs more often than in a server. */
   readonly hastensUpkeep: boolean;
 }
@@ -49,6 +51,7 @@ export function withOutputs(options: SimulationOptions, fixed: Partial<OutputOpt
     skipEveryMs: prng.chance(0.6) ? size(5000, 30_000) : null,
     moveEveryMs: prng.chance(0.7) ? size(3000, 20_000) : null,
     hastensUpkeep: prng.chance(0.7),
+    strikeChance: prng.magnitude(0.03, 0.3),
     ...fixed,
   };
   return {
@@ -62,6 +65,7 @@ export function withOutputs(options: SimulationOptions, fixed: Partial<OutputOpt
     hasLaggingPeer: false,
     settling: "never",
     stateSnapshotAfterBytes: size(2000, 200_000),
+    ...(prng.chance(0.3) && { inlineBytes: size(3000, 200_000) }),
     outputs,
   };
 }

@@ -4,6 +4,7 @@ import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import type { FinishedJob } from "../../support/finished-jobs-check.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { MinuteSkipper, skipTime } from "../actors/outputs/minute-skipper.ts";
+import { MoveStriker } from "../actors/outputs/move-striker.ts";
 import { OutputFollower } from "../actors/outputs/output-follower.ts";
 import { OutputOperator } from "../actors/outputs/output-operator.ts";
 import { OutputReader } from "../actors/outputs/output-reader.ts";
@@ -14,8 +15,9 @@ import { isResult, type OutputJob } from "../checkers/output-checker.ts";
 import { Operator } from "../clients/operator.ts";
 import type { Actor } from "../clients/stage.ts";
 import { hastenUpkeep } from "../cluster/hasten-upkeep.ts";
+import { watchJobStreams } from "../cluster/watch-job-streams.ts";
 import type { Prng } from "../world/prng.ts";
-import { OUTPUT_FINISHED, OUTPUT_QUEUE, OUTPUT_SOURCE, OUTPUT_TTLS_MS, type OutputOptions } from "./output-options.ts";
+import { OUTPUT_FINISHED, OUTPUT_QUEUE, OUTPUT_TTLS_MS, type OutputOptions } from "./output-options.ts";
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
 
 /** Without faults, a queue that takes longer than this for any phase is stuck. */
@@ -45,7 +47,8 @@ export class OutputScenario {
     this.#operator = new OutputOperator(this.#shared);
     this.#workers = [0, 1].map((number) => new OutputWorker(this.#shared, `output worker ${number}`));
     this.#prng = world.prng.branch("outputs");
-    const patches = options.hastensUpkeep ? [hastenUpkeep(world)] : [];
+    const patches = [...watchJobStreams(world), ...new MoveStriker(this.#shared).install()];
+    if (options.hastensUpkeep) patches.push(hastenUpkeep(world));
     this.dispose = () => {
       for (const undo of patches) undo();
     };
@@ -56,7 +59,7 @@ export class OutputScenario {
     const { nodes, peers } = cluster;
     const { skipEveryMs, moveEveryMs } = this.options;
     const actors: Actor[] = [this.#operator, ...this.#workers, new OutputReader(this.#shared), new OutputFollower(this.#shared)];
-    if (skipEveryMs !== null) actors.push(new MinuteSkipper(stage, skipEveryMs, cluster));
+    if (skipEveryMs !== null) actors.push(new MinuteSkipper(this.deps, skipEveryMs));
     if (nodes.length === 1) return actors;
     actors.push(new PeerPartitioner(stage, "peer partitioner of the outputs", PARTITION_EVERY_MS, peers, nodes.length));
     if (moveEveryMs === null) return actors;
@@ -99,7 +102,6 @@ export class OutputScenario {
     const shared = this.#shared;
     if (!shared.isCreated) return;
     const { jobs } = shared.outputs;
-    await this.#until("the outputs are listed", () => this.#list());
     await this.#readAll(jobs);
     const sample = jobs.filter(() => this.#prng.chance(0.1));
     await Promise.all(sample.flatMap((job) => [shared.readByName(job, 0), shared.listSteps(job)]));
@@ -145,30 +147,12 @@ export class OutputScenario {
     return true;
   }
 
-  async #list(): Promise<boolean> {
-    const shared = this.#shared;
-    const names = new Set<string>();
-    for (let after: string | null = null, hasMore = true; hasMore; ) {
-      const request = { prefix: `${OUTPUT_SOURCE}/output/`, after, limit: this.#prng.between(5, 50) };
-      const response = await this.deps.client.ask("list", { name: "", detail: " of outputs" }, (service) => service.list(request));
-      if (response.kind !== "value") return false;
-      for (const { name } of response.value.items) {
-        shared.world.check(after === null || name > after, () => `${name} is listed after ${after}`);
-        names.add(name);
-        after = name;
-      }
-      hasMore = response.value.hasMore;
-    }
-    shared.outputs.sawList(new Set(shared.outputs.jobs.filter((job) => names.has(shared.nameOf(job)))));
-    return true;
-  }
-
   async #readAll(jobs: readonly OutputJob[]): Promise<void> {
     await Promise.all(jobs.map((job) => this.#until(`the output of ${job.label} is read`, () => this.#shared.readByRef(job))));
   }
 
   async #skip(durationMs: number): Promise<void> {
-    skipTime(this.deps.cluster, Math.round(durationMs - SETTLING_MS));
+    skipTime(this.deps, Math.round(durationMs - SETTLING_MS));
     await this.#shared.world.scheduler.sleep(SETTLING_MS, "outputs grow older");
   }
 

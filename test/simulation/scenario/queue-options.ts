@@ -81,5 +81,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
   };
   // With these limits, a job that is delayed or retried counts as a sleeper, so the sources are thinned.
   const cleaning = { thinningWaitMs: 100, thinningRecordsMin: 1 };
-  return { ...options, operations: options.operations + QUEUE_OPERATIONS, queues, cleaning };
+  // With such a budget, many or all steps and outputs get streams of their own, often in the middle of a wait or a call.
+  const budget = prng.chance(0.5) ? { inlineBytes: Math.round(prng.magnitude(200, 10_000)) } : {};
+  return { ...options, ...budget, operations: options.operations + QUEUE_OPERATIONS, queues, cleaning };
 }

@@ -4,6 +4,7 @@
  */
 import { liveEntry } from "../../../src/metadata/live-entry.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
+import type { Queues } from "../../../src/services/queues/service/queues.ts";
 import { parseStepStreamName, STEP_STREAM_PREFIX } from "../../../src/services/queues/steps/step-format.ts";
 import { Signaller } from "../actors/steps/signaller.ts";
 import { StepOperator } from "../actors/steps/step-operator.ts";
@@ -61,7 +62,7 @@ export class StepScenario {
     // A queue that has ended a job just before a crash frees its steps when it is next used.
     await this.#until(
       "no steps are left",
-      async () => (await this.#redriveAndCount(queue)) === 0 && this.#leftovers(queue).length === 0,
+      async () => (await this.#redriveAndCount(queue)) === 0 && this.#leftovers(queue).length === 0 && (await this.#hasNoSteps(queue)),
       1000,
     );
   }
@@ -85,6 +86,12 @@ export class StepScenario {
     if (response.kind !== "value" || response.value.stalled !== null) return null;
     const { ready, leased, delayed, dead } = response.value;
     return ready + leased + delayed + dead;
+  }
+
+  /** Unlike the view, the queue also knows of the steps in its state. */
+  async #hasNoSteps(queue: string): Promise<boolean> {
+    const response = await this.#requests.client.ask("has steps", ` ${queue}`, (queues) => (queues as Queues).hasSteps(queue));
+    return response.kind === "value" && !response.value;
   }
 
   /** A late request may have created an earlier queue again. Its jobs are not run, so their steps may stay. */

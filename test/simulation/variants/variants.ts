@@ -12,6 +12,7 @@ import { withCompaction } from "../scenario/compaction-options.ts";
 import { type FileOptions, withFiles } from "../scenario/file-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
+import { type OutputOptions, withOutputs } from "../scenario/output-options.ts";
 import { withPayloads } from "../scenario/payload-options.ts";
 import { type QueueOptions, withQueues } from "../scenario/queue-options.ts";
 import { type SleeperOptions, withSleepers } from "../scenario/sleeper-options.ts";
@@ -36,6 +37,14 @@ import { trustOldHeartbeats } from "./long-trust.ts";
 import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "./merge-drops.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
+import {
+  removeBeforeSpill,
+  shareRetention,
+  skipRenewals,
+  spillWithoutMarker,
+  storeNoPreviousPack,
+  storeNoSequence,
+} from "./output-faults.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
 import { ignoreReaders, loseWake, repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
@@ -70,6 +79,8 @@ export interface Variant {
   readonly queues?: Partial<QueueOptions>;
   /** The same for jobs that sleep for weeks. */
   readonly sleepers?: Partial<SleeperOptions>;
+  /** The same for the outputs of jobs. */
+  readonly outputs?: Partial<OutputOptions>;
   readonly hasPayloads?: boolean;
   readonly hasKafka?: boolean;
   readonly hasTransactions?: boolean;
@@ -680,6 +691,48 @@ export const VARIANTS: readonly Variant[] = [
     install: freeRevokedUnits,
   },
   {
+    name: "spill-without-marker",
+    fault: "nothing hides the packed copy of a spilled output, so it comes back after a delete",
+    factory: composeNodeFactory(),
+    outputs: { followChance: 0.5 },
+    install: spillWithoutMarker,
+  },
+  {
+    name: "remove-before-spill",
+    fault: "inline records are removed before their stream exists, so a crash loses them",
+    factory: composeNodeFactory(),
+    outputs: { strikeChance: 0.5 },
+    install: removeBeforeSpill,
+  },
+  {
+    name: "sequence-not-stored",
+    fault: "the queue's record lacks the sequence of the last report, so a repeat after a crash is stored twice",
+    factory: composeNodeFactory(),
+    outputs: { followChance: 0 },
+    install: storeNoSequence,
+  },
+  {
+    name: "pack-without-previous",
+    fault: "a stored pack does not point to the previous one, so older results are lost",
+    factory: composeNodeFactory(),
+    outputs: {},
+    install: storeNoPreviousPack,
+  },
+  {
+    name: "read-renews-nothing",
+    fault: "a read does not restart the TTL of a packed output",
+    factory: composeNodeFactory(),
+    outputs: {},
+    install: skipRenewals,
+  },
+  {
+    name: "packs-share-retention",
+    fault: "packs expire after the shortest TTL, whatever their outputs began with",
+    factory: composeNodeFactory(),
+    outputs: {},
+    install: shareRetention,
+  },
+  {
     name: "aborted-records-shown",
     fault: "a committed read returns the records of aborted transactions",
     factory: composeNodeFactory(),
@@ -751,6 +804,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (variant.queues !== undefined) return withQueues(options, { hasGroup: false, ...variant.queues });
   if (variant.sleepers !== undefined) return withSleepers(options, variant.sleepers);
+  if (variant.outputs !== undefined) return withOutputs(options, variant.outputs);
   if (variant.hasPayloads === true) return withPayloads(options);
   if (variant.hasCompaction === true) return withCompaction(options);
   if (variant.hasTransactions === true) return withTransactions(options);

@@ -86,7 +86,7 @@ export class OutputOperator extends ClientActor {
     const { shared } = this;
     const name = shared.nameOf(job);
     const before = shared.outputs.willDelete(job);
-    const response = await shared.deps.client.ask("output delete", { name, detail: "" }, (service) => service.delete(name));
+    const response = await shared.askStream(name, "change", (service) => service.delete(name));
     if (response.kind === "value") shared.outputs.sawDeleted(before);
     else if (response.kind === "rejected" && response.error.code === "not_found") shared.outputs.sawNothingToDelete(before);
   }

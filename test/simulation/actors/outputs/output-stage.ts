@@ -1,12 +1,13 @@
 /** What the clients of the queue with outputs share: its checkers, and the requests of more than one actor. */
+import type { MaybePromise } from "../../../../src/lib/async/maybe-promise.ts";
 import { utf8Decoder } from "../../../../src/lib/bytes.ts";
 import { outputName } from "../../../../src/services/queues/output-streams.ts";
 import { type JobService, queueStreamName } from "../../../../src/services/queues/queue-service.ts";
-import type { ReadPage } from "../../../../src/services/streams/stream-service.ts";
+import type { ReadPage, StreamService } from "../../../../src/services/streams/stream-service.ts";
 import { formatRef, type JobOrigin, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { type ClusterTime, OutputChecker, type OutputJob } from "../../checkers/output-checker.ts";
 import { StepValueChecker } from "../../checkers/step-value-checker.ts";
-import type { ClientResponse } from "../../clients/client.ts";
+import type { ClientResponse, Serving } from "../../clients/client.ts";
 import { askQueues, type QueueOperation } from "../../clients/queue-requests.ts";
 import { OUTPUT_QUEUE, OUTPUT_SOURCE, type OutputOptions } from "../../scenario/output-options.ts";
 import type { TopicScenarioDeps } from "../../scenario/topic-scenario.ts";
@@ -89,9 +90,24 @@ export class OutputStage {
   }
 
   readStream(name: string, from: number): Promise<ClientResponse<ReadPage>> {
-    const request = { name, from, recordsMax: 0, bytesMax: PAGE_BYTES };
-    const timeoutMs = this.world.faultsOn ? READ_TIMEOUT_MS : LAST_READ_TIMEOUT_MS;
-    return this.deps.client.ask("output read", { name, detail: ` from ${from}` }, (service) => service.read(request), timeoutMs);
+    return this.askStream(name, "read", (service) => service.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES }));
+  }
+
+  /** Does what the HTTP handlers do. Each node that a request reaches first lets the queue reveal the output, and only then routes it. */
+  async askStream<T>(
+    name: string,
+    use: "read" | "change",
+    operate: (service: StreamService) => MaybePromise<T>,
+  ): Promise<ClientResponse<T>> {
+    const { client } = this.deps;
+    if ((await this.ask(`reveal ${name}`, async (queues) => queues.revealOutput(name, use)?.then(() => true) ?? true)) === null) {
+      return { kind: "unreachable" };
+    }
+    const serve = async (service: StreamService, _topics: unknown, { queues }: Serving): Promise<T> => {
+      await queues.revealOutput(name, use);
+      return operate(service);
+    };
+    return client.ask(`output ${use}`, { name, detail: "" }, serve, this.world.faultsOn ? READ_TIMEOUT_MS : LAST_READ_TIMEOUT_MS);
   }
 
   /** Returns false if the request has failed. */

@@ -12,6 +12,7 @@ import { type OutputStage, valuesOfSteps } from "./output-stage.ts";
 const REQUESTS_MAX = 4;
 /** Two such values exceed what a queue keeps in its state for one job. */
 const LARGE_VALUE_BYTES = 40 * KIB;
+const RETRY_MS = 1000;
 const STEPS_MAX = 4;
 
 interface Delivery extends Lease {
@@ -34,10 +35,13 @@ export class OutputWorker extends ClientActor {
     const { shared } = this;
     if (!shared.isCreated) return;
     const request = { max: 3, waitMs: 1000, leaseMs: null };
+    const known = new Map(shared.steps.jobsWithSteps.map((job) => [job, shared.steps.knowledgeOf(job)]));
     const received = await shared.ask("receive", (queues, signal) => queues.receive(OUTPUT_QUEUE, request, signal));
     const deliveries = (received?.messages ?? []).map((message): Delivery => {
       const job = shared.outputs.find(utf8Decoder.decode(message.record.body ?? undefined));
       job.origin ??= originOf(message);
+      if (message.steps !== undefined)
+        shared.steps.sawDelivered(known.get(job) ?? { job, count: 0, areGone: false }, valuesOfSteps(message.steps.texts));
       return { job, receipt: message.receipt, reportCount: 0, isOver: false };
     });
     await Promise.all(deliveries.map((delivery) => this.#work(delivery)));
@@ -98,12 +102,20 @@ export class OutputWorker extends ClientActor {
     const before = shared.outputs.knowledgeOf(job);
     for (let count = 0; count < REQUESTS_MAX; count++) {
       const status = await shared.askJob(job, `report ${report.seq} with ${receipt} to`, (jobs, ref) => jobs.report(ref, report));
-      if (status === null) continue;
+      if (status === null || (status === "running" && this.#drawIsResponseLost())) {
+        await this.sleep(this.prng.around(RETRY_MS));
+        continue;
+      }
       if (status === "running") shared.outputs.sawStored(before, progress);
       if (status === "finished" && result !== null) shared.outputs.sawResultStored(before);
       return status;
     }
     return null;
+  }
+
+  /** The simulated network seldom loses a response just before a crash, which is when a repeat is hardest to recognize. */
+  #drawIsResponseLost(): boolean {
+    return !this.stage.isOver && this.prng.chance(0.2);
   }
 
   async #settle(delivery: Delivery, settlement: Settlement): Promise<void> {
