@@ -56,7 +56,7 @@ export function checkWait(queue, job, found) {
 /** Lets the queues do their upkeep. No steps may be left then but those of jobs that can still run, and none of those may be gone. */
 export async function checkStoredSteps(session) {
   const { node, world } = session;
-  if (node.stepStreams.length === 0) return;
+  if ((await node.storedSteps()).length === 0) return;
   for (let round = 0; round < UPKEEPS_UNTIL_DELETED; round++) {
     for (const queue of world.queues.values()) await session.api(queue.name).call("GET", "");
     await session.run({ do: "idle" });
@@ -64,7 +64,7 @@ export async function checkStoredSteps(session) {
   const kept = [...world.queues.values()].flatMap(({ name, steps }) =>
     steps.firstsWithSteps.map(({ ref }) => node.stepStreamOf(name, ref)),
   );
-  const left = node.stepStreams.filter((name) => !kept.includes(name));
+  const left = (await node.storedSteps()).filter((name) => !kept.includes(name));
   if (left.length > 0) fail("steps go when their job can no longer run", left.join(", "));
   for (const queue of world.queues.values()) {
     for (const job of queue.jobs) await checkSteps(session.api(queue.name), queue, job);

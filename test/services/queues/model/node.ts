@@ -16,6 +16,7 @@ import { ManualClock, quiet } from "../../../support/manual-clock.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { testContext } from "../../../support/test-listener.ts";
+import { StoredInlineStreams } from "./outputs/stored-inline-streams.ts";
 
 /** No request of the model waits on purpose, so one that takes this long is stuck. */
 const REQUEST_MS_MAX = 60_000;
@@ -70,6 +71,7 @@ export class ModelNode {
   isWalStalled = false;
   /** The queues' appends to this `stream` fail, also after a restart. With `isStored`, they do so after the records are stored. */
   failingAppends = null;
+  readonly #inline = new StoredInlineStreams();
   #edges = 0;
   #core;
   #listeners;
@@ -146,21 +148,25 @@ export class ModelNode {
     return this.#core.metadata.view.appliedIndex;
   }
 
-  /** The hidden streams of all jobs' steps, which no route lists. */
-  get stepStreams() {
-    return this.#core.metadata.view.listStreams("steps ", null, Number.POSITIVE_INFINITY).map(({ name }) => name);
+  /** The names under which the steps of jobs are stored, in streams or inline. No route lists them. */
+  async storedSteps() {
+    const streams = this.#core.metadata.view.listStreams("steps ", null, Number.POSITIVE_INFINITY);
+    const inline = (await this.finish(this.#inline.read(this.#core))).filter(({ name }) => name.startsWith("steps "));
+    return [...new Set([...streams, ...inline].map(({ name }) => name))];
+  }
+
+  /** Counts the stored steps under this name. Like `storedSteps`, it does not load or use any queue. */
+  async countSteps(name) {
+    const { metadata, cluster } = this.#core;
+    const inline = (await this.finish(this.#inline.read(this.#core))).find((each) => each.name === name);
+    if (inline !== undefined) return inline.texts.length;
+    const entry = metadata.view.streamByName(name);
+    return entry === null ? 0 : (await this.finish(cluster.tails([entry.streamId]))).get(entry.streamId);
   }
 
   stepStreamOf(queue, ref) {
     const { streamId } = this.#core.metadata.view.streamByName(`queue ${queue}`);
     return `steps ${streamId.toString(36)}${ref.slice(ref.indexOf("-"))}`;
-  }
-
-  /** Works for a hidden stream too, and involves no queue. Returns 0 if the stream does not exist. */
-  async tailOf(name) {
-    const { metadata, cluster } = this.#core;
-    const entry = metadata.view.streamByName(name);
-    return entry === null ? 0 : (await this.finish(cluster.tails([entry.streamId]))).get(entry.streamId);
   }
 
   async upload() {

@@ -38,7 +38,7 @@ export const CALL_STEPS = {
 
 /**
  * Lets time pass until the node has stored the ends of children, and has cancelled the children of parents that have ended. That must
- * happen even if nobody uses the queues. So this watches the hidden streams of the steps, and makes its requests only afterwards.
+ * happen even if nobody uses the queues. So this watches the stored steps, and makes its requests only afterwards.
  */
 export async function followCalls(session) {
   const { node, world } = session;
@@ -58,14 +58,16 @@ export async function followCalls(session) {
 /** A queue deletes the steps of a parent only after it has cancelled the children. */
 async function isNodeBehind({ node, world: { calls } }) {
   for (const { stream, records, overdueChildren } of calls.parents) {
-    if (overdueChildren.length > 0 && (await node.tailOf(stream)) < records.length + overdueChildren.length) return true;
+    if (overdueChildren.length > 0 && (await node.countSteps(stream)) < records.length + overdueChildren.length) return true;
   }
-  return calls.endedParents.some(({ stream }) => node.stepStreams.includes(stream));
+  if (calls.endedParents.length === 0) return false;
+  const stored = await node.storedSteps();
+  return calls.endedParents.some(({ stream }) => stored.includes(stream));
 }
 
 async function checkEnds(session, parent) {
   const { queue, first, records } = parent;
-  if ((await session.node.tailOf(parent.stream)) > records.length) {
+  if ((await session.node.countSteps(parent.stream)) > records.length) {
     const stored = await readSteps(session.api(queue.name), first);
     expectEqual("a child's result never changes", first.name, stored.slice(0, records.length), records);
     for (const record of stored.slice(records.length)) parent.addEnd(record);
