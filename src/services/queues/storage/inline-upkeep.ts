@@ -27,10 +27,6 @@ export class InlineUpkeep {
     context.ended.addEventListener("abort", () => budget.setSize(this, 0));
   }
 
-  get isRunning(): boolean {
-    return this.#isRunning;
-  }
-
   hasRoom(addedBytes: number): boolean {
     this.#reportSize();
     return this.budget.hasRoom(this, addedBytes);
@@ -67,7 +63,6 @@ export class InlineUpkeep {
   }
 
   async #pack(): Promise<void> {
-    this.packer.followTrims();
     await this.packer.holdForFinishedJobs();
     let hasMore = true;
     while (hasMore) {

@@ -71,7 +71,7 @@ export class JobStreams implements JobStreamSource {
 
   /** Whether the coordinator must stay in memory. Nothing else would let inline records expire, or notice that their jobs are gone. */
   get isBusy(): boolean {
-    return this.context.state.inlineStreams.size > 0 || this.#upkeep.isRunning || this.#packer.isHoldingPacks;
+    return this.context.state.inlineStreams.size > 0 || this.#packer.isHoldingPacks;
   }
 
   /** Whether the queue must be loaded again after a crash, for the same reasons. */
@@ -87,7 +87,8 @@ export class JobStreams implements JobStreamSource {
 
   keepUp(): void {
     this.#packs.clearCache();
-    this.#upkeep.start();
+    this.#packer.followTrims();
+    if (this.isBusy || this.context.state.finished.isBehind(this.context.nowMs())) this.#upkeep.start();
   }
 
   /** For the output of a job that has ended, false proves nothing. Use `openOutput` for that. */
