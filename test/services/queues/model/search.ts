@@ -4,6 +4,7 @@ import { randomClusterSequence } from "./cluster/random-steps.ts";
 import { ClusterSession } from "./cluster/session.ts";
 import { Difference } from "./difference.ts";
 import { InvariantChecker } from "./invariants.ts";
+import { watchDroppedSteps } from "./outputs/dropped-steps.ts";
 import { RandomSteps } from "./random-steps.ts";
 import { RandomRemovalSteps, randomRemovalSetUp } from "./removals/random-steps.ts";
 import { RemovalSession } from "./removals/session.ts";
@@ -47,6 +48,7 @@ function sessionOf(setUp) {
 
 async function run(setUp, sourceOf) {
   using invariants = new InvariantChecker();
+  using _droppedSteps = watchDroppedSteps();
   const session = sessionOf(setUp);
   const nextStep = sourceOf(session);
   const steps = [];

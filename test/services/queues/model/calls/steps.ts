@@ -1,6 +1,7 @@
 /** The step with which a worker calls child jobs, and the checks that follow every step once there is a call. */
 import { expectEqual, fail } from "../difference.ts";
 import { readSteps } from "../job-steps.ts";
+import { areStepsDropped } from "../outputs/dropped-steps.ts";
 import { UPKEEP_MS } from "../set-ups.ts";
 import { cancelIfOwn, hasBeenRedriven, isOwnChild, runningJobOf } from "./rules.ts";
 
@@ -62,7 +63,7 @@ async function isNodeBehind({ node, world: { calls } }) {
   }
   if (calls.endedParents.length === 0) return false;
   const stored = await node.storedSteps();
-  return calls.endedParents.some(({ stream }) => stored.includes(stream));
+  return calls.endedParents.some(({ stream }) => stored.includes(stream) && !areStepsDropped(stream));
 }
 
 async function checkEnds(session, parent) {

@@ -1,0 +1,106 @@
+/** The queue "jobs" with a ledger, on one node or on three. */
+import { queueStreamName } from "../../../../../src/services/queues/queue-service.ts";
+import { packStreamName } from "../../../../../src/services/queues/storage/pack-format.ts";
+import { succeeded } from "../api.ts";
+import { Nodes } from "../cluster/nodes.ts";
+import { ModelNode } from "../node.ts";
+import { Ledger } from "./ledger.ts";
+import { packEarlierJob, TTL_MS } from "./moves.ts";
+import { StoredInlineStreams } from "./stored-inline-streams.ts";
+
+export const QUEUE_STREAM = queueStreamName("jobs");
+const SETTINGS = { outputTtlMs: TTL_MS, deduplicationMs: 0, trim: true };
+const TICK_MS = 1000;
+
+abstract class Stage {
+  readonly ledger;
+
+  constructor(readonly node) {
+    this.ledger = new Ledger(node, () => this.#queueId);
+  }
+
+  /** The first node. */
+  abstract get first(): ModelNode;
+
+  get #queueId() {
+    return this.first.core.metadata.view.streamByName(QUEUE_STREAM).streamId;
+  }
+
+  get packStream() {
+    return packStreamName(this.#queueId, TTL_MS / 1000);
+  }
+
+  async start(settings = {}) {
+    await this.node.start();
+    succeeded("create", await this.node.request("PUT", "/_sys/queues/jobs", { ...SETTINGS, ...settings }));
+  }
+
+  /** Where the job's output is. A story that missed its places would check nothing new. */
+  async placeOf(name) {
+    const { first, ledger } = this;
+    const stream = ledger.streamOf(name);
+    const inline = (await first.finish(new StoredInlineStreams().read(first.core))).find((each) => each.name === stream);
+    if (inline?.texts.length > 0) return "inline";
+    if (first.core.cluster.exists(stream)) return "stream";
+    return ledger.isRemoved(name) ? "nowhere" : "packed";
+  }
+
+  [Symbol.dispose]() {
+    this.node.crash();
+  }
+}
+
+export class LoneStage extends Stage {
+  static async start(settings = {}) {
+    const stage = new LoneStage(new ModelNode());
+    await stage.start(settings);
+    await packEarlierJob(stage);
+    return stage;
+  }
+
+  get first() {
+    return this.node;
+  }
+
+  async pass(durationMs) {
+    for (let leftMs = durationMs; leftMs > 0; leftMs -= TICK_MS) await this.node.pass(Math.min(leftMs, TICK_MS));
+  }
+
+  skip(durationMs) {
+    return this.node.pass(durationMs);
+  }
+
+  async restart() {
+    if (!this.node.isDown) this.node.crash();
+    await this.node.start();
+  }
+}
+
+export class ClusterStage extends Stage {
+  /** Without `hasPacks`, the stream of packs does not exist yet. With it, that stream is on the second node, and the queue on the first. */
+  static async start(hasPacks) {
+    const stage = new ClusterStage(new Nodes());
+    await stage.start();
+    if (!hasPacks) return stage;
+    await packEarlierJob(stage);
+    await stage.node.transfer(stage.packStream, 2);
+    return stage;
+  }
+
+  get first() {
+    return this.node.byId(1);
+  }
+
+  pass(durationMs) {
+    return this.node.pass(durationMs);
+  }
+
+  skip(durationMs) {
+    return this.first.jump(durationMs);
+  }
+
+  async restart() {
+    this.node.crash();
+    await this.node.start();
+  }
+}
