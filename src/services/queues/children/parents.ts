@@ -122,7 +122,7 @@ export class Parents implements CallKeeper {
     return mustRunFlag.setFor(async () => {
       this.#noteActivity();
       if (!state.config.hasCalls) state.configure({ ...state.config, hasCalls: true });
-      await jobStreams.prepare(stream, value.length);
+      await jobStreams.prepare(stream, [value]);
       return this.#leaveToScanOnFailure(stream, () => streams.append(stream, [{ ...step, value }], tail));
     });
   }

@@ -46,6 +46,11 @@ export function parseEndedStep({ value }: NewStep): { readonly index: number; re
   return { index: Number(index), type };
 }
 
+/** Tests the text of a record without parsing it. It may also be true for a value that only looks like such an end. */
+export function mayBeDeathOfChild(text: string): boolean {
+  return text.includes('"end":{"type":"dead"');
+}
+
 /** A later *round* of a call waits for its redriven children. Returns the name of that call, or null if this is not a round's name. */
 export function callOfRound(name: string): string | null {
   return /^(.+) \(redriven \d+\)$/s.exec(name)?.[1] ?? null;

@@ -1,4 +1,5 @@
 /** Keeps a queue's inline records few and young, by packing and spilling them in the background. */
+import { unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { type InlineStream, isMarker } from "../state/job-streams/inline-streams.ts";
 import type { InlineBudget } from "./inline-budget.ts";
@@ -73,8 +74,6 @@ export class InlineUpkeep {
 
   async #spillDue(): Promise<void> {
     const { state, metadata, cluster, nowMs } = this.context;
-    // A spill holds up the appends of its job, which would otherwise need no database.
-    if (metadata.isProposalOverdue) return;
     this.#reportSize();
     const oldBeforeMs = nowMs() - INLINE_MS_MAX;
     const isDue = ({ name, wantsStream, beganAtMs }: InlineStream): boolean =>
@@ -86,6 +85,10 @@ export class InlineUpkeep {
       names.push(inline.name);
       excessBytes -= inline.sizeBytes;
     }
+    if (names.length === 0) return;
+    // A spill holds up the appends of its job, which would otherwise need no database. So none begins unless that responds.
+    await metadata.catchUp();
+    if (metadata.isProposalOverdue) throw unavailable("the database confirms no writes");
     await this.spiller.spillEach(names);
   }
 

@@ -11,7 +11,7 @@
  *
  * An append may resolve before its records are durable. They are durable once the queue's state is, for which every response waits.
  */
-import type { DiskSpace } from "../../../io/disk/disk-space.ts";
+import type { Engine } from "../../../engine/engine.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
@@ -32,6 +32,10 @@ import { firstRowOf, isOutput, Spiller } from "./spiller.ts";
 import type { StorageContext } from "./storage-context.ts";
 
 const INLINE_STREAM_BYTES_MAX = 64 * KIB;
+/** No stream can be created while the database is down, and a job that reports a lot must go on meanwhile. */
+const INLINE_STREAM_BYTES_MAX_IN_OUTAGE = MIB;
+/** More than a record adds to a user's value. */
+const WRAPPER_BYTES = 100;
 /** The queue writes a record once its new inline records have this size, even if no request is about to respond. */
 const UNWRITTEN_BYTES_MAX = MIB;
 /** The most outputs that get a stream together, for a reader of the view that comes late. */
@@ -44,7 +48,7 @@ const DELETE_MS_MAX = 60_000;
 /** What the queues of one node share. */
 export interface JobStreamsDeps {
   readonly inlineBudget: InlineBudget;
-  readonly space: Pick<DiskSpace, "allowedBytes">;
+  readonly engine: Pick<Engine, "space" | "isBusy">;
 }
 
 export class JobStreams implements JobStreamSource {
@@ -152,10 +156,11 @@ export class JobStreams implements JobStreamSource {
   }
 
   /**
-   * Does the slow part of an append of about this size, which may need the database. It also ensures that the queue's present state is
-   * durable no later than those records. Returns null if there is nothing to wait for.
+   * Does the slow part of an append of records with these values, which may need the database. It also ensures that the queue's present
+   * state is durable no later than those records. Returns null if there is nothing to wait for.
    */
-  prepare(name: string, sizeBytes: number): Promise<void> | null {
+  prepare(name: string, values: readonly string[]): Promise<void> | null {
+    const sizeBytes = sizeOfTexts(values) + (values.length + 1) * WRAPPER_BYTES;
     if (this.#isEnabled && this.#fitsInline(name, sizeBytes)) return null;
     return this.#enable().then(() => (this.#isEnabled && this.#fitsInline(name, sizeBytes) ? undefined : this.requireStream(name)));
   }
@@ -244,16 +249,25 @@ export class JobStreams implements JobStreamSource {
   }
 
   #fitsInline(name: string, addedBytes: number): boolean {
-    const { state, clock } = this.context;
+    const { state, clock, metadata } = this.context;
     const { untilMs, keepsOutputs } = this.#expectedDelete;
     if (clock.monotonicMs() < untilMs && (keepsOutputs || !isOutput(name))) return false;
     if (this.#spiller.isMoving(name) || this.#own.exists(name)) return false;
-    return (state.inlineStreams.find(name)?.sizeBytes ?? 0) + addedBytes <= INLINE_STREAM_BYTES_MAX && this.#hasRoom(addedBytes);
+    const inline = state.inlineStreams.find(name);
+    // Records that want a stream and are not moving have failed to get one.
+    const isOutage = metadata.isProposalOverdue || inline?.wantsStream === true;
+    const bytesMax = isOutage ? INLINE_STREAM_BYTES_MAX_IN_OUTAGE : INLINE_STREAM_BYTES_MAX;
+    return (inline?.sizeBytes ?? 0) + addedBytes <= bytesMax && this.#hasRoom(addedBytes);
   }
 
-  /** The queue's state may use the last space of a disk, which deletes need. Users' values must be refused before that. */
+  /**
+   * The queue's state may use the last space of a disk and of the upload backlog, which acknowledgements and deletes need. Users' values
+   * must be refused before that. The disk must also have room for the snapshots that repeat them.
+   */
   #hasRoom(addedBytes: number): boolean {
-    return this.#upkeep.hasRoom(addedBytes) && addedBytes < this.deps.space.allowedBytes("wal", "progress");
+    const { engine, inlineBudget } = this.deps;
+    if (engine.isBusy || !this.#upkeep.hasRoom(addedBytes)) return false;
+    return addedBytes + 2 * inlineBudget.usedBytes < engine.space.allowedBytes("wal", "progress");
   }
 
   #appendInline(name: string, texts: readonly string[], { streamSeq = null, matchTail, close = false }: AppendTerms): Appended {

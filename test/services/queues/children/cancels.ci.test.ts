@@ -186,6 +186,14 @@ test("other parents get their ends while the children of one are being cancelled
   }
 });
 
+test("a parent with a dead child reads its steps, so that a new coordinator knows to hurry its cancels", async () => {
+  await using family = await Family.create();
+  const parent = await family.waiting();
+  await family.children.rejectAll();
+  await family.woken(parent);
+  expect(await family.parents.receiveOne()).not.toHaveProperty("steps");
+});
+
 test("a dead child keeps its letter, but its own children are cancelled", async () => {
   await using family = await Family.create();
   family.children = family.parents;

@@ -11,6 +11,8 @@ const UPKEEP_MS = 11_000;
 const MINUTE_MS = 60_000;
 const SETTINGS = { leaseMs: 12 * 60 * MINUTE_MS, outputTtlMs: 100 * MINUTE_MS };
 
+const DISK_FULL = new PicoError("unavailable", "the disk is full", { disk: "data" });
+
 const namesOf = (queue, prefix) => queue.node.core.metadata.view.listStreams(prefix, null, 1000).map(({ name }) => name);
 const outputStreams = (queue) => namesOf(queue, `${queue.source}/output/`);
 const report = (queue, { ref, receipt }, body) => queue.call("POST", `/messages/${ref}/output`, { receipt, ...body });
@@ -63,6 +65,63 @@ test("reports and steps need no database", async () => {
   const step = { type: "step", name: "charge", value: 7 };
   expect(await queue.call("POST", `/messages/${job.ref}/steps`, { receipt: job.receipt, from: 0, step })).toMatchObject({ stored: true });
   expect(await report(queue, job, { result: 7 })).toEqual({ status: "finished" });
+});
+
+test("while the database is down, a running job may report more than the state otherwise takes", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const job = await running(queue);
+  await report(queue, job, { seq: 0, progress: [1] });
+  cluster.isDatabaseDown = true;
+  const body = { receipt: job.receipt, seq: 1, progress: ["x".repeat(70_000)] };
+  expect((await cluster.during(queue.fetch("POST", `/messages/${job.ref}/output`, body))).ok).toBe(false);
+  expect(await report(queue, job, body)).toEqual({ status: "running" });
+  await cluster.clock.advance(2 * UPKEEP_MS);
+  expect(await report(queue, job, { seq: 2, result: 7 })).toEqual({ status: "finished" });
+  cluster.isDatabaseDown = false;
+  await cluster.clock.advance(3 * UPKEEP_MS);
+  const events = await queue.eventsOf(`${streamOf(queue, job.ref)}?seq=2`);
+  expect(events).toEqual([{ type: "result", value: 7 }]);
+});
+
+test.each([
+  ["the upload backlog is full", (engine) => Object.defineProperty(engine, "isBusy", { value: true })],
+  ["the disk could not hold their snapshots", (engine) => spyOn(engine.space, "allowedBytes").mockReturnValue(30_000)],
+])("reports leave the reserve of the queue's state alone if %s", async (_, fill) => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const [early, late] = [await running(queue), await running(queue)];
+  await report(queue, early, { progress: ["x".repeat(20_000)] });
+  fill(queue.node.core.engine);
+  await report(queue, late, { progress: [1] });
+  expect(outputStreams(queue)).toEqual([streamOf(queue, late.ref)]);
+});
+
+test("a queue can be deleted although the disk has no room for the streams of its results", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  await finished(queue, 1);
+  using _ = spyOn(ClusterStreams.prototype, "ensure").mockRejectedValue(DISK_FULL);
+  expect((await queue.fetch("DELETE", "?keepSource=true")).status).toBe(204);
+});
+
+test("a result whose spill a crash has interrupted does not come back after its stream has expired", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const ref = await finished(queue, 1);
+  const { ensure } = ClusterStreams.prototype;
+  {
+    using _ = spyOn(ClusterStreams.prototype, "ensure").mockImplementation(async function (...values) {
+      await ensure.apply(this, values);
+      throw new PicoError("unavailable", "the node is about to crash");
+    });
+    expect((await fetch(queue.node.url + streamOf(queue, ref))).status).toBe(503);
+  }
+  queue = await queue.restart();
+  expect(outputStreams(queue)).toHaveLength(1);
+  await pass(cluster, 120 * MINUTE_MS);
+  await cluster.clock.advance(2 * UPKEEP_MS);
+  expect([outputStreams(queue), await resultOf(queue, ref)]).toEqual([[], undefined]);
 });
 
 test("an output that outgrows the state keeps its offsets, and still knows a repeated report", async () => {
