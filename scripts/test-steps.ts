@@ -204,6 +204,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 6)],
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
     [longTierTests("backups from a directory to a cluster and back", ["test/e2e/cluster/backup"], 1, 15)],
+    [longTierTests("outputs beside a node of the last release", ["test/services/queues/storage"], 1, 10)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],

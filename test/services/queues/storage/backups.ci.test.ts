@@ -1,0 +1,77 @@
+/** A backup of a running node has the outputs and steps of every place, for `pico restore`, `pico open` and `pico copy`. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { join } from "node:path";
+import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
+import { Server } from "../../../cli/copy/servers.ts";
+import { open, snapshotOf } from "../../../node/ops/open/opened.ts";
+import { MemoryNode } from "../../../support/memory-node.ts";
+import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { countStreams, EXPECTED, hasPacks, JobsQueue, sendTo } from "./outputs-in-every-place.ts";
+
+setDefaultTimeout(180_000);
+
+const cleanup = new AsyncDisposableStack();
+let folder: string;
+let server: Server;
+let queue: JobsQueue;
+let archive: string;
+let jobs: Awaited<ReturnType<JobsQueue["fill"]>>;
+
+async function backUp(name: string): Promise<string> {
+  await server.succeed("backup", "--data-dir", join(folder, "data"), "--to", join(folder, name));
+  return join(folder, name);
+}
+
+beforeAll(async () => {
+  folder = cleanup.use(await makeTemporaryFolder()).path;
+  const node = cleanup.use(await MemoryNode.start(setupIn(join(folder, "data"), "picomq")));
+  server = new Server(node.pico);
+  queue = new JobsQueue(sendTo(node.pico));
+  jobs = await queue.fill(hasPacks(sendTo(node.admin)));
+  archive = await backUp("archive");
+  expect(await countStreams(sendTo(node.admin), "/jobs/output/")).toBe(1);
+});
+afterAll(() => cleanup.disposeAsync());
+
+test("a restored node has every output and step, and a running job goes on at the next offset", async () => {
+  const directory = join(folder, "restored");
+  await server.succeed("restore", "--from", archive, "--data-dir", directory);
+  await using node = await MemoryNode.start(setupIn(directory, "picomq"));
+  const restored = new JobsQueue(sendTo(node.pico));
+  expect(await restored.readAll(jobs, "by reference")).toEqual(EXPECTED);
+  await restored.step(jobs.running, 1, "after the restore");
+  await restored.report(jobs.running, { progress: ["after the restore"] });
+  const running = {
+    events: [...EXPECTED.running.events, { type: "progress", value: "after the restore" }],
+    steps: [...EXPECTED.running.steps, "after the restore"],
+  };
+  expect(await restored.readAll(jobs, "by name")).toEqual({ ...EXPECTED, running });
+});
+
+test.each(["by reference", "by name"] as const)("an opened backup shows every output %s, and stays as it is", async (how) => {
+  const before = snapshotOf(archive);
+  {
+    await using opened = await open(archive);
+    expect(await new JobsQueue(opened.request).readAll(jobs, how)).toEqual(EXPECTED);
+  }
+  expect(snapshotOf(archive)).toEqual(before);
+});
+
+test.each([
+  ["inline", "small"],
+  ["in a stream", "y".repeat(70_000)],
+])("pico copy refuses to append jobs whose only steps are %s", async (place, value) => {
+  const name = `flows-${value.length}`;
+  const path = `/_sys/queues/${name}`;
+  await server.json("PUT", path, { trim: true, leaseMs: 3_600_000 });
+  await server.json("POST", `${path}/messages`, { body: "workflow" });
+  const [{ ref, receipt }] = (await server.json("POST", `${path}/receive`, { max: 1 })).messages;
+  await server.json("POST", `${path}/messages/${ref}/steps`, { receipt, from: 0, step: { type: "step", name: "charge", value } });
+  const withSteps = await backUp(`steps ${place}`);
+  await server.json("POST", `${path}/purge`);
+  await server.payloads.trim(`/${name}`, 1);
+  expect(await server.pico(["copy", `/${name}`, "--from", withSteps, "--append"])).toMatchObject({
+    exitCode: 1,
+    errors: expect.stringContaining("would repeat their finished steps"),
+  });
+});

@@ -1,0 +1,60 @@
+/** A real node of the last release shares a cluster with a new one, and is then upgraded. It knows only outputs and steps in streams. */
+import { expect, test } from "bun:test";
+import { PostgresCluster } from "../../../e2e/cluster/postgres-cluster.ts";
+import { extractRelease, isReleaseThere, LAST_RELEASE, RELEASE_MISSING } from "../../../e2e/compatibility/release.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
+import { describeOnPostgres } from "../../../support/postgres.ts";
+import { countStreams, EXPECTED, JobsQueue, sendTo } from "./outputs-in-every-place.ts";
+
+const TEST_MS = 400_000;
+const START_MS_MAX = 90_000;
+const NEW_NODE = 1;
+const OLD_NODE = 2;
+
+const isSkipped = !isReleaseThere();
+if (isSkipped) console.log(`skipped: outputs beside the last release: ${RELEASE_MISSING}`);
+
+describeOnPostgres("a node of the last release", (server) => {
+  describeOnMinio("on a bucket", (minio) => {
+    test.skipIf(isSkipped)(
+      "reads and takes over what a new node has stored, and outputs go without streams only after its upgrade",
+      async () => {
+        using release = await extractRelease(LAST_RELEASE);
+        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/outputs") };
+        await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2 });
+        const queueOn = (nodeId: number) => new JobsQueue(sendTo(`http://127.0.0.1:${cluster.node(nodeId).ports.pico}`));
+        const admin = sendTo(`http://127.0.0.1:${cluster.node(NEW_NODE).ports.admin}`);
+        const start = async (nodeId: number): Promise<void> => {
+          cluster.node(nodeId).program = CURRENT_PROGRAM;
+          await cluster.spawn(nodeId).ready(START_MS_MAX);
+        };
+        expect(await cluster.node(NEW_NODE).process.stop()).toBe(0);
+        await start(NEW_NODE);
+
+        // The node that creates a queue coordinates it. It must not pack, so there is nothing to wait for.
+        const jobs = await queueOn(NEW_NODE).fill(async () => true);
+        expect(await countStreams(admin, "results ")).toBe(0);
+        expect(await queueOn(OLD_NODE).readAll(jobs, "by name")).toEqual(EXPECTED);
+        expect(await cluster.node(NEW_NODE).process.stop()).toBe(0);
+        expect(await queueOn(OLD_NODE).readAll(jobs, "by reference")).toEqual(EXPECTED);
+
+        await start(NEW_NODE);
+        expect(await cluster.node(OLD_NODE).process.stop()).toBe(0);
+        await start(OLD_NODE);
+        const upgraded = queueOn(OLD_NODE);
+        const streamCount = await countStreams(admin, "/jobs/output/");
+        const later = await upgraded.start("later");
+        await upgraded.succeed(later, "later");
+        expect(await countStreams(admin, "/jobs/output/")).toBe(streamCount);
+        expect((await upgraded.call("GET", `/messages/${later.ref}/output`)).end).toEqual({ type: "result", value: "later" });
+
+        await upgraded.report(jobs.running, { progress: ["upgraded"] });
+        const running = { ...EXPECTED.running, events: [...EXPECTED.running.events, { type: "progress", value: "upgraded" }] };
+        expect(await upgraded.readAll(jobs, "by reference")).toEqual({ ...EXPECTED, running });
+        expect(await upgraded.readAll(jobs, "by name")).toEqual({ ...EXPECTED, running });
+      },
+      TEST_MS,
+    );
+  });
+});
