@@ -1,4 +1,5 @@
 /** Finds the restored streams whose records retention or expiry would remove before the operator has had a chance to read them. */
+
 import { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../../engine/read/object-reader.ts";
@@ -13,6 +14,7 @@ import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { isOutputOfQueue } from "../../../services/queues/service/output-expiry.ts";
+import { findExpiredPacks } from "../../../services/queues/storage/expired-packs.ts";
 import type { CopyDeps } from "../backup/core/setup.ts";
 
 /** Restored or copied records count as due if they have less time left than this. */
@@ -45,7 +47,8 @@ export async function describeDueStreams({ clock, clusterId }: CopyDeps, metadat
   });
   const reader = new StreamReader(new LogCache(0), metadata, new ObjectReader(store, new BlockCache(CACHE_BYTES), clusterId, clock));
   const aged: StreamEntry[] = [];
-  let uncheckedCount = Math.max(0, limited.length - READ_STREAMS_MAX);
+  const packs = await findExpiredPacks(view, reader, clock.nowMs());
+  let uncheckedCount = packs.uncheckedCount + Math.max(0, limited.length - READ_STREAMS_MAX);
   await mapConcurrently(limited.slice(0, READ_STREAMS_MAX), CONCURRENT_READS, async ({ entry, cutoffMs }) => {
     try {
       if ((await oldestTimestampMs(reader, entry)) < cutoffMs) aged.push(entry);
@@ -59,8 +62,9 @@ export async function describeDueStreams({ clock, clusterId }: CopyDeps, metadat
   const warnings: string[] = [];
   if (aged.length > 0) warnings.push(`retention is about to remove records of ${namesOf(aged)}; ${REMEDY}`);
   if (expiring.length > 0) warnings.push(`expiry is about to delete ${namesOf(expiring)} with all records; ${REMEDY}`);
-  if (overdueOutputs.length > 0) {
-    warnings.push(`expiry is about to delete the results and output of up to ${formatCount(overdueOutputs.length, "job")}; ${REMEDY}`);
+  const outputCount = overdueOutputs.length + packs.outputCount;
+  if (outputCount > 0) {
+    warnings.push(`expiry is about to delete the results and output of up to ${formatCount(outputCount, "job")}; ${REMEDY}`);
   }
   if (uncheckedCount > 0) warnings.push(`retention may remove records of ${formatCount(uncheckedCount, "unchecked stream")}; ${REMEDY}`);
   return warnings;
