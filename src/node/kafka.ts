@@ -75,7 +75,7 @@ function createContext(
   const { settings, core, log, work, stopping, stats } = deps;
   const { metadata, router, gate, liveness } = core;
   const notices = new Notices(systemClock, log);
-  const partitions = new Partitions({ metadata, router, gate });
+  const partitions = new Partitions({ metadata, router, gate, queues: core.queues });
   const brokers = new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) });
   return {
     clock: systemClock,
@@ -100,6 +100,7 @@ function createContext(
     streams: core.streams,
     topics: core.topics,
     groups: core.groups,
+    queues: core.queues,
     files: core.files,
     transactions: core.transactions,
     enlist: partitionEnlister(core.transactions),

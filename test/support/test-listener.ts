@@ -59,7 +59,10 @@ export function testContext(
     subscriptions: fakeService("subscriptions", { isNameTaken: () => false }),
     payloads: fakeService("payloads"),
     groups: fakeService("groups", { forClient: () => fakeService("groups") }),
-    queues: fakeService("queues"),
+    queues: fakeService("queues", {
+      revealOutput: () => null,
+      outputs: fakeService("outputs", { prefixes: () => [], followNames: async () => {} }),
+    }),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
     access: "auth_off",

@@ -14,6 +14,7 @@ import type { Grant } from "../../services/auth/grant.ts";
 import type { FileService } from "../../services/export/file-service.ts";
 import type { GroupService } from "../../services/groups/core/group-service.ts";
 import type { RequestHolds } from "../../services/ownership/request-holds.ts";
+import type { QueueService } from "../../services/queues/queue-service.ts";
 import type { EnlistRequest } from "../../services/streams/partition-transactions.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { StreamService } from "../../services/streams/stream-service.ts";
@@ -74,6 +75,7 @@ export interface KafkaContext extends FailureReporter {
   readonly enlist: (request: EnlistRequest, call: Pick<Call, "grant" | "signal">) => Promise<number>;
   readonly topics: TopicService;
   readonly groups: GroupService;
+  readonly queues: Pick<QueueService, "revealOutput" | "outputs">;
   readonly files: FileService;
   readonly transactions: Transactions;
   readonly partitions: Partitions;

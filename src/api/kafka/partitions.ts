@@ -1,6 +1,7 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
 
 import type { Permission } from "../../domain/auth/scope.ts";
+import { isJobOutputName } from "../../domain/job-output-name.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -8,6 +9,7 @@ import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { Router } from "../../services/ownership/router.ts";
+import type { QueueService } from "../../services/queues/queue-service.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import { streamNameOf } from "./topic-names.ts";
 import { KafkaError } from "./wire/errors.ts";
@@ -27,10 +29,13 @@ export interface KafkaTopic {
 /** A list means any one of them. */
 export type Permissions = Permission | readonly Permission[];
 
+const CHANGE_PERMISSIONS: readonly Permission[] = ["append", "create", "delete", "trim"];
+
 export interface PartitionsDeps {
   readonly metadata: Pick<Metadata, "view" | "registration" | "catchUp">;
   readonly router: Pick<Router, "route">;
   readonly gate: OwnershipGate;
+  readonly queues: Pick<QueueService, "revealOutput">;
 }
 
 /** Returns the topic's absolute name. Throws `INVALID_TOPIC_EXCEPTION` or `TOPIC_AUTHORIZATION_FAILED`, whether or not it exists. */
@@ -53,7 +58,7 @@ export function unknownTopic(topic: string): KafkaError {
   return new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", `topic ${topic} does not exist`);
 }
 
-/** Methods throw or reject with `KafkaError`. */
+/** Methods throw or reject with `KafkaError`, or with a `PicoError` if the queue of a job's output cannot be asked. */
 export class Partitions {
   #usedStreamIds = new Set<number>();
 
@@ -101,6 +106,13 @@ export class Partitions {
   /** Works on any node. Catches up with the command log before it denies that the topic has `partitionsMin` partitions. */
   topic(topic: string, grant: Grant | null, permissions: Permissions, partitionsMin = 1): MaybePromise<KafkaTopic> {
     const name = authorizeTopic(topic, grant, permissions);
+    if (!isJobOutputName(name)) return this.#require(topic, name, partitionsMin);
+    const isChange = CHANGE_PERMISSIONS.some((permission) => permission === permissions);
+    const revealed = this.deps.queues.revealOutput(name, isChange ? "change" : "read");
+    return revealed?.then(() => this.#require(topic, name, partitionsMin)) ?? this.#require(topic, name, partitionsMin);
+  }
+
+  #require(topic: string, name: string, partitionsMin: number): MaybePromise<KafkaTopic> {
     const found = this.find(name);
     if (found !== null && found.streamIds.length >= partitionsMin) return found;
     const findAgain = () => {

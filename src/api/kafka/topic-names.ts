@@ -1,5 +1,6 @@
 /** Translates between the topic names of one client and absolute stream names. */
 
+import { isJobOutputName } from "../../domain/job-output-name.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import { kafkaNameOf, pathOfKafkaName } from "../../wire/kafka-name.ts";
@@ -25,6 +26,11 @@ export function streamNameOf(topic: string, grant: Grant | null = null): string 
 /** Tools read these to learn a broker's own state, which is stored elsewhere here. An empty topic would mislead them. */
 export function isInternalTopic(topic: string): boolean {
   return /^__(consumer_offsets|transaction_state|share_group_state|cluster_metadata)$/.test(topic);
+}
+
+/** Whether the topic may be the output of a job. A token's automatic prefix may hide all of the name but the job's reference. */
+export function isOutputTopic(topic: string): boolean {
+  return isJobOutputName(`/output/${topic.slice(topic.lastIndexOf(".") + 1)}`);
 }
 
 /** Throws `INVALID_TOPIC_EXCEPTION` for a name that no new topic may have. */

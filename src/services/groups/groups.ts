@@ -1,4 +1,5 @@
 /** Implements `GroupService` for one node. */
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
@@ -6,6 +7,7 @@ import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
+import type { JobOutputs } from "../readers/job-outputs.ts";
 import type { ReaderKind } from "../readers/reader.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { describeGroup } from "./catalog/describe.ts";
@@ -33,9 +35,12 @@ import type {
 import type { StoredOffset } from "./core/record-format.ts";
 import { type GroupHostDeps, hostGroups } from "./host.ts";
 import { ClassicGroups } from "./kafka/classic-groups.ts";
+import { outputPrefixesOfClassicGroups } from "./kafka/classic-outputs.ts";
 import { ConsumerGroups } from "./kafka/consumer-groups.ts";
 import { TransactionalOffsets } from "./kafka/transactional-offsets.ts";
 import { resolveCommits } from "./offsets/offsets.ts";
+
+const FOLLOW_INTERVAL_MS = 30_000;
 
 export interface GroupsDeps extends GroupHostDeps {
   readonly random: Random;
@@ -62,6 +67,14 @@ export class Groups implements GroupService {
 
   get readers(): ReaderKind {
     return this.hosted.readers;
+  }
+
+  /** The loop must run while the node is serving. See `kafka/classic-outputs.ts`. */
+  createOutputLoop(outputs: JobOutputs, onFatal: (error: unknown) => void): BackgroundLoop {
+    const { clock, log: logger } = this.deps;
+    const round = (): Promise<void> => outputs.followPrefixes(outputPrefixesOfClassicGroups(this.lookup.loaded()));
+    const task = "following the outputs of jobs for groups";
+    return new BackgroundLoop({ name: "group_outputs", task, intervalMs: FOLLOW_INTERVAL_MS, clock, logger, round, onFatal });
   }
 
   guardedBy(guard: GroupGuard): GroupService {

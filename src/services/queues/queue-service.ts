@@ -11,7 +11,9 @@ import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState, St
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
+import type { JobOutputs } from "../readers/job-outputs.ts";
 import type { ReaderName } from "../readers/reader.ts";
+import type { OutputSource } from "../streams/listing/output-cursor.ts";
 import type { StoredPart } from "../topics/topic-service.ts";
 import type { Timing } from "./schedule-timing.ts";
 
@@ -378,6 +380,9 @@ export interface JobService {
   locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }>;
 }
 
+/** What a request does with the stream that it names. `follow` also creates the stream of a job that has no events yet. */
+export type OutputUse = "read" | "change" | "follow";
+
 export interface QueueService {
   /**
    * Returns the same service, except that each call must be allowed by the token. Null means that auth is off. Names are those that are
@@ -413,7 +418,9 @@ export interface QueueService {
    * Call it before a request that names a stream. If the name is that of a job's output which has events, the stream then exists with all
    * of them. Returns null if there is nothing to wait for.
    */
-  revealOutput(name: string, use: "read" | "change"): Promise<void> | null;
+  revealOutput(name: string, use: OutputUse): Promise<void> | null;
+  /** For lists and readers, which find outputs other than by one name. It checks no token. */
+  readonly outputs: JobOutputs & OutputSource;
   /** If the append was a retry, remembers its parts for the call of `locate` that a sender up to 0.6.0 makes next. */
   noteRetriedSend(source: string, stamp: ProducerStamp, parts: readonly StoredPart[]): Promise<void>;
   /** Appends to the queue's source, wherever that is. */

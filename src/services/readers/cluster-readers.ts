@@ -90,6 +90,11 @@ export class ClusterReaders {
     return entry === null ? null : (this.#kindOf(entry)?.nameOf(entry) ?? null);
   }
 
+  /** See `ReaderKind.canMatchUnder`. */
+  canMatchUnder(prefix: string): boolean {
+    return this.kinds.some((kind) => kind.canMatchUnder?.(prefix) === true);
+  }
+
   /** The view must be current, or this may miss the cluster's first reader. Rejects with a `PicoError` if the database is down. */
   async progressIn(name: string): Promise<StreamReaders> {
     if (this.#listReaders(1).length === 0) return NO_READERS;

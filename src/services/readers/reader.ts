@@ -32,6 +32,11 @@ export interface ReaderKind {
   ifKnown(entry: StreamEntry): LocalReader | null;
   /** Resolves with null if the reader has been deleted. Rejects as `CoordinatorHost.find` does. */
   load(entry: StreamEntry): Promise<LocalReader | null>;
+  /**
+   * Whether a reader's pattern can match a name that has this prefix and no further slash. It reads only the view, and is cheap. It is
+   * absent if such readers renew `JobOutputs.followPrefixes` instead.
+   */
+  canMatchUnder?(prefix: string): boolean;
 }
 
 /** How far one reader has durably read one stream or topic. Nodes send this to each other. */

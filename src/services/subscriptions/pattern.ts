@@ -19,19 +19,30 @@ export class Pattern {
     this.prefix = this.#segments.slice(0, wildcardAt < 0 ? undefined : wildcardAt).join("/");
   }
 
-  /** After a mismatch only the latest `**` takes another segment, so no pattern needs more than quadratic time. */
   matches(name: string): boolean {
+    return this.#matches(name, "whole");
+  }
+
+  /** Whether it matches any name that has this prefix and no further slash. */
+  canMatchUnder(prefix: string): boolean {
+    return this.#matches(prefix, "prefix");
+  }
+
+  /** After a mismatch only the latest `**` takes another segment, so no pattern needs more than quadratic time. */
+  #matches(name: string, kind: "whole" | "prefix"): boolean {
     const segments = this.#segments;
     const parts = name.split("/");
+    const openAt = kind === "prefix" ? parts.length - 1 : -1;
     let at = 0;
     let anyAt = -1;
     let resumeAt = 0;
     for (let partAt = 0; partAt < parts.length; ) {
       const segment = segments[at];
+      const part = parts[partAt] ?? "";
       if (segment === ANY) {
         anyAt = at++;
         resumeAt = partAt;
-      } else if (segment === ONE || segment === parts[partAt]) {
+      } else if (segment === ONE || segment === part || (partAt === openAt && segment?.startsWith(part) === true)) {
         at += 1;
         partAt += 1;
       } else if (anyAt >= 0) {

@@ -9,12 +9,14 @@ import { CoordinatorHost } from "../coordination/coordinator-host.ts";
 import { EagerLoader } from "../coordination/eager-loader.ts";
 import { WatchIndex } from "../coordination/watch-index.ts";
 import type { TailChanges } from "../streams/service/tail-feed.ts";
+import { PatternUpgrade, type PatternUpgradeDeps } from "./pattern-upgrade.ts";
 import { Runner, type RunnerDeps } from "./runner.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "./subscription-service.ts";
 import { TailWatch, type TailWatchDeps } from "./tail-watch.ts";
 
 export interface RunnerTableDeps extends Omit<RunnerDeps, "metadata">, Omit<TailWatchDeps, "onTails" | "onGap" | "metadata"> {
   readonly metadata: Metadata;
+  readonly jobOutputs: PatternUpgradeDeps["jobOutputs"];
   readonly isOwn: (registration: RegistrationName) => boolean;
 }
 
@@ -27,15 +29,18 @@ export class RunnerTable {
 
   constructor(private readonly deps: RunnerTableDeps) {
     this.watch = new TailWatch({ ...deps, onTails: (tails) => this.#noteTails(tails), onGap: () => this.#sweepAll() });
+    const upgrade = new PatternUpgrade(deps);
     this.host = new CoordinatorHost(deps, {
       load: (name) => Runner.load(deps, name),
       // The runner looks up its tails after this, so no append falls between the lookup and the watch.
       onAdded: (runner) => {
         this.reindex(runner);
         this.watch.followLiveNodes();
+        upgrade.add(runner);
       },
       onRemoved: (runner) => {
         this.reindex(runner);
+        upgrade.remove(runner);
         loader.searchAgain();
         if (this.host.running.size === 0) this.watch.stop();
       },
@@ -44,6 +49,7 @@ export class RunnerTable {
       name: "subscriptions",
       streamPrefix: SUBSCRIPTION_STREAM_PREFIX,
       listener: "durableStreams",
+      afterRound: () => upgrade.run(),
     });
     this.loop = loader.loop;
     onOwnershipEvent(deps.metadata, (event) => this.#noteEvent(event));

@@ -6,6 +6,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { streamsOf } from "../cluster/units.ts";
+import type { JobOutputs } from "../readers/job-outputs.ts";
 import { Pattern } from "./pattern.ts";
 import type { SubscriptionConfig } from "./subscription-service.ts";
 
@@ -29,6 +30,13 @@ export class Selection {
 
   includes(name: string): boolean {
     return !this.#excluded.includes(name) && (this.explicit.has(name) || this.#pattern?.matches(name) === true);
+  }
+
+  /** Gives streams to the selected outputs of jobs, without which the subscription would never see them. */
+  async followOutputs(outputs: JobOutputs): Promise<void> {
+    const pattern = this.#pattern;
+    await outputs.followNames(this.explicit);
+    if (pattern !== null) await outputs.followPrefixes(outputs.prefixes().filter((prefix) => pattern.canMatchUnder(prefix)));
   }
 
   /** Returns the ids of the selected plain streams, partitions and segments, ascending. A long search does not block the event loop. */

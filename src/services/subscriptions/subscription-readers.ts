@@ -2,15 +2,17 @@
 import type { CoordinatorHost } from "../coordination/coordinator-host.ts";
 import type { LocalReader, ReaderKind } from "../readers/reader.ts";
 import type { Runner } from "./runner.ts";
+import type { StoredPatterns } from "./stored-patterns.ts";
 import { SUBSCRIPTION_STREAM_PREFIX, subscriptionOfStream } from "./subscription-service.ts";
 
-export function subscriptionReaders(host: CoordinatorHost<Runner>): ReaderKind {
+export function subscriptionReaders(host: CoordinatorHost<Runner>, patterns: StoredPatterns): ReaderKind {
   return {
     streamPrefix: SUBSCRIPTION_STREAM_PREFIX,
     nameOf({ name }) {
       const { id, root } = subscriptionOfStream(name);
       return { kind: "subscription", name: id, root };
     },
+    canMatchUnder: (prefix) => patterns.canMatchUnder(prefix),
     ifKnown({ streamId }) {
       const runner = host.running.get(streamId);
       return runner === undefined ? null : readerOf(runner);

@@ -17,6 +17,7 @@ import { type StoredCursor, snapshotRecords, versionOfRecord } from "./record-fo
 import { INITIAL_STATE, type Runner } from "./runner.ts";
 import { RunnerTable, type RunnerTableDeps } from "./runner-table.ts";
 import { checkExplicitCount, Selection, streamIdsOfName } from "./selection.ts";
+import { patternOptionOf, StoredPatterns } from "./stored-patterns.ts";
 import { subscriptionReaders } from "./subscription-readers.ts";
 import {
   type Ack,
@@ -83,7 +84,7 @@ export class Subscriptions implements SubscriptionService {
     this.#notifier = new Notifier({ ...deps, keys, webhooks });
     this.#table = new RunnerTable({ ...deps, view: metadata.view, keys, notifier: this.#notifier, feed: streams.tailFeed });
     this.loop = this.#table.loop;
-    this.readers = subscriptionReaders(this.#table.host);
+    this.readers = subscriptionReaders(this.#table.host, new StoredPatterns(metadata));
   }
 
   get stats(): SubscriptionStats {
@@ -123,7 +124,7 @@ export class Subscriptions implements SubscriptionService {
 
   /** Returns false if another request has created the subscription meanwhile. */
   async #store(config: SubscriptionConfig, baseUrl: string | null): Promise<boolean> {
-    const { clock, metadata, streams } = this.deps;
+    const { clock, metadata, streams, jobOutputs } = this.deps;
     if (config.delivery.type === "webhook") await this.#checkWebhookUrl(config.delivery.url);
     checkExplicitCount(config.streams.length);
     if (this.#table.host.size >= SUBSCRIPTIONS_PER_NODE_MAX) {
@@ -133,13 +134,25 @@ export class Subscriptions implements SubscriptionService {
     const selection = new Selection(config);
     for (const name of config.streams) selection.explicit.add(name);
     await requireCurrentView(metadata);
+    // An earlier output that got its stream after the cursors were taken would count as new.
+    await selection.followOutputs(jobOutputs());
     const cursors = await this.#cursorsAtTails(await selection.findStreamIds(metadata.view, clock));
     const records = snapshotRecords({ config, baseUrl, state: INITIAL_STATE, linked: config.streams, cursors }).map((record) => ({
       key: null,
       headers: [],
       body: encodeStateRecord(versionOfRecord(record), record),
     }));
-    return (await streams.create({ ...STATE_STREAM, name: subscriptionStreamName(config), records })).isNew;
+    const request = { ...STATE_STREAM, name: subscriptionStreamName(config), options: patternOptionOf(config), records };
+    try {
+      if (!(await streams.create(request)).isNew) return false;
+    } catch (error) {
+      // The other request had another pattern.
+      if (isPicoError(error, "conflict")) return false;
+      throw error;
+    }
+    // A queue that was created meanwhile may have outputs from before the pattern was in the view.
+    await selection.followOutputs(jobOutputs());
+    return true;
   }
 
   async #checkWebhookUrl(url: string): Promise<void> {
@@ -197,6 +210,7 @@ export class Subscriptions implements SubscriptionService {
     const { metadata } = this.deps;
     checkExplicitCount(streams.length);
     const runner = await this.#require(name, clientGone);
+    await this.deps.jobOutputs().followNames(streams);
     await requireCurrentView(metadata);
     const idsByName = new Map(streams.map((stream) => [stream, streamIdsOfName(metadata.view, stream)]));
     const tails = new Map(await this.#cursorsAtTails([...idsByName.values()].flat()));

@@ -141,6 +141,7 @@ export class PayloadCluster {
   log = collectedLog;
   budgets = AMPLE_BUDGETS;
   acceptsMissing = false;
+  isRetentionPaused = false;
   readonly #database = new MemoryDatabase(this.clock);
   readonly #cores = new Map<number, NodeCore>();
   readonly #listeners: HttpListener[] = [];
@@ -159,7 +160,12 @@ export class PayloadCluster {
       sql,
       store,
       wal: new ObjectWal(store, "c"),
-      settings: coreSettings({ nodeId, budgets: this.budgets, acceptsMissing: this.acceptsMissing }),
+      settings: coreSettings({
+        nodeId,
+        budgets: this.budgets,
+        acceptsMissing: this.acceptsMissing,
+        isRetentionPaused: this.isRetentionPaused,
+      }),
       secret: () => "the cluster's secret",
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: { send: async ({ node }, message, signal) => this.#peer(node).peers.serve(message, signal) },
@@ -167,7 +173,7 @@ export class PayloadCluster {
     this.#cores.set(nodeId, core);
     const register = core.metadata.register.bind(core.metadata);
     if (commandVersion !== undefined) core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
-    const { topics, payloads, queues, groups, files, router, holds, committed } = core;
+    const { topics, payloads, queues, groups, files, subscriptions, router, holds, committed } = core;
     const context = {
       ...testContext(core.streams, this.#stopping.signal, { router, committed }),
       topics,
@@ -175,6 +181,7 @@ export class PayloadCluster {
       queues,
       groups,
       files,
+      subscriptions,
       holds,
     };
     const listeners = [createPicoListener(context), createDurableStreamsListener(context)];

@@ -24,6 +24,7 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   const { headers } = exchange;
   checkFields(durableStreamsCreateHeaders, headers);
   const fork = readFork(exchange);
+  if (fork !== null) await context.queues.revealOutput(fork.sourceName, "read");
   let contentType = readContentType(headers, fork !== null);
   // Pass the type to the create too, so that a concurrent change cannot put the body into a stream of another type.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);

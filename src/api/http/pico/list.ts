@@ -6,7 +6,9 @@ import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
 import { ByteWriter, decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import type { ListItem, ListRequest, ListResult, StreamService } from "../../../services/streams/stream-service.ts";
+import { ListPage } from "../../../services/streams/listing/list-page.ts";
+import type { NameRange } from "../../../services/streams/listing/output-cursor.ts";
+import type { ListItem } from "../../../services/streams/stream-service.ts";
 import { toCount } from "../../../wire/integers.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
@@ -33,47 +35,40 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   const { grant } = exchange;
   const resolve = (name: string) => grant?.resolve(name) ?? name;
   const startAfter = query.get("start_after");
-  const request: ListRequest = {
-    prefix: resolve(query.get("prefix") ?? "/"),
-    after: cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null,
-    limit: Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX),
-  };
+  const prefix = resolve(query.get("prefix") ?? "/");
+  const after = cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null;
+  const itemsMax = Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX);
+  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, rangeOf(grant, prefix), after, itemsMax);
   const respond = (body: Uint8Array) =>
     picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
-  const finish = (first: ListResult): MaybePromise<Response> => {
+  const finish = (first: readonly ListItem[]): MaybePromise<Response> => {
     const body = new ListBody(grant);
-    if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
-    const lane = request.limit > LIST_LIMIT_DEFAULT ? "largeList" : "list";
-    return context.work.run(lane, listRest(context.service, request, first, body), exchange.request.signal).then(respond);
+    body.add(first);
+    if (page.isEnded) return respond(body.finish(page.next));
+    const lane = itemsMax > LIST_LIMIT_DEFAULT ? "largeList" : "list";
+    return context.work.run(lane, listRest(page, body), exchange.request.signal).then(respond);
   };
-  if (grant !== null && !grant.coversPrefix(request.prefix || "/")) return listOne(context.service, grant, request).then(finish);
-  const first = context.service.list({ ...request, limit: Math.min(request.limit, STEP_ITEMS) });
+  const first = page.nextPart(STEP_ITEMS);
   return first instanceof Promise ? first.then(finish) : finish(first);
 }
 
 /** A token that covers a name, but not all that begin with it, sees only that one. */
-async function listOne(service: StreamService, grant: Grant, { prefix, after }: ListRequest): Promise<ListResult> {
-  if (!grant.covers(prefix)) throw grant.notCovered(`all streams with the prefix ${JSON.stringify(prefix)}, so list a longer prefix`);
-  const { items } = await service.list({ prefix, after, limit: 1 });
-  return { items: items.filter(({ name }) => name === prefix), hasMore: false };
+function rangeOf(grant: Grant | null, prefix: string): NameRange {
+  if (grant === null || grant.coversPrefix(prefix || "/")) return { prefix, isExact: false };
+  if (grant.covers(prefix)) return { prefix, isExact: true };
+  throw grant.notCovered(`all streams with the prefix ${JSON.stringify(prefix)}, so list a longer prefix`);
 }
 
-/** Each step continues after the last name, so a stream that exists throughout is listed exactly once. */
-function* listRest(service: StreamService, { prefix, limit }: ListRequest, first: ListResult, body: ListBody): Job<Uint8Array> {
-  body.add(first);
-  for (let left = limit - first.items.length; left > 0 && body.next !== null; ) {
+function* listRest(page: ListPage, body: ListBody): Job<Uint8Array> {
+  while (!page.isEnded) {
     yield;
-    const part = yield* waitFor(service.list({ prefix, after: body.next, limit: Math.min(left, STEP_ITEMS), isContinuation: true }));
-    body.add(part);
-    left -= part.items.length;
+    body.add(yield* waitFor(page.nextPart(STEP_ITEMS)));
   }
-  return body.finish();
+  return body.finish(page.next);
 }
 
 /** The JSON of a list, encoded as its parts arrive. */
 class ListBody {
-  /** The name after which the list continues; null at its end. */
-  next: string | null = null;
   readonly #out = new ByteWriter();
   #isEmpty = true;
 
@@ -81,19 +76,18 @@ class ListBody {
     this.#write('{"items":[');
   }
 
-  add({ items, hasMore }: ListResult): this {
-    this.next = hasMore ? (items.at(-1)?.name ?? null) : null;
+  add(items: readonly ListItem[]): void {
     const shown = items
       .filter((item) => reservedSegmentOf(item.name) === null)
       .map((item) => encodeItem(listedName(this.grant, item.name), item));
-    if (shown.length === 0) return this;
+    if (shown.length === 0) return;
     this.#write((this.#isEmpty ? "" : ",") + shown.join(","));
     this.#isEmpty = false;
-    return this;
   }
 
-  finish(): Uint8Array {
-    this.#write(this.next === null ? "]}" : `],"next":"${encodeListCursor(this.next)}"}`);
+  /** `next` is the name after which the list continues, or null at its end. */
+  finish(next: string | null): Uint8Array {
+    this.#write(next === null ? "]}" : `],"next":"${encodeListCursor(next)}"}`);
     return this.#out.written();
   }
 

@@ -10,12 +10,14 @@ import { parseStreamName } from "../../../wire/stream-name.ts";
 import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
+import { revealJobOutput } from "../pipeline/job-outputs.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { refuseBody, refuseUnknownParameters } from "../pipeline/unknown-arguments.ts";
 import { type Exchange, methodNotAllowed, type ResponseHeaders } from "../server/exchange.ts";
 import { streamTrafficOf } from "../server/metering.ts";
 import { Call, jsonResponse } from "./framework/call.ts";
+import { STREAM_NAME } from "./framework/parameters.ts";
 import { isDestructive } from "./framework/route.ts";
 import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
 
@@ -62,13 +64,16 @@ function serveMatch(
   if (route.traffic === "settle") exchange.traffic = "settle";
   const { root: rawRoot, ...rawParams } = parameters;
   const root = rawRoot ? parseStreamName(rawRoot) : "";
-  const params = Object.entries(rawParams).map(([name, raw = ""]) => [name, family.parameters[name]?.parse(raw, exchange)]);
+  const params = Object.entries(rawParams).map(([name, raw = ""]) => [name, family.parameters[name]?.parse(raw, exchange)] as const);
   const { schema, example } = route.body !== undefined && "schema" in route.body ? route.body : NO_BODY;
   const expected = { query: route.query ?? {}, schema, example, bodyBytesMax: family.bodyBytesMax, isBodyOptional: family.isBodyOptional };
   // `routeOf` has checked the handler against the family's parameters.
   const call = new Call(protocol, exchange, root, Object.fromEntries(params) as never, expected);
+  const streamName = params.find(([name]) => family.parameters[name] === STREAM_NAME)?.[1];
   const serve = async (): Promise<Response> => {
     const { audit } = route;
+    const revealed = typeof streamName === "string" ? revealJobOutput(protocol.context, exchange, streamName) : null;
+    if (revealed !== null) await revealed;
     const result: unknown = await (typeof audit === "function"
       ? call.audit([await audit(call)], async () => route.handle(call))
       : route.handle(call));

@@ -214,6 +214,7 @@ const join = route({
       rebalanceTimeoutMs: field("rebalanceTimeoutMs") || sessionTimeoutMs,
       isIncremental: field("incremental") === true,
     };
+    await call.context.queues.outputs.followNames(subscription);
     const joined = await call.holdOpen((signal) => groups.join(call.params.group, request, signal));
     return { memberId: joined.memberId, ...assignmentDocument(joined, access.shown), members: joined.memberIds };
   },

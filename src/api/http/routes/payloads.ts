@@ -118,7 +118,7 @@ const reserve = route({
     ),
     413: failure("The payload is larger than the token allows", "payload_too_large", "the token's payloadBytesMax is 1048576"),
   },
-  async handle({ context: { payloads, settings }, exchange, body }) {
+  async handle({ context: { payloads, queues, settings }, exchange, body }) {
     const { stream, size, sha256, contentType = DEFAULT_CONTENT_TYPE } = await body();
     checkStreamName(stream);
     if (size > PAYLOAD_BYTES_MAX) {
@@ -127,6 +127,7 @@ const reserve = route({
     }
     const name = absoluteName(exchange, stream);
     exchange.grant?.require("append", name);
+    await queues.revealOutput(name, "read");
     exchange.grant?.account.reservePayload(size);
     const { ticket, expiresAtMs, path, direct } = await payloads.reserve({
       name,

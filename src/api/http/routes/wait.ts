@@ -64,6 +64,10 @@ const wait = routeOf(FAMILY)({
     const positions = resolved.flatMap((stream) => stream.positions);
     checkPositions(positions);
     exchange.operation = "long_poll";
+    for (const { name } of positions) {
+      const revealed = context.queues.revealOutput(name, "read");
+      if (revealed !== null) await revealed;
+    }
     const request = { positions, listener: "pico", waitMs: Math.min(waitMs, waitMsMax) } as const;
     const found = new Set(await holdOpen((signal) => context.topics.findReady({ ...request, signal }), positions[0]?.name));
     const ready = resolved.flatMap((stream) => {

@@ -9,6 +9,7 @@ import { runInline, type Steps, takeTurn } from "../../../lib/async/work-queue.t
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import type { OutputUse } from "../../../services/queues/queue-service.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
@@ -17,7 +18,7 @@ import type { Call, KafkaContext } from "../handler.ts";
 import { LISTED_PARTITIONS_MAX, METADATA_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { awaitRecovery, isInRecovery } from "../recovery-wait.ts";
-import { isInternalTopic } from "../topic-names.ts";
+import { isInternalTopic, isOutputTopic } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import type {
@@ -113,6 +114,9 @@ export class ClusterMetadata {
     await awaitFreshView(this.context);
     const wanted = named.size > 0 ? [...named] : await this.#listFrom(cursor?.topicName ?? null, grant);
     const names = wanted.filter((name) => name >= (cursor?.topicName ?? "")).sort();
+    const outputs = [...named].filter(isOutputTopic).map((name) => ({ name, topicId: ZERO_UUID }));
+    const refusals = (await this.#prepare(outputs, grant, false)).filter((prepared) => typeof prepared !== "string");
+    const refusalsByName = new Map(refusals.map((refusal) => [refusal.name, refusal]));
     const brokers = this.context.brokers.list();
     const operations = topicOperations(grant);
     const described: DescribeTopicPartitionsResponseTopic[] = [];
@@ -120,7 +124,7 @@ export class ClusterMetadata {
     for (const [at, name] of names.entries()) {
       if (roomLeft === 0) return { topics: described, nextCursor: { topicName: name, partitionIndex: 0 } };
       if ((at + 1) % INLINE_TOPICS_MAX === 0) await takeTurn(this.context.work);
-      const topic = this.#describe(name, grant, brokers, operations);
+      const topic = refusalsByName.get(name) ?? this.#describe(name, grant, brokers, operations);
       // A topic may have been deleted since it was listed.
       if (named.size === 0 && topic.errorCode !== ERROR_CODES.NONE) continue;
       const first = name === cursor?.topicName ? cursor.partitionIndex : 0;
@@ -171,6 +175,7 @@ export class ClusterMetadata {
       const isById = !name && topicId !== ZERO_UUID;
       try {
         if (isById) return topicNameById(this.context.metadata.view, this.ids, topicId, grant);
+        if (isOutputTopic(name ?? "")) await this.#revealOutput(name ?? "", grant, mayCreate ? "follow" : "read");
         if (mayCreate && !isInternalTopic(name ?? "")) await this.#createIfMissing(name ?? "", grant);
         return name ?? "";
       } catch (error) {
@@ -178,6 +183,16 @@ export class ClusterMetadata {
         return isById ? { name: null, topicId, errorCode, partitions: [] } : { name, errorCode, partitions: [] };
       }
     });
+  }
+
+  /** With `follow`, the queue creates the stream of an unfinished job, so that no topic of another kind takes its name. */
+  async #revealOutput(topic: string, grant: Grant | null, use: OutputUse): Promise<void> {
+    const name = authorizeTopic(topic, grant, FIND_PERMISSIONS);
+    try {
+      await this.context.queues.revealOutput(name, use);
+    } catch (error) {
+      throw new KafkaError("LEADER_NOT_AVAILABLE", toKafkaError(this.context, error).message);
+    }
   }
 
   async #createIfMissing(topic: string, grant: Grant | null): Promise<void> {

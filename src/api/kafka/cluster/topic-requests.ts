@@ -30,6 +30,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
         identify: ({ name }) => ({ name }),
         async run(topic) {
           const name = authorizeTopic(topic.name, grant, "create");
+          await context.queues.revealOutput(name, "follow");
           admin.checkFree(name);
           checkNotInternal(topic.name);
           const numPartitions = partitionCountOf(context, topic);

@@ -11,6 +11,7 @@ import { TopicChoice } from "../cluster/topic-choice.ts";
 import { entryNamed, scanTopics, visibleTopicOf } from "../cluster/topic-lookup.ts";
 import type { KafkaContext } from "../handler.ts";
 import { KafkaError } from "../wire/errors.ts";
+import { OutputPatterns, type OutputPatternsDeps } from "./output-patterns.ts";
 
 /** In characters, and in instructions once it is compiled. */
 const PATTERN_SIZE_MAX = 2000;
@@ -33,9 +34,12 @@ interface Matches {
 export class TopicPatterns {
   /** By the token's scope and the pattern. */
   readonly #matches = new LruMap<string, Promise<Matches>>(CACHED_PATTERNS_MAX);
+  readonly #outputs: OutputPatterns;
   #scanCount = 0;
 
-  constructor(private readonly context: Pick<KafkaContext, "clock" | "metadata" | "work" | "topicList">) {}
+  constructor(private readonly context: Pick<KafkaContext, "clock" | "metadata" | "work" | "topicList"> & OutputPatternsDeps) {
+    this.#outputs = new OutputPatterns(context);
+  }
 
   /**
    * Returns the absolute names of all matches that the token covers. If a group cannot have that many, the first are those to keep.
@@ -53,7 +57,9 @@ export class TopicPatterns {
     };
     const matches = (this.#matches.get(key) ?? Promise.resolve(null)).then(refresh);
     this.#matches.set(key, matches);
-    return (await matches).names;
+    const { names } = await matches;
+    this.#outputs.follow(key, () => compile(engine, pattern), grant);
+    return names;
   }
 
   /** Tests only the names that have changed since the earlier matches, as long as those are known. */

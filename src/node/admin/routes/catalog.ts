@@ -85,7 +85,7 @@ export function catalogRoutes(source: AdminService) {
       response: {
         200: response(CatalogResponse, "A page", CATALOG_EXAMPLE),
         400: failure("A parameter is invalid", 'invalid parameter limit "0": send a number from 1 to 100'),
-        503: unavailable("The metadata is not loaded yet"),
+        503: unavailable("The metadata is not loaded yet, or the page begins with the outputs of a queue that cannot be reached"),
       },
       detail: {
         summary: "Browse and search streams",

@@ -19,8 +19,14 @@ export const CatalogStream = t.Object({
     "if an owner or the object store did not respond in time",
   ),
   compacted: t.Optional(t.Literal(true, { description: "Present once it has been compacted. `records` then includes the removed ones" })),
-  bytes: Nullable(Count("Stored size of those records, after compression and without payloads"), "if it was not found in time"),
-  lastWriteAtMs: Nullable(Timestamp("Time of the last record"), "if it has had none, or if `records` is null"),
+  bytes: Nullable(
+    Count("Stored size of those records, after compression and without payloads"),
+    "if it was not found in time, or for a job's output that its queue holds",
+  ),
+  lastWriteAtMs: Nullable(
+    Timestamp("Time of the last record"),
+    "if it has had none, if `records` is null, or for a job's output that its queue holds",
+  ),
 });
 
 const CatalogFolder = t.Object({

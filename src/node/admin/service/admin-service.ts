@@ -118,6 +118,7 @@ export function createAdminService(deps: AdminServiceDeps) {
     /** Returns null if no stream has the name. A topic needs `segmentId`. */
     stream: async (name: string, segmentId: number | null) => {
       const node = requireLoaded(core());
+      await node.queues.revealOutput(name, "read");
       const entry = findStream(node.metadata.view, name, segmentId);
       return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
     },

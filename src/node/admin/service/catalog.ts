@@ -4,8 +4,15 @@ import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { recordCountBelow } from "../../../metadata/state/thinned-base.ts";
-import { type CatalogPosition, type CatalogRequest, isStream, scanCatalog } from "../../../services/streams/listing/catalog.ts";
-import type { NamedEntry } from "../../../services/streams/listing/list.ts";
+import {
+  type CatalogEntry,
+  type CatalogPosition,
+  type CatalogRequest,
+  isOutput,
+  isStream,
+  scanCatalog,
+} from "../../../services/streams/listing/catalog.ts";
+import { type ListedOutput, settingsOfOutput } from "../../../services/streams/listing/output-cursor.ts";
 import type { TailSummary } from "../../../services/streams/service/peek.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import type { NodeCore } from "../../core/node-core.ts";
@@ -17,7 +24,7 @@ const TAILS_WAIT_MS = 3000;
 /** Streams per request to an owner. Each owner gets one request at a time. */
 const PEEK_STREAMS_MAX = 32;
 
-type CatalogNode = Pick<NodeCore, "metadata" | "streams" | "topics">;
+type CatalogNode = Pick<NodeCore, "metadata" | "streams" | "topics" | "queues">;
 type Tails = ReadonlyMap<number, TailSummary>;
 
 export interface CatalogDescription extends Omit<Static<typeof CatalogResponse>, "next"> {
@@ -29,10 +36,10 @@ export async function describeCatalog(node: CatalogNode, clock: Clock, request: 
   const { view } = metadata;
   const refreshed = refreshView(metadata);
   if (refreshed !== null) await settlesWithin(clock, refreshed, REFRESH_WAIT_MS);
-  const isHidden = (entry: NamedEntry) => reservedSegmentOf(entry.name) !== null || (isStream(entry) && streams.isExpired(entry));
-  const { items, next, scannedCount } = await scanCatalog({ clock, view, isHidden }, request);
+  const isHidden = (entry: CatalogEntry) => reservedSegmentOf(entry.name) !== null || (isStream(entry) && streams.isExpired(entry));
+  const { items, next, scannedCount } = await scanCatalog({ clock, view, outputs: node.queues.outputs, isHidden }, request);
   const parts = items.map((item) => {
-    if (!("entry" in item)) return [];
+    if (!("entry" in item) || isOutput(item.entry)) return [];
     return isStream(item.entry) ? [item.entry] : [...view.topics.segmentsOf(item.entry.topicId)];
   });
   // Large topics come last, so that they cannot use up the time of the other rows.
@@ -79,7 +86,8 @@ async function peekTails({ metadata, topics }: CatalogNode, clock: Clock, entrie
 }
 
 /** `parts` has the stream itself, or all segments of the topic. */
-function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: Tails): Static<typeof CatalogStream> {
+function describeEntry(entry: CatalogEntry, parts: readonly StreamEntry[], tails: Tails): Static<typeof CatalogStream> {
+  if (isOutput(entry)) return describeOutput(entry);
   const { contentType, ttlSeconds, expiresAtMs } = entry.settings;
   const common = {
     name: entry.name,
@@ -93,6 +101,12 @@ function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: 
   if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
   const kind = entry.scaling === null ? "partitioned" : "elastic";
   return { kind, ...common, partitions: entry.active.length, closed: entry.status === "closed" };
+}
+
+function describeOutput(output: ListedOutput): Static<typeof CatalogStream> {
+  const { name, isClosed, tail } = output;
+  const settings = settingsOfOutput(output);
+  return { kind: "stream", name, ...settings, records: tail, lastWriteAtMs: null, bytes: null, partitions: 1, closed: isClosed };
 }
 
 function sumTails(parts: readonly StreamEntry[], tails: Tails): Pick<Static<typeof CatalogStream>, "records" | "lastWriteAtMs"> {

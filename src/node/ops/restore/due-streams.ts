@@ -1,5 +1,4 @@
 /** Finds the restored streams whose records retention or expiry would remove before the operator has had a chance to read them. */
-
 import { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../../engine/read/object-reader.ts";

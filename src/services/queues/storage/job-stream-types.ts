@@ -41,18 +41,3 @@ export interface AppendTerms {
 
 /** `offset` is that of the first record. */
 export type Appended = { readonly status: "stored"; readonly offset: number } | { readonly status: "repeat" | "closed" };
-
-/** An output that the view does not list. */
-export interface ListedOutput {
-  readonly name: string;
-  readonly ttlSeconds: number;
-  readonly isClosed: boolean;
-  readonly tail: number;
-}
-
-export interface OutputList {
-  /** In the order of their names. */
-  readonly outputs: readonly ListedOutput[];
-  /** The `after` of the next call, or null at the end. The list may have stopped before its limit, and even without an output. */
-  readonly next: string | null;
-}

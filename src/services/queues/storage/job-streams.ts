@@ -4,7 +4,7 @@
  *
  * 1. They begin *inline*, as rows of the queue's state. They share its writes, and need no database.
  * 2. After its job has ended, an output is *packed* with others into a hidden stream (`packer.ts`). Steps are deleted instead.
- * 3. They are *spilled* into a stream of their own (`spiller.ts`) if a client names that, or if they are large, old or too many.
+ * 3. They are *spilled* into a stream of their own (`spiller.ts`) if a reader needs that, or if they are large, old or too many.
  *
  * A lookup tries the state, the job's own stream and the packs, in this order. No code outside this folder knows of these places, which
  * `test/source-rules.test.ts` enforces.
@@ -17,12 +17,15 @@ import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
+import type { ClusterReaders } from "../../readers/cluster-readers.ts";
+import type { OutputList } from "../../streams/listing/output-cursor.ts";
 import { outputName } from "../output-streams.ts";
 import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
 import type { InlineBudget } from "./inline-budget.ts";
 import { InlineUpkeep } from "./inline-upkeep.ts";
-import type { Appended, AppendTerms, JobRecord, JobRecordPage, JobStreamSource, OpenedJobStream, OutputList } from "./job-stream-types.ts";
+import type { Appended, AppendTerms, JobRecord, JobRecordPage, JobStreamSource, OpenedJobStream } from "./job-stream-types.ts";
 import { listJobStreams } from "./loaded-streams.ts";
+import { OutputFollowers } from "./output-followers.ts";
 import { listOutputsWithoutStreams } from "./output-list.ts";
 import { OwnStreams } from "./own-streams.ts";
 import { RENEWAL_SHARE } from "./pack-format.ts";
@@ -49,6 +52,7 @@ const DELETE_MS_MAX = 60_000;
 export interface JobStreamsDeps {
   readonly inlineBudget: InlineBudget;
   readonly engine: Pick<Engine, "space" | "isBusy">;
+  readonly readers: Pick<ClusterReaders, "canMatchUnder">;
 }
 
 export class JobStreams implements JobStreamSource {
@@ -57,6 +61,7 @@ export class JobStreams implements JobStreamSource {
   readonly #spiller: Spiller;
   readonly #packer: Packer;
   readonly #upkeep: InlineUpkeep;
+  readonly #followers: OutputFollowers;
   /** Until this monotonic time, the queue is about to be deleted, and these kinds of records must outlast it. */
   #expectedDelete = { untilMs: Number.NEGATIVE_INFINITY, keepsOutputs: false };
   /** A store of the state that has not begun yet. */
@@ -70,6 +75,7 @@ export class JobStreams implements JobStreamSource {
     this.#packs = new PackReader(context);
     this.#spiller = new Spiller(context, this.#own, this.#packs);
     this.#packer = new Packer(context, this.#spiller);
+    this.#followers = new OutputFollowers(context, deps.readers);
     this.#upkeep = new InlineUpkeep(context, deps.inlineBudget, this.#packer, this.#spiller);
   }
 
@@ -183,8 +189,16 @@ export class JobStreams implements JobStreamSource {
     return this.#spiller.spillIfAny(name);
   }
 
-  /** Gives the newest outputs real streams. Returns false if there were more than `SPILLED_OUTPUTS_MAX`. */
-  async revealNewestOutputs(): Promise<boolean> {
+  /** See `JobOutputs.followPrefixes`. Returns false if some earlier outputs have got no stream. */
+  followOutputs(): Promise<boolean> {
+    return this.#followers.renewLease(() => this.revealNewestOutputs({ countsRevealed: true }));
+  }
+
+  /**
+   * Gives the newest outputs real streams. Returns false if there were more than `SPILLED_OUTPUTS_MAX`. With `countsRevealed`, those that
+   * have left the packs count too. A repeat then reaches no older ones, which an existing subscription would take for new.
+   */
+  async revealNewestOutputs({ countsRevealed = false } = {}): Promise<boolean> {
     const inline = [...this.context.state.inlineStreams.all()].filter(({ name }) => isOutput(name));
     const names = new Set(
       inline
@@ -193,16 +207,19 @@ export class JobStreams implements JobStreamSource {
         .reverse(),
     );
     const hidden = new Set(inline.filter(isMarker).map(({ name }) => name));
+    let isComplete = names.size <= SPILLED_OUTPUTS_MAX;
     for await (const { jobs } of this.#packs.newestFirst()) {
       for (const { origin, eventCount } of jobs.toReversed()) {
         const name = this.#nameOf(origin);
         if (eventCount === 0) hidden.add(name);
-        else if (!hidden.has(name)) names.add(name);
+        if (hidden.has(name) || names.has(name)) continue;
+        if (names.size + (countsRevealed ? hidden.size : 0) < SPILLED_OUTPUTS_MAX) names.add(name);
+        else isComplete = false;
       }
-      if (names.size > SPILLED_OUTPUTS_MAX) break;
+      if (!isComplete) break;
     }
     await this.#spiller.spillEach([...names].slice(0, SPILLED_OUTPUTS_MAX));
-    return names.size <= SPILLED_OUTPUTS_MAX;
+    return isComplete;
   }
 
   /**
@@ -253,6 +270,7 @@ export class JobStreams implements JobStreamSource {
     const { untilMs, keepsOutputs } = this.#expectedDelete;
     if (clock.monotonicMs() < untilMs && (keepsOutputs || !isOutput(name))) return false;
     if (this.#spiller.isMoving(name) || this.#own.exists(name)) return false;
+    if (isOutput(name) && this.#followers.exist) return false;
     const inline = state.inlineStreams.find(name);
     // Records that want a stream and are not moving have failed to get one.
     const isOutage = metadata.isProposalOverdue || inline?.wantsStream === true;

@@ -2,9 +2,9 @@
  * Lists the outputs that have no stream, in the order of their names. A name has its job's offset in decimal, so 10 sorts between 1 and 2.
  * Offsets with the same number of digits sort as their names do. So the list merges one run of blocks for each number of digits.
  */
+import type { ListedOutput, OutputList } from "../../streams/listing/output-cursor.ts";
 import { outputName, outputPrefix } from "../output-streams.ts";
 import { isMarker } from "../state/job-streams/inline-streams.ts";
-import type { ListedOutput, OutputList } from "./job-stream-types.ts";
 import { BLOCK_OFFSETS, blockOf } from "./pack-format.ts";
 import type { PackReader } from "./pack-reader.ts";
 import type { StorageContext } from "./storage-context.ts";
@@ -45,21 +45,22 @@ export async function listOutputsWithoutStreams(
   const stemOf = (segmentId: number, offset: number): string => `${prefix}${segmentId}-${offset}-`;
   const listedBefore = (end: string): ListedOutput[] =>
     [...found.values()].filter((each): each is ListedOutput => each !== "hidden" && each.name < end);
+  let readCount = 0;
   const pageUpTo = (end: string | null): OutputList => {
     const outputs = listedBefore(end ?? prefix + AFTER_DIGITS).sort((left, right) => (left.name < right.name ? -1 : 1));
-    return outputs.length > limit ? { outputs: outputs.slice(0, limit), next: outputs[limit - 1]?.name ?? null } : { outputs, next: end };
+    const next = outputs.length > limit ? (outputs[limit - 1]?.name ?? null) : end;
+    return { outputs: outputs.slice(0, limit), next, readCount };
   };
 
-  let packCount = 0;
   for (const segmentId of state.packIndex.segmentIds.sort((left, right) => (`${left}-` < `${right}-` ? -1 : 1))) {
     if (`${prefix}${segmentId}-${AFTER_DIGITS}` <= after) continue;
     const runs = runsOf(segmentId, (offset) => stemOf(segmentId, offset) + AFTER_DIGITS > after);
     for (let run = nextRun(context, runs); run !== undefined; run = nextRun(context, runs)) {
       const stem = stemOf(segmentId, run.next);
-      if (packCount >= READ_PACKS_MAX || listedBefore(stem).length >= limit) return pageUpTo(stem);
+      if (readCount >= READ_PACKS_MAX || listedBefore(stem).length >= limit) return pageUpTo(stem);
       const block = blockOf({ offset: run.next });
       const listed = await packs.listBlock(segmentId, block);
-      packCount += Math.max(1, listed.packCount);
+      readCount += Math.max(1, listed.packCount);
       for (const { origin, ttlSeconds, eventCount } of listed.copies) {
         const name = outputName(source, queueId, origin);
         if (name > after && !found.has(name)) found.set(name, { name, ttlSeconds, isClosed: true, tail: eventCount });

@@ -11,6 +11,7 @@ import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { sortKeyOf } from "../../../metadata/tables/name-index.ts";
 import { entriesByName, type NamedEntry } from "./list.ts";
+import { compareNames, type ListedOutput, type NameRange, OutputCursor, type OutputSource } from "./output-cursor.ts";
 
 /** A call stops after this many names, even if its page is not full. */
 export const SCANNED_NAMES_MAX = 25_000;
@@ -23,8 +24,9 @@ const FOLDER_END = "\u{10ffff}".repeat(STREAM_NAME_BYTES_MAX / 4);
 export interface CatalogDeps {
   readonly clock: Clock;
   readonly view: View;
+  readonly outputs: OutputSource;
   /** Whether to leave the entry out, such as an expired stream. */
-  readonly isHidden: (entry: NamedEntry) => boolean;
+  readonly isHidden: (entry: CatalogEntry) => boolean;
 }
 
 export interface CatalogRequest {
@@ -45,7 +47,9 @@ export interface CatalogPosition {
   readonly isFolder: boolean;
 }
 
-export type CatalogItem = { readonly entry: NamedEntry } | { readonly folder: string; readonly count: number };
+export type CatalogEntry = NamedEntry | ListedOutput;
+
+export type CatalogItem = { readonly entry: CatalogEntry } | { readonly folder: string; readonly count: number };
 
 export interface CatalogPage {
   readonly items: readonly CatalogItem[];
@@ -54,12 +58,12 @@ export interface CatalogPage {
   readonly scannedCount: number;
 }
 
-export async function scanCatalog({ clock, view, isHidden }: CatalogDeps, request: CatalogRequest): Promise<CatalogPage> {
+export async function scanCatalog({ clock, view, outputs, isHidden }: CatalogDeps, request: CatalogRequest): Promise<CatalogPage> {
   const { prefix, hasFolders, limit } = request;
   const search = request.search.toLowerCase();
-  const names = new NameCursor(view, rangesOf(request.allowed, prefix), request.after);
+  const names = new CatalogCursor(view, outputs, rangesOf(request.allowed, prefix), request.after);
   const slices = new TimeSlicer(clock);
-  const groups: { readonly entry: NamedEntry; readonly folder: string | null; count: number; isCut: boolean }[] = [];
+  const groups: { readonly entry: CatalogEntry; readonly folder: string | null; count: number; isCut: boolean }[] = [];
   let position = request.after;
   let scannedCount = 0;
   const finish = (next: CatalogPosition | null): CatalogPage => ({
@@ -68,6 +72,16 @@ export async function scanCatalog({ clock, view, isHidden }: CatalogDeps, reques
     scannedCount,
   });
   for (let entry = names.next(); entry !== null; entry = names.next()) {
+    if ("frontier" in entry) {
+      const listed = groups.at(-1);
+      const isInListedFolder = listed !== undefined && listed.folder !== null && entry.frontier.startsWith(listed.folder);
+      const isFull = !isInListedFolder && (groups.length === limit || scannedCount >= SCANNED_NAMES_MAX);
+      if (!isFull && (await names.askQueue(hasFolders || search !== "" ? FOLDER_COUNT_MAX : limit - groups.length))) continue;
+      if (groups.length === 0) names.throwIfFailed();
+      if (!isInListedFolder) return finish({ path: entry.frontier, isFolder: false });
+      listed.isCut = true;
+      return finish(position);
+    }
     const { name } = entry;
     const folder = hasFolders ? folderOf(name, prefix) : null;
     const last = groups.at(-1);
@@ -91,18 +105,21 @@ export async function scanCatalog({ clock, view, isHidden }: CatalogDeps, reques
   return finish(null);
 }
 
-export function isStream(entry: NamedEntry): entry is StreamEntry {
+export function isOutput(entry: CatalogEntry): entry is ListedOutput {
+  return "tail" in entry;
+}
+
+export function isStream(entry: CatalogEntry): entry is StreamEntry {
   return "streamId" in entry;
+}
+
+function lastNameOf({ path, isFolder }: CatalogPosition): string {
+  return isFolder ? path + FOLDER_END : path;
 }
 
 function folderOf(name: string, prefix: string): string | null {
   const slash = name.indexOf("/", Math.max(prefix.length, 1));
   return slash < 0 ? null : name.slice(0, slash + 1);
-}
-
-interface NameRange {
-  readonly prefix: string;
-  readonly isExact: boolean;
 }
 
 /** Returns the parts of `prefix` that the matchers allow, in order of their first names. They may overlap. */
@@ -130,8 +147,8 @@ export class NameCursor {
     if (start !== null) this.seek(start);
   }
 
-  seek({ path, isFolder }: CatalogPosition): void {
-    this.#after = isFolder ? path + FOLDER_END : path;
+  seek(position: CatalogPosition): void {
+    this.#after = lastNameOf(position);
     this.#batch = [];
   }
 
@@ -145,5 +162,59 @@ export class NameCursor {
       if (this.#batch.length === 0) this.#rangeIndex += 1;
     }
     return this.#batch.pop() ?? null;
+  }
+}
+
+/** Iterates over the entries in some ranges, merged with the outputs of jobs that have no stream. */
+class CatalogCursor {
+  readonly #outputs: OutputCursor;
+  #position: CatalogPosition | null;
+  #entries: NameCursor;
+  /** The entry that was read from `#entries` but not returned yet. */
+  #upcoming: NamedEntry | null = null;
+
+  constructor(
+    private readonly view: View,
+    outputs: OutputSource,
+    private readonly ranges: readonly NameRange[],
+    start: CatalogPosition | null,
+  ) {
+    this.#outputs = new OutputCursor(outputs, ranges, start === null ? null : lastNameOf(start));
+    this.#position = start;
+    this.#entries = new NameCursor(view, ranges, start);
+  }
+
+  seek(position: CatalogPosition): void {
+    this.#position = position;
+    this.#outputs.skipTo(lastNameOf(position));
+    this.#entries.seek(position);
+    this.#upcoming = null;
+  }
+
+  /** Returns null at the end, and the frontier if only `askQueue` can tell what comes next. */
+  next(): CatalogEntry | { readonly frontier: string } | null {
+    this.#upcoming ??= this.#entries.next();
+    const output = this.#outputs.peek();
+    const isOutputFirst = output !== undefined && (this.#upcoming === null || compareNames(output.name, this.#upcoming.name) < 0);
+    const entry = isOutputFirst ? output : this.#upcoming;
+    const { frontier } = this.#outputs;
+    if (frontier !== null && (entry === null || !this.#outputs.isKnownUpTo(entry.name))) return { frontier };
+    if (entry === null) return null;
+    if (!isOutputFirst) this.#upcoming = null;
+    this.#outputs.skipTo(entry.name);
+    this.#position = { path: entry.name, isFolder: false };
+    return entry;
+  }
+
+  /** Returns false if the page must end at the frontier. */
+  async askQueue(wantedCount: number): Promise<boolean> {
+    if (!(await this.#outputs.advance(wantedCount))) return false;
+    this.#entries = new NameCursor(this.view, this.ranges, this.#position);
+    this.#upcoming = null;
+    return true;
+  }
+
+  throwIfFailed(): void {
+    this.#outputs.throwIfFailed();
   }
 }

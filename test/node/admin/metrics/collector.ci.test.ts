@@ -78,6 +78,7 @@ test("each background loop reports its last success", async () => {
     "final_exports",
     "group_expiry",
     "group_marks",
+    "group_outputs",
     "heartbeat",
     "heartbeat_watch",
     "lease",

@@ -10,9 +10,13 @@ import {
   SCANNED_NAMES_MAX,
   scanCatalog,
 } from "../../../../src/services/streams/listing/catalog.ts";
+import type { OutputSource } from "../../../../src/services/streams/listing/output-cursor.ts";
+import { fakeService } from "../../../support/fake-service.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const EVERYTHING: CatalogRequest = { allowed: [{ prefix: "" }], prefix: "/", search: "", hasFolders: false, after: null, limit: 100 };
+
+const NO_QUEUES = fakeService<OutputSource>("outputs", { prefixes: () => [] });
 
 /** A view that has only the names of some streams. */
 function viewOf(names: readonly string[]): View {
@@ -29,7 +33,7 @@ async function pagesOf(view: View, changes: Partial<CatalogRequest>): Promise<Ca
   const isHidden = ({ name }: { name: string }) => name.endsWith("hidden");
   do {
     const request = { ...EVERYTHING, ...changes, after: pages.at(-1)?.next ?? null };
-    pages.push(await scanCatalog({ clock: systemClock, view, isHidden }, request));
+    pages.push(await scanCatalog({ clock: systemClock, view, outputs: NO_QUEUES, isHidden }, request));
   } while (pages.at(-1)?.next !== null);
   return pages;
 }

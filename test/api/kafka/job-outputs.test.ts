@@ -1,0 +1,71 @@
+/** Kafka's clients find the outputs of jobs, most of which have no stream until then. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { ERROR_CODES } from "../../../src/api/kafka/wire/errors.ts";
+import { kafkaNameOf } from "../../../src/wire/kafka-name.ts";
+import { ok, statusOf } from "../../services/auth/secure-cluster.ts";
+import { addResults } from "../../services/queues/output-names/results.ts";
+import { eventually } from "../../support/eventually.ts";
+import { ConsumerClient } from "./groups/consumer-client.ts";
+import { buildBatch, textRecord } from "./support/batches.ts";
+import { type KafkaNode, startKafkaNode } from "./support/nodes.ts";
+
+let node: KafkaNode;
+let client: Awaited<ReturnType<KafkaNode["connect"]>>;
+beforeAll(async () => {
+  node = await startKafkaNode();
+  client = await node.connect();
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+async function newOutput() {
+  const [name] = await addResults(node.http, crypto.randomUUID(), 1);
+  return { name, topic: kafkaNameOf(name) };
+}
+
+const lastEventOf = async (name) => JSON.parse((await ok(null, node.http.pico + name)).at(-1).body);
+
+async function listedOutputs(queue) {
+  const { topics } = await client.request("Metadata", 12, { topics: null });
+  return topics.filter(({ name }) => name.startsWith(`${queue}.output.`));
+}
+
+test.each([true, false])("Metadata finds an output with its result if auto-creation is %p", async (allowAutoTopicCreation) => {
+  const { name, topic } = await newOutput();
+  const { topics } = await client.request("Metadata", 12, { topics: [{ name: topic }], allowAutoTopicCreation });
+  expect([topics[0].errorCode, await lastEventOf(name)]).toEqual([ERROR_CODES.NONE, { type: "result", value: 7 }]);
+});
+
+test("DescribeTopicPartitions finds an output", async () => {
+  const request = { topics: [{ name: (await newOutput()).topic }], responsePartitionLimit: 10, cursor: null };
+  expect((await client.request("DescribeTopicPartitions", 0, request)).topics[0].partitions).toHaveLength(1);
+});
+
+test("CreateTopics finds that an output's name is taken", async () => {
+  const topics = [{ name: (await newOutput()).topic, numPartitions: 1, replicationFactor: 1 }];
+  expect((await client.request("CreateTopics", 7, { topics })).topics[0].errorCode).toBe(ERROR_CODES.TOPIC_ALREADY_EXISTS);
+});
+
+test("DeleteTopics deletes an output for good", async () => {
+  const { name, topic } = await newOutput();
+  const { responses } = await client.request("DeleteTopics", 5, { topicNames: [topic] });
+  expect([responses[0].errorCode, await statusOf(null, node.http.pico + name)]).toEqual([ERROR_CODES.NONE, 404]);
+});
+
+test("Produce finds that an output is closed", async () => {
+  const topicData = [{ name: (await newOutput()).topic, partitionData: [{ index: 0, records: buildBatch([textRecord("1")]) }] }];
+  const { responses } = await client.request("Produce", 9, { acks: -1, timeoutMs: 1000, topicData });
+  expect(responses[0].partitionResponses[0].errorMessage).toContain("closed");
+});
+
+test("a consumer's pattern gets earlier and later outputs, also of a later queue, and costs other queues nothing", async () => {
+  await addResults(node.http, "mails", 1);
+  await addResults(node.http, "other", 1);
+  expect(await listedOutputs("mails")).toEqual([]);
+  const member = new ConsumerClient(await node.connect(), "pattern", "");
+  await member.enter({ subscribedTopicNames: [], subscribedTopicRegex: "(mails|texts)\\.output\\..*|.*-events" });
+  await addResults(node.http, "texts", 1);
+  await addResults(node.http, "mails", 1);
+  await eventually("the outputs are assigned", async () => (await member.report()) === "NONE" && member.assignment.length === 3);
+  await addResults(node.http, "texts", 1);
+  expect([(await listedOutputs("texts")).length, await listedOutputs("other")]).toEqual([2, []]);
+}, 60_000);

@@ -1,0 +1,95 @@
+/** Compares the list of a queue's outputs with a sorted reference. The packs are real, in streams that the test keeps. */
+import { expect, test } from "bun:test";
+import { outputName, outputPrefix } from "../../../../src/services/queues/output-streams.ts";
+import { InlineStreams } from "../../../../src/services/queues/state/job-streams/inline-streams.ts";
+import { PackIndex } from "../../../../src/services/queues/state/job-streams/pack-index.ts";
+import { listOutputsWithoutStreams } from "../../../../src/services/queues/storage/output-list.ts";
+import { BLOCK_OFFSETS, blockOf, encodePack, packStreamName } from "../../../../src/services/queues/storage/pack-format.ts";
+import { PackReader } from "../../../../src/services/queues/storage/pack-reader.ts";
+import { SeededRandom } from "../../../support/seeded-random.ts";
+
+const QUEUE_ID = 40;
+const TTLS = [300, 600];
+const PREFIX = outputPrefix("/jobs", QUEUE_ID);
+
+class Queue {
+  readonly state = { config: { settings: { source: "/jobs" } }, inlineStreams: new InlineStreams(), packIndex: new PackIndex() };
+  /** What the list must have, by name. */
+  readonly expected = new Map();
+  readonly #packsByTtl = new Map(TTLS.map((ttlSeconds) => [ttlSeconds, []]));
+  readonly #context = {
+    queueId: QUEUE_ID,
+    state: this.state,
+    metadata: {
+      view: { streamByName: (name) => ({ name, streamId: TTLS.find((ttl) => name === packStreamName(QUEUE_ID, ttl)), startOffset: 0 }) },
+    },
+    cluster: { readRange: async (ttlSeconds, offset) => ({ records: [this.#packsByTtl.get(ttlSeconds)[offset]] }) },
+  };
+
+  /** Without texts, it stores a marker. */
+  store(place: "inline" | "packed", origin, ttlSeconds: number, texts: string[]): void {
+    const name = outputName("/jobs", QUEUE_ID, origin);
+    if (texts.length === 0) this.expected.delete(name);
+    else this.expected.set(name, { name, ttlSeconds, isClosed: true, tail: texts.length });
+    if (place === "inline") {
+      const row = { kind: "records", name, from: 0, texts, beganAtMs: 0, ttlSeconds, streamSeq: null, isClosed: true, wantsStream: false };
+      this.state.inlineStreams.change(row);
+      return;
+    }
+    const packs = this.#packsByTtl.get(ttlSeconds);
+    const block = { ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) };
+    const { body } = encodePack({ ...block, previous: this.state.packIndex.newestPackOf(block) }, [{ origin, texts }]);
+    this.state.packIndex.change({ ...block, offset: packs.length });
+    packs.push({ offset: packs.length, timestampMs: 0, body });
+  }
+
+  async pages(limit: number, start = PREFIX) {
+    const pages = [];
+    for (let after = start; after !== null; after = pages.at(-1).next) {
+      pages.push(await listOutputsWithoutStreams(this.#context, new PackReader(this.#context), after, limit));
+    }
+    return pages;
+  }
+
+  sorted() {
+    return [...this.expected.keys()].sort().map((name) => this.expected.get(name));
+  }
+}
+
+test.each([1, 2, 3])("pages of any size, from any name, have the outputs in order (seed %d)", async (seed) => {
+  const random = new SeededRandom(seed);
+  const below = (end: number): number => Math.floor(random.fraction() * end);
+  const queue = new Queue();
+  for (let at = 0; at < 150; at++) {
+    const offset = Math.max(0, 10 ** below(8) + below(300) - 150);
+    const origin = { segmentId: [0, 1, 2, 10, 11][below(5)], offset, timestampMs: 1000 + at };
+    const ttlSeconds = TTLS[below(2)];
+    const place = below(5) === 0 ? "inline" : "packed";
+    queue.store(place, origin, ttlSeconds, ["1", "2"].slice(below(2)));
+    if (place === "packed" && below(4) === 0) queue.store(below(2) === 0 ? "inline" : "packed", origin, ttlSeconds, []);
+  }
+  queue.store("inline", { segmentId: 3, offset: 5, timestampMs: 1 }, 300, ["1"]);
+  const sorted = queue.sorted();
+  for (const limit of [1, 7, 1000]) {
+    const pages = await queue.pages(limit);
+    expect(pages.flatMap(({ outputs }) => outputs)).toEqual(sorted);
+    expect(Math.max(...pages.map(({ outputs }) => outputs.length))).toBeLessThanOrEqual(limit);
+  }
+  for (let round = 0; round < 20; round++) {
+    const after = sorted[below(sorted.length)].name.slice(0, PREFIX.length + below(16));
+    expect((await queue.pages(50, after)).flatMap(({ outputs }) => outputs)).toEqual(sorted.filter(({ name }) => name > after));
+  }
+});
+
+test("a call stops among many deleted outputs, and the next one goes on", async () => {
+  const queue = new Queue();
+  for (let block = 1000; block < 1600; block++) {
+    queue.store("packed", { segmentId: 0, offset: block * BLOCK_OFFSETS, timestampMs: 1 }, 300, block === 1599 ? ["1"] : []);
+  }
+  const pages = await queue.pages(10);
+  expect(pages.map(({ outputs, readCount }) => [outputs.length, readCount])).toEqual([
+    [0, 256],
+    [0, 256],
+    [1, 88],
+  ]);
+});
