@@ -57,6 +57,16 @@ test.each(["by reference", "by name"] as const)("an opened backup shows every ou
   expect(snapshotOf(archive)).toEqual(before);
 });
 
+test.each(["running", "packed"])("pico copy finds the output of a %s job in a backup by its name", async (name) => {
+  await server.succeed("copy", jobs[name].stream, "--from", archive, "--as", `/copy-of-${name}`);
+  expect(await queue.eventsOf(`/copy-of-${name}`)).toEqual(EXPECTED[name].events);
+});
+
+test("pico copy does not bring back an output that was deleted before the backup", async () => {
+  expect(await server.pico(["copy", jobs.deleted.stream, "--from", archive, "--as", "/copy-of-deleted"])).toMatchObject({ exitCode: 1 });
+  expect(await queue.eventsOf("/copy-of-deleted")).toEqual([]);
+});
+
 test.each([
   ["inline", "small"],
   ["in a stream", "y".repeat(70_000)],
