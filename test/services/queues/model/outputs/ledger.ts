@@ -88,12 +88,13 @@ export class Ledger {
     return `/jobs/output/${this.queueId().toString(36)}${ref.slice(ref.indexOf("-"))}`;
   }
 
-  /** Leaves the outputs where they are. */
+  /** Also lists the outputs. Neither gives them streams. */
   async checkByRef() {
     for (const job of this.#certainJobs()) {
       await this.#checkByRef(job);
       await this.#checkSteps(job);
     }
+    await this.#checkList();
   }
 
   async checkByName() {
@@ -142,6 +143,15 @@ export class Ledger {
     } else {
       expectEqual(KEPT, `the output of ${job.name}`, events, job.events.slice(0, Math.max(job.eventCount, events.length)));
       if (!this.isBackupRunning) job.eventCount = events.length;
+    }
+  }
+
+  async #checkList() {
+    const { items } = succeeded("list", await this.node.request("GET", "/?prefix=/jobs/output/"));
+    for (const { name, removal, eventCount } of this.#certainJobs()) {
+      const isListed = items.some((item) => item.name === this.streamOf(name));
+      if (removal === "certain" && isListed) fail(STAYS_GONE, `the output of ${name} is listed`);
+      if (removal === null && eventCount > 0 && !isListed) fail(KEPT, `the output of ${name} is not listed`);
     }
   }
 
