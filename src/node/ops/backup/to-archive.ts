@@ -24,7 +24,7 @@ import type { Sibling } from "./core/archive-format.ts";
 import { type Address, checkItem, checkStoredSize, compareTableFile, forEachItem } from "./core/item-copy.ts";
 import { type CopyReport, formatMoment, reportOf, summarize } from "./core/report.ts";
 import { type CopyDeps, openStore, type Setup, unusableLocation } from "./core/setup.ts";
-import { type KeptTables, keepUnlistedTables, noteDroppedTables } from "./losses/earlier-tables.ts";
+import { type KeptTables, keepUnlistedTables } from "./losses/earlier-tables.ts";
 import { findLosses, type Losses } from "./losses/losses.ts";
 import { withoutRejectedUploads } from "./losses/lost-payloads.ts";
 
@@ -150,7 +150,7 @@ async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveR
   const remedy = "If that copy is gone, confirm it once with --force. If both run, give each its own --to";
   for (const sibling of siblings) warnings.push(`${describeSibling(sibling)}. ${remedy}`);
   warnings.push(...(await findRisks(backup, archive)));
-  warnings.push(...keptTables.warnings, ...noteDroppedTables(source, comparison.previous, copied));
+  warnings.push(...keptTables.warnings);
   const hindrance = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
   const mixedOwners = hindrance === null ? null : await findMixedOwners(place, deps.clusterId);
   if (mixedOwners !== null) faults.push(mixedOwners);

@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { FileObjectStore } from "../../../../src/io/storage/file/file-object-store.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
+import { Archive } from "../../../../src/node/ops/backup/archive/archive.ts";
 import { decodeManifest } from "../../../../src/services/export/iceberg/manifest.ts";
 import { decodeManifestList } from "../../../../src/services/export/iceberg/manifest-list.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -122,7 +123,7 @@ test("a backup that cannot list the files says so, and keeps the table from earl
   expect(await readRestoredTable(site)).toEqual(readTable(join(site.data, "files")));
 });
 
-test("a damaged table is a loss, and a removed one is named once and expires", async () => {
+test("a damaged table is a loss, and a removed one expires once that is confirmed", async () => {
   await using site = await makeSiteWithFormerTable();
   await site.backUp("--keep", "1");
   const manifests = filesIn(site.data, `files/${GONE}/*/metadata/manifest-*`);
@@ -133,7 +134,38 @@ test("a damaged table is a loss, and a removed one is named once and expires", a
   expect(await site.backUp()).toStartWith("0 ");
 
   fs.rmSync(join(site.data, "files", GONE), { recursive: true });
-  expect(await site.backUp()).toMatch(/^0 .*~47one.* counts as dropped/s);
-  expect(await site.backUp()).not.toContain("dropped");
+  expect(await site.backUp("--force")).toMatch(/^0 .*~47one.* counts as dropped/s);
+  expect(await site.backUp()).toMatch(/^0 (?!.*dropped)/s);
   expect(filesIn(site.archive, "*/files/*")).toEqual([]);
+});
+
+test.each(["files", `files/${GONE}/*/metadata`])("while %s is missing, every backup fails and keeps the table's copy", async (pattern) => {
+  await using site = await makeSiteWithFormerTable();
+  const original = readTable(join(site.data, "files"));
+  await site.backUp("--keep", "1");
+  const copies = filesIn(site.archive, "*/files/*");
+  const [path = ""] = new Bun.Glob(pattern).scanSync({ cwd: site.data, onlyFiles: false, absolute: true });
+  const away = site.newPath();
+  fs.renameSync(path, away);
+  for (let night = 0; night < 2; night++) expect(await site.backUp()).toMatch(/^1 .*~47one.* is no longer in .*--files.*--force/s);
+  expect(await site.times()).toHaveLength(3);
+  expect(filesIn(site.archive, "*/files/*")).toEqual(copies);
+
+  fs.renameSync(away, path);
+  expect(await site.backUp()).toStartWith("0 ");
+  expect(await readRestoredTable(site)).toEqual(original);
+});
+
+test("after a failed listing, a full archive keeps the older generation that has the table's last copy", async () => {
+  await using site = await makeSiteWithFormerTable();
+  await site.backUp("--keep", "2");
+  fs.rmSync(join(site.data, "files", GONE), { recursive: true });
+  await site.backUp("--force");
+  const times = await site.times();
+  expect(times).toHaveLength(2);
+
+  using _listing = failListing();
+  using _room = spyOn(Archive.prototype, "addGeneration").mockImplementation(() => Promise.reject(new PicoError("storage_full", "full")));
+  expect(await site.backUp("--keep", "1")).toMatch(/^1 .*No generation was deleted to make room: cannot list/s);
+  expect(await site.times()).toEqual(times);
 });

@@ -2,12 +2,12 @@
 import type { SnapshotRow } from "../../../../io/sql/sql-store.ts";
 import { formatCount } from "../../../../lib/format-count.ts";
 import { tableDirectoryOfKey } from "../../../../services/export/iceberg/table-paths.ts";
+import type { Obstacle } from "../../../consistency/obstacles.ts";
 import { type Archive, type Generation, isReadable } from "../archive/archive.ts";
 import { selectFormerTables } from "../capture/former-tables.ts";
 import type { CopiedSetup } from "../capture/rounds.ts";
 import type { Source } from "../capture/source.ts";
 import { type Item, readImage } from "../core/archive-format.ts";
-import { formatMoment } from "../core/report.ts";
 
 /** What a new generation takes over from earlier ones. */
 export interface KeptTables {
@@ -38,16 +38,26 @@ export async function keepUnlistedTables(clusterId: string, source: Source, arch
   return kept;
 }
 
-/** Removing its directory is how a table is dropped, so that is no loss. But it may have been an accident, or a wrong `--files`. */
-export function noteDroppedTables(source: Source, previous: Generation | undefined, copied: CopiedSetup): string[] {
-  if (previous === undefined || copied.listingFailure !== null) return [];
+/**
+ * Returns an obstacle for each former table that has vanished, by the table's key. Removing its directory is how a table is dropped, but a
+ * wrong `--files` or a lost disk looks the same. So every backup reports the table until it is back, or the operator has confirmed that.
+ */
+export function findVanishedTables(source: Source, previous: Generation | undefined, copied: CopiedSetup): Map<string, Obstacle> {
+  const vanished = new Map<string, Obstacle>();
+  if (previous === undefined || copied.listingFailure !== null) return vanished;
   const found = new Set([...copied.image.tableFiles, ...copied.unreadableTables].map(({ key }) => tableDirectoryOfKey(key)));
-  return formerTablesIn(previous, source, copied)
-    .filter((key) => !found.has(key))
-    .map((key) => {
-      const remedy = `if you need it, restore the generation of ${formatMoment(previous.atMs)} before that expires`;
-      return `the table ${key} is no longer in ${source.files.description}, so it counts as dropped; ${remedy}`;
+  const unaccepted = (previous.losses ?? []).filter(({ state }) => state === "lost").map(({ key }) => key);
+  const expected = [...formerTablesIn(previous, source, copied), ...selectFormerTables(unaccepted, source.files, copied.copy.metadata)];
+  for (const key of expected) {
+    if (found.has(key)) continue;
+    vanished.set(key, {
+      kind: "lost_table",
+      message: `the table ${key} of a deleted or expired stream is no longer in ${source.files.description}`,
+      remedy: "unless you have removed it, check --files, or restore an earlier generation",
+      consequence: "the table counts as dropped, and its copies expire",
     });
+  }
+  return vanished;
 }
 
 function formerTablesIn({ items }: Generation, source: Source, { copy }: CopiedSetup): string[] {

@@ -9,6 +9,7 @@ import type { Item, Loss } from "../core/archive-format.ts";
 import type { Address } from "../core/item-copy.ts";
 import { lostItem, lostTable } from "../core/obstacles.ts";
 import type { CopyDeps } from "../core/setup.ts";
+import { findVanishedTables } from "./earlier-tables.ts";
 import { describeLostPayload, findLostPayloads } from "./lost-payloads.ts";
 
 const KEPT_COPY = "backups go on without it, and its copy stays in the archive only while the cluster refers to it";
@@ -55,6 +56,7 @@ export async function findLosses(
   for (const lost of copied.lostRecords) add(lost.key, lost, true);
   for (const { item, fault } of copied.faultyItems) addItem(item, fault.message, item.store === "objects");
   for (const { key, message } of copied.unreadableTables) add(key, lostTable(message));
+  for (const [key, obstacle] of findVanishedTables(source, previous, copied)) add(key, obstacle);
 
   const vanishedKeys = new Set([...(previous?.items ?? []).map(({ key }) => key), ...previousLosses.keys()]);
   for (const { key } of [...copied.image.items, ...losses]) vanishedKeys.delete(key);
