@@ -31,6 +31,7 @@ describe("a new question", () => {
     ["keeps the whole answer if the page has half", [Q1, A1], [Q1, answer("a1", text("a")), Q2], [Q1, A1, Q2]],
     ["does not bring back a regenerated answer", [Q1, A2], [Q1, A1, Q2], [Q1, A2, Q2]],
     ["does not undo another page's edit", [EDITED, A3], [Q1, A1, Q2, A2, Q3], [EDITED, A3, Q3]],
+    ["does not undo another page's edit that has no answer yet", [EDITED], [Q1, A1, Q2, A2, Q3], [EDITED, Q3]],
     ["follows an unsent edit", [Q1, A1], [EDITED, Q2], [Q1, A1, { ...EDITED, id: "q1-2" }, Q2]],
     ["drops empty answers", [Q1, EMPTY], [Q1, EMPTY, Q2], [Q1, Q2]],
     ["takes no system message from the page", [], [SYSTEM, Q1], [Q1]],
@@ -50,6 +51,19 @@ describe("a saved question", () => {
     ["cannot become an answer", [Q1], [answer("q1")], [], null],
   ])("%s", (_name, saved, sent, seen, merged) => {
     expect(merge(saved, sent, seen)).toEqual(merged);
+  });
+});
+
+describe("a regeneration with another text than the saved one", () => {
+  const trigger = "regenerate-message";
+
+  test("does not undo another page's edit that has no answer yet", () => {
+    expect(mergeChat([EDITED], { messages: [Q1], seen: ["q1", "a1"], trigger })).toBeNull();
+    expect(mergeChat([EDITED, EMPTY], { messages: [Q1], seen: ["q1", "a1"], trigger })).toBeNull();
+  });
+
+  test("repeats the page's own edit, if the page has seen the saved answer", () => {
+    expect(mergeChat([Q1, A1], { messages: [EDITED], seen: ["q1", "a1"], trigger })).toEqual([EDITED]);
   });
 });
 
@@ -86,6 +100,10 @@ describe("a tool call", () => {
     const sent = [Q1, answer("a1", APPROVED)];
     expect(merge([Q1, answer("a1", ASKING), Q2, A2], sent, ["q2", "a2"])).toBeNull();
     expect(merge([Q1, A2], sent)).toBeNull();
+  });
+
+  test("is not continued after another page has edited its question", () => {
+    expect(merge([EDITED], [Q1, answer("a1", APPROVED)])).toBeNull();
   });
 
   test("is continued if its answer or its step has not been saved yet", () => {

@@ -243,6 +243,34 @@ describe.each(SETUPS)("with version %s of the AI SDK, and the history from the %
       expect(linesOf(stage.saved)).toEqual(["zero", "0"]);
     });
 
+    test.each([
+      ["edit its question", (chat) => chat.sendMessage({ text: "2", messageId: chat.messages[2].id }), ["one", "ONE", "2", "new"]],
+      ["regenerate an earlier answer", (chat) => chat.regenerate({ messageId: chat.messages[1].id }), ["one", "new"]],
+    ])("during an answer, a page can %s", async (_name, send, lines) => {
+      using stage = new ChatStage(node, project, history);
+      const chat = stage.open();
+      await ask(stage, chat, "one");
+      void chat.sendMessage({ text: "two" });
+      (await stage.model.next()).says("Half");
+      await shows(chat, "Half");
+      await stage.backend.passUntil(answer(stage, chat, send(chat), "new"));
+      expect(linesOf(stage.saved)).toEqual(lines);
+    });
+
+    test("an edit replaces a running answer that has not reached the page", async () => {
+      using stage = new ChatStage(node, project, history);
+      const chat = stage.open();
+      stage.losesResponses = true;
+      await chat.sendMessage({ text: "one" });
+      stage.losesResponses = false;
+      (await stage.model.next()).says("Half");
+      const other = stage.open();
+      void other.resumeStream();
+      await shows(other, "Half");
+      await stage.backend.passUntil(answer(stage, chat, chat.sendMessage({ text: "1", messageId: chat.messages[0].id }), "new"));
+      expect(linesOf(stage.saved)).toEqual(["1", "new"]);
+    });
+
     describe("an outdated page", () => {
       test.each([
         ["regenerates", (chat) => chat.regenerate()],

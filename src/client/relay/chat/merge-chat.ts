@@ -24,6 +24,8 @@ export interface ChatRequest<Message extends RelayMessage = RelayMessage> {
    * this tells them from messages that the page has missed. @default none
    */
   readonly seen?: readonly string[] | undefined;
+  /** The SDK sends `regenerate-message` for a regeneration, and `submit-message` otherwise. */
+  readonly trigger?: string | undefined;
 }
 
 /**
@@ -61,7 +63,7 @@ export function mergeChat<Message extends RelayMessage>(saved: readonly Message[
   if (original.role !== last.role) return null;
 
   const later = merged.slice(index + 1);
-  if (isQuestion(last)) return mayAskAgain(original, last, later, new Set(request.seen)) ? [...merged.slice(0, index), last] : null;
+  if (isQuestion(last)) return mayAskAgain(original, last, later, request) ? [...merged.slice(0, index), last] : null;
   const continued = later.length === 0 ? continueAnswer(original, last) : null;
   return continued === null ? null : [...merged.slice(0, index), continued];
 }
@@ -74,21 +76,23 @@ function addUnsaved<Message extends RelayMessage>(chat: readonly Message[], sent
   const original = shared && byId.get(shared.id);
   const unsaved = sent.slice(sharedIndex + 1);
   const lastAnswerIndex = unsaved.findLastIndex(isAnswer);
+  const hasOtherText = shared !== undefined && original !== undefined && isQuestion(shared) && isEdited(original, shared);
 
   // An edit whose request has failed has no answer. It comes too late to replace anything, so it counts as a new question.
-  if (shared !== undefined && original !== undefined && lastAnswerIndex === -1 && isQuestion(shared) && isEdited(original, shared)) {
-    return [...chat, { ...shared, id: `${shared.id}-${chat.length}` }, ...unsaved];
-  }
+  if (hasOtherText && lastAnswerIndex === -1) return [...chat, { ...shared, id: `${shared.id}-${chat.length}` }, ...unsaved];
   // If the chat has not gone on, an unsaved answer is one whose backend has died, or has yet to save it.
-  if (original === chat.at(-1)) return [...chat, ...unsaved];
-  // Otherwise another page has replaced that answer, and the questions before it.
+  if (original === chat.at(-1) && !hasOtherText) return [...chat, ...unsaved];
+  // Otherwise another page has edited its question, or has replaced that answer and the questions before it.
   const unanswered = unsaved.slice(lastAnswerIndex + 1);
   return unanswered.length === 0 ? null : [...chat, ...unanswered];
 }
 
 /** A page may regenerate an answer that it has not seen, because its response may have been lost. */
-function mayAskAgain(original: RelayMessage, question: RelayMessage, later: readonly RelayMessage[], seen: ReadonlySet<string>): boolean {
+function mayAskAgain(original: RelayMessage, question: RelayMessage, later: readonly RelayMessage[], request: ChatRequest): boolean {
+  const seen = new Set(request.seen);
   const isRegeneration = !isEdited(original, question);
+  // The page may be repeating its own failed edit. But only an answer that it has seen proves that it knows the saved text.
+  if (!isRegeneration && request.trigger === "regenerate-message" && later.length === 0) return false;
   return later.every((message, index) => seen.has(message.id) || (isRegeneration && index === 0 && isAnswer(message)));
 }
 
