@@ -23,6 +23,8 @@ export interface Source {
   readonly path: string;
   /** The directory operand that the file was found in, or null if the file was named. */
   readonly operand: string | null;
+  /** A pattern has matched the file, so the user has not chosen it by its name. */
+  readonly isMatch?: boolean;
   /** The values of the `column=value` directories in `name`. Programs that partition a table leave those columns out of its files. */
   readonly partitions: Partitions;
   /** Whether the file is to be read as earlier versions did, to recognise or finish an import of theirs. */
@@ -57,7 +59,7 @@ export async function findSources(
     if (await isTableMetadata(path)) tableRoots.push(dirname(path));
     else note(`${name}: skipped, because a name that starts with . or _ is hidden; name it to import it`);
   };
-  const visit = async (name: string, operand: string | null): Promise<void> => {
+  const visit = async (name: string, operand: string | null, isMatch = false): Promise<void> => {
     const path = resolve(workingDirectory, name);
     const info = await statPath(path);
     if (info?.kind === "file" && MARKER_NAME.test(basename(name))) markers.push(name);
@@ -79,12 +81,12 @@ export async function findSources(
       );
     } else {
       const { birthtimeMs: createdMs, mtimeMs: modifiedMs } = await fs.stat(path);
-      sources.set(path, { name, path, operand, partitions: partitionsOf(name), isLegacy: false, createdMs, modifiedMs });
+      sources.set(path, { name, path, operand, isMatch, partitions: partitionsOf(name), isLegacy: false, createdMs, modifiedMs });
     }
   };
   for (const operand of operands) {
     const countBefore = sources.size + tableRoots.length;
-    for (const name of await expand(operand, workingDirectory, skip)) await visit(name, null);
+    for (const name of await expand(operand, workingDirectory, skip)) await visit(name, null, name !== operand);
     // A shell may have expanded a pattern to a table's markers and hidden directories.
     if (sources.size + tableRoots.length === countBefore && !HIDDEN_NAME.test(basename(operand))) throw noFiles(operand);
   }

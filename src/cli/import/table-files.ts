@@ -1,7 +1,7 @@
 /**
  * Lets an import read a Delta or Iceberg table only if the table's metadata proves that this gives its current rows: the files are exactly
  * the current ones, and each is plain (`tables/plain-file.ts`). Any other table needs a query engine. A file that the user has named may be
- * wanted as it is, so it only gets a note.
+ * wanted as it is, so it only gets a note, unless the names cover the whole table.
  *
  * The check never changes a record, because a stream recognises the files of earlier imports by their records.
  */
@@ -108,7 +108,7 @@ function impliesWhole({ table, files, directories }: Selection): boolean {
 
 /** Returns null if the files only happen to lie below the table, or if they are named and it cannot be read. Throws `InvalidFile`. */
 async function checkTable(selection: Selection, deps: TableCheckDeps): Promise<TableContents | null> {
-  const { table, files, directories, isWhole } = selection;
+  const { table, files, isWhole } = selection;
   const { root } = table;
   const location = table.kind === "delta" ? root : join(root, ICEBERG_METADATA, await newestMetadata(root, table.metadataNames));
   const query = `copy (from ${table.kind}_scan('${location.replaceAll("'", "''")}')) to 'rows.parquet'`;
@@ -123,18 +123,21 @@ async function checkTable(selection: Selection, deps: TableCheckDeps): Promise<T
     contents = await (table.kind === "delta" ? readDeltaTable(root, (path) => readLogRows(path, deps)) : readIcebergTable(root, location));
   } catch (error) {
     if (!(error instanceof InvalidFile)) throw error;
-    report(`${root}: ${error.message}`, isWhole || directories.size > 0);
+    report(`${root}: ${error.message}`, isWhole || files.some((file) => !isNamed(file, selection)));
     return null;
   }
   const own = files.filter(({ path }) => contents.files.has(path) || contents.isOutdated(path));
   if (own.length === 0 && !isWhole) return null;
 
+  // A shell expands a pattern to names, which then stand for the table too.
+  const currentCount = own.filter(({ path }) => contents.files.has(path)).length;
+  const coversTable = currentCount > 0 && currentCount === contents.files.size;
   const { named = [], found = [] } = Object.groupBy(own, (file) => (isNamed(file, selection) ? "named" : "found"));
   for (const file of [...found, ...named]) {
     const problem = await findProblem(file, table, contents);
     deps.signal.throwIfAborted();
     if (problem === null) continue;
-    report(`${file.name}: ${problem}`, !isNamed(file, selection));
+    report(`${file.name}: ${problem}`, coversTable || !isNamed(file, selection));
     break;
   }
   const lack = await findLack(selection, contents);
@@ -186,8 +189,8 @@ async function readLogRows(path: string, deps: RecordScannerDeps): Promise<Itera
   return Iterator.from(rows).map(({ body }): unknown => (body === null ? null : JSON.parse(utf8Decoder.decode(body))));
 }
 
-function isNamed({ operand }: Source, { isWhole }: Selection): boolean {
-  return operand === null && !isWhole;
+function isNamed({ operand, isMatch }: Source, { isWhole }: Selection): boolean {
+  return operand === null && isMatch !== true && !isWhole;
 }
 
 function isInternal({ kind, root }: Table, { path }: Source): boolean {

@@ -119,6 +119,8 @@ describe("CSV", () => {
     ["Amount", "\nNA\n1\n2"],
     ["#tag", "news\n#sport"],
     ["# depth", "1.5\n2.5"],
+    ["# name", "alice\nbob\ncarol"],
+    ["# first name", "Ada\nBob\nCy"],
   ])("%j stays the header of a single column if it may be one, with a note", async (name, rest) => {
     const content = `${name}\n${rest}\n`;
     const { records, errors } = await importFile("a.csv", content);

@@ -20,11 +20,12 @@ export function findSingleHeader(rows: readonly CsvRow[], lastLine: number): Csv
   const rest = rows.slice(afterComments);
   const [first] = rest;
   if (first === undefined || first.line > lastLine) return rows[0];
-  if (COLUMN_NAME.test(textOf(first))) return first;
+  // Above text, too, a comment may be the header. The first value must not take its place.
+  if (afterComments === 0 ? COLUMN_NAME.test(textOf(first)) : standsOut(first, rest.slice(1))) return first;
 
   const afterGap = rest.findIndex((row, at) => row.line > first.line + at);
   const [candidate, ...below] = afterGap < 0 ? [] : rest.slice(afterGap);
-  return candidate !== undefined && candidate.line <= lastLine && standsOut(candidate, below) ? candidate : first;
+  return candidate !== undefined && candidate.line <= lastLine && standsOut(candidate, below) ? candidate : rows[0];
 }
 
 export function isComment(row: CsvRow): boolean {

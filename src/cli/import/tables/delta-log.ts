@@ -2,6 +2,7 @@
 import { basename, join, resolve } from "node:path";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { percentDecoded } from "../input/file-names.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 import { objectOf, objectsIn, type TableFile } from "./table-contents.ts";
@@ -49,8 +50,17 @@ export async function replayDeltaLog(root: string, readRows: ReadRows): Promise<
     for (const add of added) addFile(state, root, add, hasRemoved && isCommit(logFile));
     for (const { path } of objectsIn(sidecars)) await replay(pathOf(join(directory, "_sidecars"), path));
   };
-  for (const name of filesToReplay(await listDirectory(directory))) await replay(join(directory, name));
+  for (const name of filesToReplay(await listLog(directory))) await replay(join(directory, name));
   return state;
+}
+
+async function listLog(directory: string): Promise<readonly string[]> {
+  try {
+    return await listDirectory(directory);
+  } catch (error) {
+    if (!isPicoError(error)) throw error;
+    throw new InvalidFile(`cannot read the table's log (${error.message})`);
+  }
 }
 
 function addFile({ files, outdatedPaths }: DeltaState, root: string, add: JsonObject, isReplacement: boolean): void {

@@ -1,4 +1,5 @@
 /** Recognises the directory of a Delta or Iceberg table. */
+import fs from "node:fs/promises";
 import { join } from "node:path";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -20,8 +21,9 @@ export type Table = DeltaTable | IcebergTable;
 
 /** Returns null if the directory is not the root of a table. */
 export async function tableAt(root: string): Promise<Table | null> {
+  // A log that is empty or unreadable still shows that the files are not plain rows.
+  if (await hasEntry(join(root, DELTA_LOG))) return { kind: "delta", root };
   try {
-    if ((await listDirectory(join(root, DELTA_LOG))).length > 0) return { kind: "delta", root };
     const metadataNames = metadataNamesOf(await listDirectory(join(root, ICEBERG_METADATA)));
     return metadataNames.length === 0 ? null : { kind: "iceberg", root, metadataNames };
   } catch (error) {
@@ -29,4 +31,10 @@ export async function tableAt(root: string): Promise<Table | null> {
     if (isPicoError(error)) return null;
     throw error;
   }
+}
+
+/** Needs no access to the entry itself. Returns false if its directory cannot be searched. */
+async function hasEntry(path: string): Promise<boolean> {
+  const [{ status }] = await Promise.allSettled([fs.lstat(path)]);
+  return status === "fulfilled";
 }

@@ -1,6 +1,7 @@
 /** `pico import` of the tables that deltalake and PyIceberg write in `write_tables.py`. */
-import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { cpSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import { beforeAll, describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { cpSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import fs from "node:fs/promises";
 import { join } from "node:path";
 import { encodeContainer, field, record } from "../../../../src/services/export/iceberg/avro.ts";
 import { textOf, useFileCommands } from "../../../cli/file-commands.ts";
@@ -99,10 +100,27 @@ test.each([
   ["iceberg-missing-manifest/data", "cannot read the table's manifest"],
 ])("%s is refused with a query, and says: %s", expectRefusal);
 
-test.each(["delta-mapped/*/*.parquet", "iceberg-renamed/data/*.parquet", "iceberg-missing-manifest/data/*.parquet"])(
-  "the named files %s are imported as they are, with the query in a note",
+test.each([
+  ["delta-mapped/**/*.parquet", "that its table calls"],
+  ["iceberg-renamed/data/*.parquet", "that its table calls"],
+  ["iceberg-rolled-back/data/*.parquet", "has rows that its table has deleted"],
+])("the pattern %s is refused like its table, also if a shell has expanded it", async (pattern, problem) => {
+  await expectRefusal(pattern, problem);
+  await expectRefusal(find(pattern).join(" "), problem);
+});
+
+test("a pattern is refused if the metadata of its table cannot be read", async () => {
+  await expectRefusal("iceberg-missing-manifest/data/*.parquet", "cannot read the table's manifest");
+});
+
+test("a pattern gives the rows of a plain table", async () => {
+  expect(await importRows("delta-partitioned/*/*.parquet")).toMatchObject({ exitCode: 0, rows: USERS });
+});
+
+test.each(["iceberg-bucketed/data/*/*.parquet", "iceberg-missing-manifest/data/*.parquet"])(
+  "one named file of %s is imported as it is, with the query in a note",
   async (pattern) => {
-    const { exitCode, errors, rows } = await importRows(pattern);
+    const { exitCode, errors, rows } = await importRows(find(pattern)[0] ?? "");
     expect([exitCode, rows.length > 0, errors]).toEqual([0, true, expect.stringContaining("_scan(")]);
   },
 );
@@ -132,6 +150,21 @@ describe("a Delta table", () => {
     for (const operands of [table, find(`${table}/*`).join(" ")]) {
       expect(await importRows(operands)).toMatchObject({ rows: USERS, errors: expect.stringContaining("uncommitted.jsonl: skipped") });
     }
+  });
+
+  test.each(["empty", "unreadable"])("whose log is %s is refused", async (state) => {
+    const table = copyTable("delta-plain");
+    const log = pathOf(`${table}/_delta_log`);
+    rmSync(log, { recursive: true });
+    mkdirSync(log);
+    // Real permissions would not stop root.
+    const { readdir } = fs;
+    const denied = Object.assign(new Error("permission denied"), { code: "EACCES" });
+    using _ = spyOn(fs, "readdir").mockImplementation((path, options) =>
+      state === "unreadable" && path === log ? Promise.reject(denied) : readdir(path, options),
+    );
+    const problem = state === "empty" ? "the table's log has no protocol" : "cannot read the table's log";
+    for (const operand of [table, `${table}/*.parquet`]) await expectRefusal(operand, problem);
   });
 
   test("with a deletion vector is refused", async () => {
