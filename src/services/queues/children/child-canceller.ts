@@ -112,7 +112,7 @@ export class ChildCanceller {
     if (job.state === "dead") return null;
     if (state.isSource(streamId)) return firstOriginOf(queue, job.record) === null ? null : job.record.timestampMs;
     const entry = state.entries.find(streamId, offset);
-    if (entry === undefined) return ledger.redrivenAtMs ?? nowMs();
+    if (entry === undefined) return ledger.redriveTimeOf(streamId, offset) ?? nowMs();
     // A snooze overwrites `sinceMs`. The first delivery after the redrive is then the closest time that the queue has.
     return entry.firstReceivedAtMs === 0 ? entry.sinceMs : Math.min(entry.sinceMs, entry.firstReceivedAtMs);
   }

@@ -60,7 +60,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   state.finishLoad(loadedAtMs);
   time.followStepBack();
   state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
-  const ledger = new LetterLedger(state);
+  const ledger = new LetterLedger(state, log.lastWrittenAtMs);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
   const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);
   const store = (): Promise<unknown> => {

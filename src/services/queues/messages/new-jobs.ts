@@ -60,9 +60,10 @@ export function ingestSent(context: QueueContext, streamId: number, records: rea
  */
 export function ingestRedriven(context: QueueContext, streamId: number, letters: readonly StoredRecord[], end: number): void {
   const nowMs = context.nowMs();
-  const dueAtMs = Math.min(nowMs, context.ledger.redrivenAtMs ?? nowMs);
   for (const letter of letters) {
-    if (letter.offset < end && isDeadLetterOf(context.queueId, letter)) addEntry(context, streamId, letter, dueAtMs, nowMs);
+    if (letter.offset >= end || !isDeadLetterOf(context.queueId, letter)) continue;
+    const dueAtMs = Math.min(nowMs, context.ledger.redriveTimeOf(streamId, letter.offset) ?? nowMs);
+    addEntry(context, streamId, letter, dueAtMs, nowMs);
   }
 }
 

@@ -15,19 +15,34 @@ export interface Range {
   readonly to: number;
 }
 
-export class LetterLedger {
-  /**
-   * The time of the redrive whose letters the cursor is still passing. It is not stored, so a load takes it from the entries that this
-   * redrive has made.
-   */
-  #redrivenAtMs: number | null = null;
+/** Beyond this, the letters of a stream's oldest redrive count as part of the next one. */
+const REDRIVES_MAX = 1000;
 
-  constructor(private readonly state: QueueState) {
+interface Redrive {
+  /** It has taken the letters below this offset. */
+  readonly end: number;
+  readonly atMs: number;
+}
+
+export class LetterLedger {
+  /** For each stream, the redrives whose letters the cursor is still passing, oldest first. */
+  readonly #redrives = new Map<number, Redrive[]>();
+
+  /**
+   * The time of a redrive is not stored, so a load takes it from the entries that the redrive has made. If there are none, the closest time
+   * is `storedAtMs`, at which the state was last written.
+   */
+  constructor(
+    private readonly state: QueueState,
+    storedAtMs: number,
+  ) {
     for (const [streamId, cursor] of state.cursors) {
       if (!isRedriving(cursor)) continue;
+      let atMs: number | null = null;
       for (const { sinceMs, leaseId } of state.entries.of(streamId)) {
-        if (leaseId === 0) this.#redrivenAtMs = Math.max(this.#redrivenAtMs ?? 0, sinceMs);
+        if (leaseId === 0) atMs = Math.max(atMs ?? 0, sinceMs);
       }
+      this.#redrives.set(streamId, [{ end: cursor.end, atMs: atMs ?? storedAtMs }]);
     }
   }
 
@@ -36,8 +51,9 @@ export class LetterLedger {
     return this.state.totals.dead;
   }
 
-  get redrivenAtMs(): number | null {
-    return this.#redrivenAtMs;
+  /** Returns when a letter that the cursor has yet to pass was redriven, or null if that is unknown. */
+  redriveTimeOf(streamId: number, offset: number): number | null {
+    return this.#redrives.get(streamId)?.find(({ end }) => offset < end)?.atMs ?? null;
   }
 
   /** Returns the first offset of the stream that may be a letter. */
@@ -136,7 +152,8 @@ export class LetterLedger {
     const cursor = this.#cursorOf(streamId);
     const first = this.firstOffset(streamId);
     if (tail <= first) return;
-    if (!isRedriving(cursor)) this.#redrivenAtMs = nowMs;
+    const earlier = isRedriving(cursor) ? (this.#redrives.get(streamId) ?? []).filter(({ end }) => end > cursor.position) : [];
+    this.#redrives.set(streamId, [...earlier, { end: tail, atMs: nowMs }].slice(-REDRIVES_MAX));
     // Letters that were trimmed before this redrive are not lost jobs, so the cursor passes them.
     this.state.moveLetterCursor(streamId, isRedriving(cursor) ? cursor.position : first, tail);
   }
