@@ -205,7 +205,9 @@ function openSchedule(queue, schedule, reload) {
     isReady: () => name.value !== "",
     submit: async () => {
       const timing = { cron: cron.value || null, timeZone: zone.value || null, everyMs: numberOf(every, 1000) };
-      await putSchedule(queue, name.value, { ...old, ...timing, ...(body.value !== shownBody && { body: body.value, body_b64: null }) });
+      const changedBody = body.value !== shownBody && { body: body.value, body_b64: null };
+      const { warning } = await putSchedule(queue, name.value, { ...old, ...timing, ...changedBody });
+      if (warning !== undefined) showToast(warning);
       await reload();
     },
   });

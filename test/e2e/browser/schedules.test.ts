@@ -1,6 +1,7 @@
 /** The panels of a queue's limits and schedules. */
 import { expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
+import { eitherDayWarning } from "../../../src/services/queues/cron/either-day.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
@@ -29,9 +30,11 @@ describeInBrowser("schedules and limits", () => {
       await page.getByLabel("Cron expression").fill("0 25 * * *");
       await click("Save");
       await page.getByText('"25" is not a valid hour').waitFor();
-      await page.getByLabel("Cron expression").fill("0 9 * * *");
+      await page.getByLabel("Cron expression").fill("0 9 1-7 * mon");
       await click("Save");
+      await page.getByText(eitherDayWarning("0 9 1-7 * mon")).waitFor();
       await click("Edit");
+      await page.getByLabel("Cron expression").fill("0 9 * * *");
       await page.getByLabel("Time zone").fill("Asia/Tokyo");
       await click("Save");
       await page.getByText("0 9 * * * Asia/Tokyo").waitFor();
