@@ -84,23 +84,30 @@ export async function changeJob(name, job, action) {
   return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
 }
 
-/**
- * Runs `cancelAll` while the queue withholds these jobs from its workers, because each cancel may free a slot or a key for the next job.
- * A node of 0.7.0 cannot do that, and responds with 404 or 503. The jobs are then cancelled all the same.
- */
+/** Runs `cancelAll` while the queue withholds these jobs from its workers, because each cancel may free a slot or a key for the next job. */
 export async function whileWithheld(name, jobs, cancelAll) {
-  const path = `${queuePath(name)}/withheld`;
   const id = String(Math.random());
-  const options = { headers: { "content-type": "application/json" }, accepted: [404, 503], timeoutMs: WRITE_TIMEOUT_MS };
   try {
-    for (let at = 0; at < jobs.length; at += WITHHELD_PER_REQUEST_MAX) {
-      const refs = jobs.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
-      await waitingOutLimits(() => sendForText(path, { ...options, method: "POST", body: JSON.stringify({ id, refs }) }));
-    }
+    await withhold(name, jobs, { id });
     await cancelAll();
   } finally {
     // If this fails, the queue soon releases the remaining jobs by itself.
-    await Promise.allSettled([sendForText(path + encodeQuery({ id }), { method: "DELETE" })]);
+    await Promise.allSettled([sendForText(`${queuePath(name)}/withheld${encodeQuery({ id })}`, { method: "DELETE" })]);
+  }
+}
+
+/** Runs `redriveAll` while a dead-letter queue withholds these letters. It releases by itself any that are not redriven. */
+export async function whileLettersWithheld(name, letters, redriveAll) {
+  await withhold(name, letters, { id: String(Math.random()), redrive: true });
+  await redriveAll();
+}
+
+/** A node of 0.7.0 cannot do this, and responds with 404 or 503. The jobs are then changed all the same. */
+async function withhold(name, jobs, members) {
+  const options = { method: "POST", headers: { "content-type": "application/json" }, accepted: [404, 503], timeoutMs: WRITE_TIMEOUT_MS };
+  for (let at = 0; at < jobs.length; at += WITHHELD_PER_REQUEST_MAX) {
+    const refs = jobs.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
+    await waitingOutLimits(() => sendForText(`${queuePath(name)}/withheld`, { ...options, body: JSON.stringify({ ...members, refs }) }));
   }
 }
 

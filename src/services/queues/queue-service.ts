@@ -356,6 +356,8 @@ export interface JobService {
   cancelIf(ref: string, state: ListedState): Promise<JobChange>;
   /** Keeps these jobs and their descendants from being delivered, while the client cancels them one by one. Returns their number. */
   withhold(id: string, refs: readonly string[], state: ListedState | null): Promise<number>;
+  /** Keeps a dead-letter queue from delivering these letters, while the client redrives them one by one. Returns their number. */
+  withholdLetters(id: string, refs: readonly string[]): Promise<number>;
   /** Lets the jobs be delivered that were withheld under this id, and have not ended. */
   release(id: string): Promise<void>;
   /** Returns the name of the stream. */

@@ -115,6 +115,20 @@ test("a redrive takes each match once and in its key's order, although the jobs 
   expect(await queue.describe()).toMatchObject({ ready: 1, dead: 2 });
 });
 
+test("a redrive starts none of its letters in an ordered dead-letter queue", async () => {
+  const { queue, refs } = await createWithLetters("ordered-letters");
+  const letters = await create("ordered-letters-dead", { source: (await queue.describe()).deadLetters, ordered: true, trim: true });
+  const first = await letters.receive();
+  expect(first).toHaveLength(1);
+  await letters.settle({ retry: first.map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) });
+  const received: unknown[] = [];
+  const { errors } = await pico("redrive ordered-letters --text shop", async ({ target }) => {
+    if (target.includes(refs[1])) received.push(...(await letters.receive()));
+    return PASS;
+  });
+  expect([errors, received.length]).toEqual(["redriven=3\n", 0]);
+});
+
 test("a redrive does not wake a job that someone else has redriven meanwhile", async () => {
   const { queue, refs } = await createWithLetters("raced");
   const { errors } = await pico("redrive raced --where .shop=8", async ({ target }) => {

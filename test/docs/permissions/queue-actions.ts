@@ -308,7 +308,12 @@ export const QUEUE_ACTIONS: Actions = {
   },
   "redrive dead letters": {
     prepare: createDeadLetter,
-    ways: { HTTP: request("POST", "/redrive"), client: (caller, scene) => queueOf(caller, scene).redrive(), pico: command("redrive") },
+    ways: {
+      HTTP: request("POST", "/redrive"),
+      "HTTP, to withhold them first": request("POST", "/withheld", { id: "a", refs: [], redrive: true }),
+      client: (caller, scene) => queueOf(caller, scene).redrive(),
+      pico: command("redrive"),
+    },
   },
   "move messages between SQS queues": {
     prepare: createTwoQueues,

@@ -103,6 +103,30 @@ describeInBrowser("finding jobs", () => {
   );
 
   test(
+    "a redrive of matches starts none of them in an ordered dead-letter queue",
+    async () => {
+      const queue = await createQueue("mended");
+      await queue.send("order 1", { key: "a" });
+      const last = await queue.send("order 2", { key: "a" });
+      await queue.settle({ reject: (await queue.receive({ max: 2 })).map(({ receipt }) => ({ receipt })) });
+      await eventually(async () => (await jobsOf("mended", "dead")).length === 2);
+      const letters = await createQueue("mended-dead", { source: (await queue.describe()).deadLetters, ordered: true, trim: true });
+      await letters.settle({ retry: (await letters.receive()).map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) });
+      const page = await dashboard.open("#/queues/mended?tab=dead&search=order");
+      const receivedCounts: number[] = [];
+      await page.route(`**/${last}/retry*`, async (route) => {
+        receivedCounts.push((await letters.receive()).length);
+        await route.continue();
+      });
+      await button(page, "Redrive 2 matching").click();
+      await page.getByRole("dialog").getByRole("button", { name: "Redrive", exact: true }).click();
+      await page.getByText("Redrove 2 dead letters.", { exact: true }).waitFor();
+      expect(receivedCounts).toEqual([0]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "a job can be sent, a long search can be stopped and continued, and an ignored filter is refused",
     async () => {
       await createQueue("long");

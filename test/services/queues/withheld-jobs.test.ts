@@ -92,3 +92,20 @@ test("a purge that withdraws its letters in parts starts none in an ordered dead
   expect(await queue.call("POST", "/purge", { dead: true })).toEqual({ purged: 2 });
   expect(received).toEqual([]);
 });
+
+test("the redrive of one withheld letter does not start the next in an ordered dead-letter queue", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, letters, refs } = await createLetters(cluster);
+  expect(await withhold(queue, refs, { redrive: true })).toEqual({ withheld: 2 });
+  await queue.call("POST", `/messages/${refs[0]}/retry`, {});
+  expect(await letters.refsReceived()).toEqual([]);
+  expect(await queue.refsReceived()).toHaveLength(1);
+});
+
+test("the children of letters that are withheld for a redrive are still delivered", async () => {
+  await using family = await Family.create();
+  const parent = await family.calling();
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  expect(await withhold(family.parents, [parent.ref], { redrive: true })).toEqual({ withheld: 1 });
+  expect(await family.children.refsReceived()).toEqual(parent.refs);
+});

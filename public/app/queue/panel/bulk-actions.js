@@ -4,7 +4,7 @@ import { element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { mapLimited } from "../../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../../requests.js";
-import { changeJob, listAllJobs, purgeQueue, redriveQueue, whileWithheld } from "../api.js";
+import { changeJob, listAllJobs, purgeQueue, redriveQueue, whileLettersWithheld, whileWithheld } from "../api.js";
 import { waitsForOthers } from "../row/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
 import { describeSuccesses, resend, selectForResend } from "./resend.js";
@@ -14,7 +14,7 @@ const changing = (change) => async (name, job) => (await changeJob(name, job, ch
 /**
  * `apply` returns whether it has changed the job. An action with `select` leaves the other jobs, for the reason in `left`. One with
  * `applyToAll` needs only one request if there is no filter. One with `keepsOrder` takes the jobs of a key one after another.
- * One with `endsJobs` has them withheld first.
+ * One with `withholding` runs inside that function, so that changing one job does not start the next.
  */
 const RUN = {
   verb: "Run",
@@ -31,7 +31,7 @@ const CANCEL = {
   text: "They are removed permanently, with their unfinished children, even if a worker has started on them.",
   isDanger: true,
   apply: changing("cancel"),
-  endsJobs: true,
+  withholding: whileWithheld,
 };
 const REDRIVE = {
   verb: "Redrive",
@@ -39,6 +39,7 @@ const REDRIVE = {
   text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first.",
   apply: changing("retry"),
   applyToAll: redriveQueue,
+  withholding: whileLettersWithheld,
   keepsOrder: true,
 };
 const DISCARD = {
@@ -48,7 +49,7 @@ const DISCARD = {
   isDanger: true,
   apply: changing("cancel"),
   applyToAll: (name) => purgeQueue(name, true),
-  endsJobs: true,
+  withholding: whileWithheld,
 };
 const RESEND = {
   verb: "Resend",
@@ -172,7 +173,7 @@ function confirmEach(request, candidates) {
       }
     };
     const applyToRemaining = () => mapLimited(lanesOf(action, remaining), applyToLane);
-    await (action.endsJobs && remaining.size > 1 ? whileWithheld(name, [...remaining], applyToRemaining) : applyToRemaining());
+    await (action.withholding && remaining.size > 1 ? action.withholding(name, [...remaining], applyToRemaining) : applyToRemaining());
     if (failure !== null) setText(progress, report());
     await onChanged(jobs.filter((job) => !remaining.has(job)));
     if (failure !== null && dialog.open) throw failure;

@@ -5,6 +5,7 @@
  * the job that an application sends in place of a cancelled one.
  *
  * Each cancel may free a slot or a key, or wake a parent. So the queue withholds all matches from its workers before the first is cancelled.
+ * A redrive may free a key in an ordered dead-letter queue, so its letters are withheld there.
  */
 import type { PicoQueue } from "../../../client/queue/queue.ts";
 import { hashKey, partitionOf } from "../../../domain/key-hash.ts";
@@ -54,6 +55,7 @@ export class MatchChanger {
     try {
       const lanes = await this.#findLanes();
       if (this.selection.change === "cancelled") await this.#withhold(lanes.flat());
+      else await this.#withholdLetters(lanes.flat());
       await Promise.all(lanes.map((refs) => this.#changeInTurn(refs).catch((error: unknown) => this.#stopping.abort(error))));
       this.#stopping.signal.throwIfAborted();
       return 0;
@@ -107,6 +109,16 @@ export class MatchChanger {
         return;
       }
       this.#withheldId = id;
+    }
+  }
+
+  /** The dead-letter queue releases by itself any that are not redriven. */
+  async #withholdLetters(refs: readonly string[]): Promise<void> {
+    if (refs.length < 2) return;
+    const id = String(this.self.random.fraction());
+    for (let at = 0; at < refs.length; at += QUEUE_RECEIVE_MAX) {
+      const letters = { id, refs: refs.slice(at, at + QUEUE_RECEIVE_MAX), redrive: true };
+      if (!(await this.queue.withhold(letters, { signal: this.#stopping.signal }))) return;
     }
   }
 

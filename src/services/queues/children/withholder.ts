@@ -41,6 +41,15 @@ export class Withholder {
     return found.length;
   }
 
+  /** Withholds, in the dead-letter queue, the letters that a client is about to redrive, and returns their number. Their children go on. */
+  async withholdLetters(requestId: string, origins: readonly JobOrigin[]): Promise<number> {
+    const found = await this.find(origins, (origin) => this.deps.jobs.findJobOrCopy(origin));
+    const letters = found.filter(({ job }) => job.state === "dead");
+    const stored = letters.filter(({ job }) => job.deadAtMs !== undefined);
+    await this.#waitFor(this.deps.taker.withholdLetters(requestId, stored));
+    return letters.length;
+  }
+
   /** Withholds all jobs of a queue that is about to be deleted. */
   async withholdQueue(): Promise<void> {
     const { state, withheld, queueId, nowMs } = this.context;

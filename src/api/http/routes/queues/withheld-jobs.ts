@@ -28,6 +28,7 @@ const withhold = route({
         id: Id,
         refs: t.Array(Ref, { maxItems: QUEUE_RECEIVE_MAX }),
         state: t.Optional(OneOf(LISTED_STATES, "Jobs in any other state are left alone")),
+        redrive: t.Optional(t.Boolean({ description: "Withholds only dead letters, which are about to be redriven, and ignores `state`" })),
       },
       { additionalProperties: false },
     ),
@@ -42,7 +43,8 @@ const withhold = route({
     },
   },
   async handle(call) {
-    const { id, refs, state } = await call.body();
+    const { id, refs, state, redrive } = await call.body();
+    if (redrive === true) return { withheld: await jobsOf(call).withholdLetters(id, refs) };
     return { withheld: await jobsOf(call).withhold(id, refs, state ?? null) };
   },
 });
