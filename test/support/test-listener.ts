@@ -61,7 +61,7 @@ export function testContext(
     groups: fakeService("groups", { forClient: () => fakeService("groups") }),
     queues: fakeService("queues", {
       revealOutput: () => null,
-      outputs: fakeService("outputs", { prefixes: () => [], followNames: async () => {} }),
+      outputs: fakeService("outputs", { prefixes: () => [], listedPrefixes: () => [], followNames: async () => {} }),
     }),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,

@@ -6,7 +6,7 @@ import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
-import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type DefineOwnerMethod, type OwnerCall, type OwnerCallsDeps, readOnly, withHold } from "../../cluster/owner-calls.ts";
 import type { JobOutputs } from "../../readers/job-outputs.ts";
@@ -91,6 +91,10 @@ export class OutputNames implements JobOutputs, OutputSource {
     return this.#isEnabled ? this.#prefixes.all() : [];
   }
 
+  listedPrefixes(): readonly string[] {
+    return this.#prefixes.withHiddenOutputs();
+  }
+
   async followPrefixes(prefixes: readonly string[]): Promise<void> {
     const { metadata } = this.deps;
     const queueIds = prefixes.flatMap((prefix) => this.#prefixes.queueIdOf(prefix) ?? []);
@@ -108,8 +112,8 @@ export class OutputNames implements JobOutputs, OutputSource {
   async list(prefix: string, after: string, limit: number): Promise<OutputList> {
     const queueId = this.#prefixes.queueIdOf(prefix);
     const done = queueId === null ? null : await this.#unlessCorrupt(this.#list(queueId, [after, limit]));
-    // An output that the queue has left out may have just got its stream.
-    await requireCurrentView(this.deps.metadata);
+    // An output that the queue has left out may have just got its stream. None gets one while the database is down.
+    await refreshView(this.deps.metadata);
     return done?.result ?? NO_OUTPUTS;
   }
 

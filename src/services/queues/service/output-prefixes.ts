@@ -4,26 +4,34 @@ import { compareNames } from "../../streams/listing/output-cursor.ts";
 import { sourceOfQueue } from "../directory.ts";
 import { outputPrefix } from "../output-streams.ts";
 import { queueStreamName } from "../queue-service.ts";
+import { mayHaveHiddenOutputs } from "../storage/loaded-streams.ts";
+import { PACK_STREAM_PREFIX } from "../storage/pack-format.ts";
 
 interface Index {
   readonly sorted: readonly string[];
+  readonly withHiddenOutputs: readonly string[];
   readonly queueIds: ReadonlyMap<string, number>;
 }
 
 export class OutputPrefixes {
-  /** Null until it is needed, and again after a queue has been created or deleted. */
+  /** Null until it is needed, and again after a queue or a stream of results has been created or deleted. */
   #cached: Index | null = null;
 
   constructor(private readonly metadata: EventSource) {
-    const streamPrefix = queueStreamName("");
+    const streamPrefixes = [queueStreamName(""), PACK_STREAM_PREFIX];
     onOwnershipEvent(metadata, (event) => {
-      if (event.type === "layout_changed" && event.name.startsWith(streamPrefix)) this.#cached = null;
+      if (event.type === "layout_changed" && streamPrefixes.some((prefix) => event.name.startsWith(prefix))) this.#cached = null;
     });
   }
 
   /** In byte order. The same array is returned until the queues change. */
   all(): readonly string[] {
     return this.#index().sorted;
+  }
+
+  /** Leaves out the queues whose outputs are all in the view, so that a list neither loads them nor depends on their nodes. */
+  withHiddenOutputs(): readonly string[] {
+    return this.#index().withHiddenOutputs;
   }
 
   /** Returns null if the queue has been deleted. */
@@ -35,7 +43,9 @@ export class OutputPrefixes {
     if (this.#cached !== null) return this.#cached;
     const queues = this.metadata.view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
     const queueIds = new Map(queues.map((queue) => [outputPrefix(sourceOfQueue(queue), queue.streamId), queue.streamId]));
-    this.#cached = { sorted: [...queueIds.keys()].sort(compareNames), queueIds };
+    const sorted = [...queueIds.keys()].sort(compareNames);
+    const withHiddenOutputs = sorted.filter((prefix) => mayHaveHiddenOutputs(this.metadata.view, queueIds.get(prefix) ?? 0));
+    this.#cached = { sorted, withHiddenOutputs, queueIds };
     return this.#cached;
   }
 }

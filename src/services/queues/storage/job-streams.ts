@@ -19,12 +19,12 @@ import type { JobOrigin } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { OutputList } from "../../streams/listing/output-cursor.ts";
-import { outputName } from "../output-streams.ts";
+import { outputName, outputTtlSecondsOf } from "../output-streams.ts";
 import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
 import type { InlineBudget } from "./inline-budget.ts";
 import { InlineUpkeep } from "./inline-upkeep.ts";
 import type { Appended, AppendTerms, JobRecord, JobRecordPage, JobStreamSource, OpenedJobStream } from "./job-stream-types.ts";
-import { listJobStreams } from "./loaded-streams.ts";
+import { listJobStreams, mayHaveHiddenOutputs } from "./loaded-streams.ts";
 import { OutputFollowers } from "./output-followers.ts";
 import { listOutputsWithoutStreams } from "./output-list.ts";
 import { OwnStreams } from "./own-streams.ts";
@@ -64,6 +64,8 @@ export class JobStreams implements JobStreamSource {
   readonly #followers: OutputFollowers;
   /** Until this monotonic time, the queue is about to be deleted, and these kinds of records must outlast it. */
   #expectedDelete = { untilMs: Number.NEGATIVE_INFINITY, keepsOutputs: false };
+  #hasPackStream = false;
+  #creatingPackStream: Promise<void> | null = null;
   /** A store of the state that has not begun yet. */
   #nextStore: Promise<void> | null = null;
 
@@ -158,7 +160,7 @@ export class JobStreams implements JobStreamSource {
   textsAtHand(name: string, bytesMax: number): readonly string[] | null {
     const inline = this.#findInline(name);
     if (inline !== undefined) return inline.sizeBytes <= bytesMax ? inline.texts : null;
-    return this.#isEnabled && this.#fitsInline(name, 0) ? [] : null;
+    return this.#fitsInline(name, 0) ? [] : null;
   }
 
   /**
@@ -167,14 +169,14 @@ export class JobStreams implements JobStreamSource {
    */
   prepare(name: string, values: readonly string[]): Promise<void> | null {
     const sizeBytes = sizeOfTexts(values) + (values.length + 1) * WRAPPER_BYTES;
-    if (this.#isEnabled && this.#fitsInline(name, sizeBytes)) return null;
-    return this.#enable().then(() => (this.#isEnabled && this.#fitsInline(name, sizeBytes) ? undefined : this.requireStream(name)));
+    if (this.#fitsInline(name, sizeBytes)) return null;
+    return this.#enableFor(name).then(() => (this.#fitsInline(name, sizeBytes) ? undefined : this.requireStream(name)));
   }
 
   async append(name: string, texts: readonly string[], terms: AppendTerms): Promise<Appended> {
-    if (!this.#isEnabled) await this.#enable();
+    if (!this.#isEnabledFor(name)) await this.#enableFor(name);
     while (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
-    if (this.#isEnabled && this.#fitsInline(name, sizeOfTexts(texts))) return this.#appendInline(name, texts, terms);
+    if (this.#fitsInline(name, sizeOfTexts(texts))) return this.#appendInline(name, texts, terms);
     await this.#spiller.spill(name);
     return this.#own.append(name, texts, terms);
   }
@@ -208,6 +210,8 @@ export class JobStreams implements JobStreamSource {
     );
     const hidden = new Set(inline.filter(isMarker).map(({ name }) => name));
     let isComplete = names.size <= SPILLED_OUTPUTS_MAX;
+    // The newest go first, so that a pack that cannot be read does not take them with it.
+    await this.#spiller.spillEach([...names].slice(0, SPILLED_OUTPUTS_MAX));
     for await (const { jobs } of this.#packs.newestFirst()) {
       for (const { origin, eventCount } of jobs.toReversed()) {
         const name = this.#nameOf(origin);
@@ -232,7 +236,7 @@ export class JobStreams implements JobStreamSource {
     try {
       const steps = [...state.inlineStreams.all()].map(({ name }) => name).filter((name) => !isOutput(name));
       if (state.config.hasCalls) await this.#spiller.spillEach(steps);
-      return !keepsOutputs || (await this.revealNewestOutputs());
+      return !keepsOutputs || (await this.revealNewestOutputs({ countsRevealed: this.#followers.exist }));
     } finally {
       this.#expectedDelete = { untilMs: clock.monotonicMs() + DELETE_MS_MAX, keepsOutputs };
     }
@@ -255,21 +259,31 @@ export class JobStreams implements JobStreamSource {
     return this.#nextStore;
   }
 
-  get #isEnabled(): boolean {
-    return supports(this.context.metadata.view, "inlineRecords");
+  #isEnabledFor(name: string): boolean {
+    const { metadata, queueId } = this.context;
+    if (!supports(metadata.view, "inlineRecords")) return false;
+    if (!isOutput(name)) return true;
+    this.#hasPackStream ||= mayHaveHiddenOutputs(metadata.view, queueId);
+    return this.#hasPackStream;
   }
 
   /** Does nothing while a node of the previous release is live. All records then get streams. */
-  async #enable(): Promise<void> {
-    const { metadata, clock } = this.context;
-    if (!this.#isEnabled && hasFeature(metadata.view, "inlineRecords")) await enableFeature(metadata, "inlineRecords", clock);
+  async #enableFor(name: string): Promise<void> {
+    const { metadata, clock, state } = this.context;
+    if (this.#isEnabledFor(name) || this.#own.exists(name) || !hasFeature(metadata.view, "inlineRecords")) return;
+    await enableFeature(metadata, "inlineRecords", clock);
+    if (this.#isEnabledFor(name)) return;
+    this.#creatingPackStream ??= this.#packer.createStream(outputTtlSecondsOf(state.config.settings)).finally(() => {
+      this.#creatingPackStream = null;
+    });
+    await this.#creatingPackStream;
   }
 
   #fitsInline(name: string, addedBytes: number): boolean {
     const { state, clock, metadata } = this.context;
     const { untilMs, keepsOutputs } = this.#expectedDelete;
     if (clock.monotonicMs() < untilMs && (keepsOutputs || !isOutput(name))) return false;
-    if (this.#spiller.isMoving(name) || this.#own.exists(name)) return false;
+    if (!this.#isEnabledFor(name) || this.#spiller.isMoving(name) || this.#own.exists(name)) return false;
     if (isOutput(name) && this.#followers.exist) return false;
     const inline = state.inlineStreams.find(name);
     // Records that want a stream and are not moving have failed to get one.

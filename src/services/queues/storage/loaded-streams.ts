@@ -3,6 +3,12 @@ import type { View } from "../../../metadata/state/view.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { listOutputs, parseOutputName } from "../output-streams.ts";
 import type { QueueState } from "../state/state.ts";
+import { packStreamPrefix } from "./pack-format.ts";
+
+/** Whether the queue may have outputs that the view does not list. It creates a stream of packs before the first of those. */
+export function mayHaveHiddenOutputs(view: View, queueId: number): boolean {
+  return view.listStreams(packStreamPrefix(queueId), null, 1).length > 0;
+}
 
 /** For the output of a job that has ended, false proves nothing. */
 export function hasJobStream(view: View, state: QueueState, name: string): boolean {

@@ -49,6 +49,13 @@ export class Packer {
     return this.#streams().some(({ entry }) => entry.settings.retention === undefined);
   }
 
+  /** Does nothing if the stream of packs with this TTL exists. */
+  async createStream(ttlSeconds: number): Promise<void> {
+    const { cluster, queueId } = this.context;
+    const retention = { ms: retentionMsOf(ttlSeconds), bytes: null };
+    await cluster.ensure(packStreamName(queueId, ttlSeconds), undefined, null, { isSettlement: true, retention });
+  }
+
   /** Returns whether more outputs may be left. */
   async pack(): Promise<boolean> {
     const { outputs, isFull } = this.#findEnded();
@@ -87,7 +94,7 @@ export class Packer {
   async #append(ttlSeconds: number, outputs: readonly EndedOutput[]): Promise<void> {
     const { state, cluster, queueId, write } = this.context;
     const name = packStreamName(queueId, ttlSeconds);
-    await cluster.ensure(name, undefined, null, { isSettlement: true, retention: { ms: retentionMsOf(ttlSeconds), bytes: null } });
+    await this.createStream(ttlSeconds);
     const [tail = 0] = (await cluster.requireTails(name)).values();
     const packs = this.#plan(ttlSeconds, outputs, tail);
     // The packs name each other's offsets, so a late append of the previous coordinator must not come in between.

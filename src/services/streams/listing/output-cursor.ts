@@ -33,8 +33,8 @@ export interface OutputList {
 }
 
 export interface OutputSource {
-  /** Returns, for each queue, the text with which the names of its outputs begin. They are in byte order, and from the view. */
-  prefixes(): readonly string[];
+  /** Returns, for each queue that may have such outputs, the text with which their names begin. They are in byte order, and from the view. */
+  listedPrefixes(): readonly string[];
   /** Lists the outputs of the queue that has this prefix. Once it resolves, this node's view has all that it has left out. */
   list(prefix: string, after: string, limit: number): Promise<OutputList>;
 }
@@ -63,7 +63,7 @@ export class OutputCursor {
     ranges: readonly NameRange[],
     after: string | null,
   ) {
-    const queuePrefixes = source.prefixes();
+    const queuePrefixes = source.listedPrefixes();
     this.#spans = ranges.flatMap((range) => queuePrefixes.flatMap((queuePrefix) => spanOf(range, queuePrefix) ?? []));
     this.#sortSpans();
     if (after !== null) this.skipTo(after);

@@ -38,6 +38,20 @@ test("a page ends before a queue that cannot be reached, and the next one fails 
   expect(namesOf(await cluster.during(ok(null, nextUrl)))).toEqual([name, "/later"]);
 });
 
+test("a list needs neither the database nor the node of a queue that has had no output", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const name = await addResult(queue);
+  const other = await cluster.start(2);
+  await cluster.during(new JobRequests(cluster, other, "plain").call("PUT", "", {}));
+  await cluster.clock.advance(1000);
+  expect(other.core.cluster.isOwnedHere(other.core.metadata.view.streamByName("queue plain"))).toBe(true);
+  cluster.unreachable.add(2);
+  cluster.isDatabaseDown = true;
+  const page = await cluster.during(ok(null, `${queue.node.url}/`));
+  expect([namesOf(page), page.next]).toEqual([["/jobs", name, "/plain"], undefined]);
+});
+
 test("lists and the catalog show a token only the outputs that it covers", async () => {
   await using node = await MemoryNode.start({ auth: AUTH });
   const names = await addResults(node, "a", 3, ROOT);

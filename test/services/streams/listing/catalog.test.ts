@@ -16,7 +16,7 @@ import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const EVERYTHING: CatalogRequest = { allowed: [{ prefix: "" }], prefix: "/", search: "", hasFolders: false, after: null, limit: 100 };
 
-const NO_QUEUES = fakeService<OutputSource>("outputs", { prefixes: () => [] });
+const NO_QUEUES = fakeService<OutputSource>("outputs", { listedPrefixes: () => [] });
 
 /** A view that has only the names of some streams. */
 function viewOf(names: readonly string[]): View {

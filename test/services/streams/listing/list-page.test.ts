@@ -37,7 +37,7 @@ class Names {
       .map((name) => ({ name, streamId: 1 }));
 
   readonly #source = {
-    prefixes: () => [...this.outputs.keys()].sort(),
+    listedPrefixes: () => [...this.outputs.keys()].sort(),
     list: async (prefix, after, limit) => {
       this.asked.push(prefix);
       this.onCall(prefix);
