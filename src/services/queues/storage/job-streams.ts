@@ -45,6 +45,7 @@ const UNWRITTEN_BYTES_MAX = MIB;
 export const SPILLED_OUTPUTS_MAX = 10_000;
 /** Inline records of this age keep the queue's must-run flag set. Those of short jobs are gone sooner, and cost no command. */
 const LASTING_MS = 30_000;
+const POSTPONED_RENEWALS_MAX = 10_000;
 /** A delete of the queue that has not happened after this long has failed. */
 const DELETE_MS_MAX = 60_000;
 
@@ -64,6 +65,8 @@ export class JobStreams implements JobStreamSource {
   readonly #followers: OutputFollowers;
   /** Until this monotonic time, the queue is about to be deleted, and these kinds of records must outlast it. */
   #expectedDelete = { untilMs: Number.NEGATIVE_INFINITY, keepsOutputs: false };
+  /** The sizes of the old outputs that were read while there was no room to renew them, by name. Each upkeep tries again. */
+  readonly #postponedRenewals = new Map<string, number>();
   #hasPackStream = false;
   #creatingPackStream: Promise<void> | null = null;
   /** A store of the state that has not begun yet. */
@@ -83,7 +86,7 @@ export class JobStreams implements JobStreamSource {
 
   /** Whether the coordinator must stay in memory. Nothing else would let inline records expire, or notice that their jobs are gone. */
   get isBusy(): boolean {
-    return this.context.state.inlineStreams.size > 0 || this.#packer.isHoldingPacks;
+    return this.context.state.inlineStreams.size > 0 || this.#packer.isHoldingPacks || this.#postponedRenewals.size > 0;
   }
 
   /** Whether the queue must be loaded again after a crash, for the same reasons. */
@@ -100,6 +103,7 @@ export class JobStreams implements JobStreamSource {
   keepUp(): void {
     this.#packs.clearCache();
     this.#packer.followTrims();
+    if (this.#postponedRenewals.size > 0) this.context.inBackground(this.#renewPostponed());
     if (this.isBusy || this.context.state.finished.isBehind(this.context.nowMs())) this.#upkeep.start();
   }
 
@@ -143,12 +147,22 @@ export class JobStreams implements JobStreamSource {
     // It may have been spilled during the lookup.
     if (copy === null) return this.open(name);
     const isOld = nowMs() - copy.packedAtMs > RENEWAL_SHARE * 1000 * copy.ttlSeconds;
-    const sizeBytes = sizeOfTexts(copy.texts);
-    if (isOld && this.#hasRoom(sizeBytes)) {
-      await this.#spiller.renew(name);
-      this.#upkeep.noteClosed(sizeBytes);
-    }
+    if (isOld) await this.#renew(name, sizeOfTexts(copy.texts));
     return openTexts(copy.texts, copy.packedAtMs);
+  }
+
+  async #renew(name: string, sizeBytes: number): Promise<void> {
+    if (!this.#hasRoom(sizeBytes)) {
+      if (this.#postponedRenewals.size < POSTPONED_RENEWALS_MAX) this.#postponedRenewals.set(name, sizeBytes);
+      return;
+    }
+    this.#postponedRenewals.delete(name);
+    await this.#spiller.renew(name);
+    this.#upkeep.noteClosed(sizeBytes);
+  }
+
+  async #renewPostponed(): Promise<void> {
+    for (const [name, sizeBytes] of [...this.#postponedRenewals]) if (this.#postponedRenewals.has(name)) await this.#renew(name, sizeBytes);
   }
 
   async read(name: string, from: number, to: number, bytesMax: number): Promise<JobRecordPage> {

@@ -200,6 +200,22 @@ test("a result expires without its queue in memory, a read renews it, and each k
   expect([await resultOf(queue, unread), await resultOf(queue, read)]).toEqual([undefined, "read"]);
 });
 
+test("a read renews a result once there is room for that again", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const ref = await finished(queue, 7);
+  await cluster.clock.advance(UPKEEP_MS);
+  await pass(cluster, 80 * MINUTE_MS);
+  {
+    using _ = spyOn(queue.node.core.engine.space, "allowedBytes").mockReturnValue(0);
+    expect(await resultOf(queue, ref)).toBe(7);
+    await cluster.clock.advance(8 * UPKEEP_MS);
+  }
+  await cluster.clock.advance(3 * UPKEEP_MS);
+  await pass(cluster, 80 * MINUTE_MS);
+  expect(await resultOf(queue, ref)).toBe(7);
+});
+
 test("no result expires while the stream of finished jobs is behind", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
