@@ -73,6 +73,7 @@ function brokerWith(names: readonly string[]) {
       databaseNowMs: () => 0,
       onApplied: (listener: () => void) => Object.assign(state, { onApplied: listener }),
     },
+    queues: { outputs: { prefixes: () => [] } },
     notices: new Notices(clock, { warn: (_message, fields) => state.warnings.push(fields) }),
     work: new WorkQueue({ monotonicMs: () => clock.monotonicMs(), soon: (run) => void setImmediate(run) }),
   } as unknown as TopicListDeps;
