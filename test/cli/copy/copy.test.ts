@@ -484,3 +484,10 @@ test("a mistaken command says what to change, and creates nothing", async () => 
   expect(await copy("/none")).toMatchObject({ exitCode: 1, errors: expect.stringContaining("has no stream or topic /none") });
   expect((await here.request("HEAD", "/none")).status).toBe(404);
 });
+
+test("a closed stream lists what has been copied into it", async () => {
+  await fill(old, "/ended", ["0", "1"]);
+  await copied("/ended");
+  await here.succeed("close", "/ended");
+  expect((await here.json("GET", "/_sys/topics/ended?imports=true")).imports).toHaveLength(1);
+});

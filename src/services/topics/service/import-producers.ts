@@ -25,7 +25,11 @@ export async function findImportProducers(
     const parts = (stream === null ? view.topics.activeOf(requireTopic(view, name)) : [stream]).map(({ streamId }) => ({ streamId }));
     const results = await dispatcher.send("locate", { parts, sinceMs: null, listsImports: true }, listener);
     for (const result of results) if (result.kind === "failed") throw result.error;
-    const lists = results.flatMap((result) => (result.kind === "done" && !result.value.isSealed ? [result.value.imports] : []));
+    // A sealed segment is about to get successors, and so is a stream that has just become a topic. Any other stream is merely closed.
+    const isStream = stream !== null && view.streamByName(name)?.streamId === stream.streamId;
+    const lists = results.flatMap((result) =>
+      result.kind === "done" && (isStream || !result.value.isSealed) ? [result.value.imports] : [],
+    );
     if (lists.includes(undefined)) return null;
     if (lists.length === parts.length) {
       const byProgress = lists.flatMap((list) => list ?? []).sort((left, right) => left.lastSeq - right.lastSeq);
