@@ -34,6 +34,7 @@ export function pendingOf({ streams }: Pick<Wake, "streams">): string[] {
 
 export class SubscriptionRequests {
   readonly root = `/root-${rootCount++}`;
+  repeatsAfter503 = 0;
 
   /** Requests about the subscription go to `base`, and those about streams to `streamBase`. */
   constructor(
@@ -45,18 +46,27 @@ export class SubscriptionRequests {
     return fetch(`${this.base}${this.root}/__ds/subscriptions/s${path}`, { method, headers, body: JSON.stringify(body) });
   }
 
+  /** On a slow machine, a real node may respond with 503 because its database has taken too long. */
+  async #repeated(send: () => Promise<Response>): Promise<Response> {
+    let response = await send();
+    for (let count = 0; count < this.repeatsAfter503 && response.status === 503; count++) {
+      await Bun.sleep(1000);
+      response = await send();
+    }
+    return response;
+  }
+
   async json(method: string, path = "", body?: unknown) {
-    const response = await this.send(method, path, body);
+    const response = await this.#repeated(() => this.send(method, path, body));
     if (!response.ok) throw new Error(await response.text());
     return response.json();
   }
 
   async stream(method: string, path: string, body?: unknown, headers = {}) {
-    const response = await fetch(`${this.streamBase}${this.root}/${path}`, {
-      method,
-      headers: { ...JSON_TYPE, ...headers },
-      body: JSON.stringify(body),
-    });
+    const send = () =>
+      fetch(`${this.streamBase}${this.root}/${path}`, { method, headers: { ...JSON_TYPE, ...headers }, body: JSON.stringify(body) });
+    // A repeated append might be stored twice.
+    const response = await (method === "POST" ? send() : this.#repeated(send));
     if (!response.ok) throw new Error(await response.text());
     return response;
   }

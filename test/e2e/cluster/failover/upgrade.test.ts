@@ -103,6 +103,7 @@ async function beginJobs(cluster: PostgresCluster, nodeId: number, name: string)
 /** Claims a wake of a subscription that is created on `nodeId`. */
 async function beginWake(cluster: PostgresCluster, nodeId: number): Promise<Finish> {
   const requests = new SubscriptionRequests(`http://127.0.0.1:${cluster.node(nodeId).ports.durableStreams}`);
+  requests.repeatsAfter503 = 60;
   await requests.createPullWake();
   await requests.stream("PUT", "events/a", [1]);
   const wake = await requests.claim();
