@@ -45,7 +45,8 @@ export interface StreamAppend {
   /** Moves the tail to this offset and leaves a gap. The append must change nothing else. */
   readonly gapEnd?: number;
   /**
-   * Says at which offsets and times `records` are stored, and may leave gaps. The append must change nothing else but its producer.
+   * Says at which offsets and times `records` are stored, and may leave gaps. Besides, the append may only have a producer or a
+   * `streamSeq`, or close the stream.
    */
   readonly runs?: readonly AppendRun[] | undefined;
 }
@@ -132,8 +133,8 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
   });
 }
 
-/** Yields an append for each gap and each run, and a last one without records for the producer. */
-function* partsOf(tailOffset: number, { timestampMs: nowMs, producer }: StreamAppend, runs: readonly AppendRun[]): Generator<StreamAppend> {
+/** Yields an append for each gap and each run, and a last one without records for the other changes. */
+function* partsOf(tailOffset: number, append: StreamAppend, runs: readonly AppendRun[]): Generator<StreamAppend> {
   const unchanged = { producer: null, streamSeq: null, closes: false };
   let nextOffset = tailOffset;
   for (const { offset, timestampMs, records } of runs) {
@@ -144,7 +145,8 @@ function* partsOf(tailOffset: number, { timestampMs: nowMs, producer }: StreamAp
     if (records.length > 0) yield { ...unchanged, records, timestampMs };
     nextOffset += records.length;
   }
-  yield { ...unchanged, records: [], timestampMs: nowMs, producer };
+  const { timestampMs, producer, streamSeq, closes } = append;
+  yield { records: [], timestampMs, producer, streamSeq, closes };
 }
 
 function encodeRuns(out: ByteWriter, streamId: number, tail: TailFold, needsBase: boolean, parts: Iterable<StreamAppend>): EncodedEntry[] {

@@ -3,7 +3,6 @@
 export interface JobRecord {
   readonly offset: number;
   readonly text: string;
-  /** Only a rough time. A record whose time matters has it in its text, unless a release up to 0.7.0 has stored it. */
   readonly timestampMs: number;
 }
 

@@ -135,7 +135,7 @@ export class JobStreams implements JobStreamSource {
 
   async open(name: string): Promise<OpenedJobStream | null> {
     const inline = this.#findInline(name);
-    return inline === undefined ? this.#own.open(name) : openTexts(inline.texts, inline.beganAtMs);
+    return inline === undefined ? this.#own.open(name) : openTexts(inline);
   }
 
   /** Like `open`, for the output of a job that may have ended. As any read does, it restarts the output's TTL. */
@@ -148,7 +148,7 @@ export class JobStreams implements JobStreamSource {
     if (copy === null) return this.open(name);
     const isOld = nowMs() - copy.packedAtMs > RENEWAL_SHARE * 1000 * copy.ttlSeconds;
     if (isOld) await this.#renew(name, sizeOfTexts(copy.texts));
-    return openTexts(copy.texts, copy.packedAtMs);
+    return openTexts(copy);
   }
 
   async #renew(name: string, sizeBytes: number): Promise<void> {
@@ -167,7 +167,7 @@ export class JobStreams implements JobStreamSource {
 
   async read(name: string, from: number, to: number, bytesMax: number): Promise<JobRecordPage> {
     const inline = this.#findInline(name);
-    return inline === undefined ? this.#own.read(name, from, to, bytesMax) : pageOf(inline.texts, inline.beganAtMs, from, to, bytesMax);
+    return inline === undefined ? this.#own.read(name, from, to, bytesMax) : pageOf(inline, from, to, bytesMax);
   }
 
   /** Returns the texts of all records if that needs no read and they have at most this size, and otherwise null. */
@@ -317,7 +317,7 @@ export class JobStreams implements JobStreamSource {
   }
 
   #appendInline(name: string, texts: readonly string[], { streamSeq = null, matchTail, close = false }: AppendTerms): Appended {
-    const { state, write } = this.context;
+    const { state, nowMs, write } = this.context;
     const stored = state.inlineStreams.find(name);
     // A marker is all that is left of an output whose stream has been deleted, so the output begins again.
     const inline = stored === undefined || isMarker(stored) ? null : stored;
@@ -327,7 +327,17 @@ export class JobStreams implements JobStreamSource {
     if (streamSeq !== null && streamSeq <= (inline?.streamSeq ?? "")) return { status: "repeat" };
     const before = inline === null ? firstRowOf(this.context, name) : toRow(inline);
     const ttlSeconds = stored?.ttlSeconds ?? before.ttlSeconds;
-    state.inlineStreams.change({ ...before, from: tail, texts, ttlSeconds, streamSeq: streamSeq ?? before.streamSeq, isClosed: close });
+    const timeMs = Math.max(Math.floor(nowMs()), before.timesMs.at(-1) ?? 0);
+    const timesMs = texts.map(() => timeMs);
+    state.inlineStreams.change({
+      ...before,
+      from: tail,
+      texts,
+      timesMs,
+      ttlSeconds,
+      streamSeq: streamSeq ?? before.streamSeq,
+      isClosed: close,
+    });
     if (close) this.#upkeep.noteClosed(state.inlineStreams.find(name)?.sizeBytes ?? 0);
     if (state.inlineStreams.changedBytes >= UNWRITTEN_BYTES_MAX) write();
     return { status: "stored", offset: tail };
@@ -344,16 +354,19 @@ export class JobStreams implements JobStreamSource {
   }
 }
 
-function openTexts(texts: readonly string[], timestampMs: number): OpenedJobStream {
-  return { tail: texts.length, sharingKey: null, read: async (from, to) => pageOf(texts, timestampMs, from, to, Number.POSITIVE_INFINITY) };
+type TimedTexts = Pick<InlineStream, "texts" | "timesMs">;
+
+function openTexts(timed: TimedTexts): OpenedJobStream {
+  return { tail: timed.texts.length, sharingKey: null, read: async (from, to) => pageOf(timed, from, to, Number.POSITIVE_INFINITY) };
 }
 
-function pageOf(texts: readonly string[], timestampMs: number, from: number, to: number, bytesMax: number): JobRecordPage {
+function pageOf({ texts, timesMs }: TimedTexts, from: number, to: number, bytesMax: number): JobRecordPage {
   const records: JobRecord[] = [];
   let sizeBytes = 0;
   for (const text of texts.slice(from, to)) {
     if (sizeBytes >= bytesMax) return { records, next: from + records.length };
-    records.push({ offset: from + records.length, text, timestampMs });
+    const offset = from + records.length;
+    records.push({ offset, text, timestampMs: timesMs[offset] ?? 0 });
     sizeBytes += text.length;
   }
   return { records, next: to };

@@ -54,8 +54,8 @@ export class OwnStreams implements JobStreamSource {
   }
 
   /** A new stream appears with all its records, so a reader that finds it by its name never sees only some of them. */
-  async createFrom({ name, texts, ttlSeconds, isClosed, streamSeq }: InlineStream): Promise<void> {
-    const contents = { records: texts.map(toRecord), isClosed, streamSeq, isSettlement: true };
+  async createFrom({ name, texts, timesMs, ttlSeconds, isClosed, streamSeq }: InlineStream): Promise<void> {
+    const contents = { records: texts.map(toRecord), timestampsMs: timesMs, isClosed, streamSeq, isSettlement: true };
     if ((await this.cluster.ensure(name, "application/json", toTtl(ttlSeconds), contents)) !== null) return;
     // An earlier attempt has created it, perhaps long after that attempt had timed out, and so without the later records.
     for (let terms: AppendTerms = { streamSeq, close: isClosed }; ; terms = { close: isClosed }) {

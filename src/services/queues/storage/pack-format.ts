@@ -7,12 +7,12 @@
  * Each record is a *pack*, with outputs from one *block* of 128 offsets of the source. It points to the block's previous pack, and the
  * queue's state points to the newest. In version 1 of this format, a pack is a line of JSON, followed by a line for each event:
  *
- *   {"version":1,"segmentId":0,"block":2,"previous":17,"jobs":[[256,1798677349609,2],[300,1798677349700,0]]}
+ *   {"version":1,"segmentId":0,"block":2,"previous":17,"jobs":[[256,1798677349609,[4,950]],[300,1798677349700,[]]]}
  *   {"type":"started","attempt":1}
  *   {"type":"result","value":7}
  *
- * `jobs` has each job's offset, its timestamp and the number of its events. Only a job's newest entry counts. An entry without events is a
- * marker, which says that the output has left the packs.
+ * `jobs` has each job's offset, its timestamp, and the time of each event in milliseconds after that timestamp. Only a job's newest entry
+ * counts. An entry without events is a marker, which says that the output has left the packs.
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
@@ -31,6 +31,7 @@ export interface PackedOutput {
   readonly origin: JobOrigin;
   /** Each is JSON text on one line. */
   readonly texts: readonly string[];
+  readonly timesMs: readonly number[];
 }
 
 export interface PackHeader {
@@ -41,7 +42,7 @@ export interface PackHeader {
 }
 
 interface StoredHeader extends PackHeader {
-  readonly jobs: readonly (readonly [offset: number, timestampMs: number, eventCount: number])[];
+  readonly jobs: readonly (readonly [offset: number, timestampMs: number, msAfterSending: readonly number[]])[];
 }
 
 export interface PackedJob {
@@ -49,12 +50,13 @@ export interface PackedJob {
   readonly eventCount: number;
   /** The number of the pack's events that precede the job's. */
   readonly firstEvent: number;
+  readonly msAfterSending: readonly number[];
 }
 
 export interface Pack extends PackHeader {
   readonly packedAtMs: number;
   readonly jobs: readonly PackedJob[];
-  textsOf(job: PackedJob): string[];
+  outputOf(job: PackedJob): PackedOutput;
 }
 
 export function packStreamPrefix(queueId: number): string {
@@ -74,7 +76,11 @@ export function blockOf({ offset }: Pick<JobOrigin, "offset">): number {
 }
 
 export function encodePack({ segmentId, block, previous }: PackHeader, outputs: readonly PackedOutput[]): NewRecord {
-  const jobs = outputs.map(({ origin, texts }) => [origin.offset, origin.timestampMs, texts.length]);
+  const jobs = outputs.map(({ origin, timesMs }) => [
+    origin.offset,
+    origin.timestampMs,
+    timesMs.map((timeMs) => timeMs - origin.timestampMs),
+  ]);
   const lines = [JSON.stringify({ version: PACK_VERSION, segmentId, block, previous, jobs }), ...outputs.flatMap(({ texts }) => texts)];
   return { key: null, headers: [], body: utf8Encoder.encode(`${lines.join("\n")}\n`) };
 }
@@ -87,14 +93,17 @@ export function decodePack({ offset, timestampMs, body }: StoredRecord, streamNa
   const { segmentId, block, previous } = header;
   const jobs: PackedJob[] = [];
   let firstEvent = 0;
-  for (const [jobOffset, sentAtMs, eventCount] of header.jobs) {
-    jobs.push({ origin: { segmentId, offset: jobOffset, timestampMs: sentAtMs }, eventCount, firstEvent });
+  for (const [jobOffset, sentAtMs, msAfterSending] of header.jobs) {
+    const eventCount = msAfterSending.length;
+    jobs.push({ origin: { segmentId, offset: jobOffset, timestampMs: sentAtMs }, eventCount, firstEvent, msAfterSending });
     firstEvent += eventCount;
   }
   let lines: string[] | null = null;
-  const textsOf = (job: PackedJob): string[] => {
+  const outputOf = (job: PackedJob): PackedOutput => {
     lines ??= utf8Decoder.decode(bytes.subarray(eventsAt)).split("\n");
-    return lines.slice(job.firstEvent, job.firstEvent + job.eventCount);
+    const { origin } = job;
+    const texts = lines.slice(job.firstEvent, job.firstEvent + job.eventCount);
+    return { origin, texts, timesMs: job.msAfterSending.map((ms) => origin.timestampMs + ms) };
   };
-  return { segmentId, block, previous, packedAtMs: timestampMs, jobs, textsOf };
+  return { segmentId, block, previous, packedAtMs: timestampMs, jobs, outputOf };
 }

@@ -33,7 +33,7 @@ export class PackReader {
       for await (const pack of this.#chainOf({ ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) })) {
         const job = pack.jobs.find((each) => isSameOrigin(each.origin, origin));
         if (job === undefined) continue;
-        if (job.eventCount > 0) return { origin, texts: pack.textsOf(job), ttlSeconds, packedAtMs: pack.packedAtMs };
+        if (job.eventCount > 0) return { ...pack.outputOf(job), ttlSeconds, packedAtMs: pack.packedAtMs };
         break;
       }
     }

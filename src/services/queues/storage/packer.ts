@@ -75,10 +75,10 @@ export class Packer {
     const outputs: EndedOutput[] = [];
     let sizeBytes = 0;
     for (const inline of state.inlineStreams.all()) {
-      const { name, texts, ttlSeconds, isClosed } = inline;
+      const { name, texts, timesMs, ttlSeconds, isClosed } = inline;
       const origin = isClosed && this.#isStaying(inline) ? parseOutputName(name)?.origin : undefined;
       if (origin === undefined || ttlSeconds === null || (!isMarker(inline) && hasEntry(origin))) continue;
-      outputs.push({ origin, texts, inline, ttlSeconds });
+      outputs.push({ origin, texts, timesMs, inline, ttlSeconds });
       sizeBytes += inline.sizeBytes;
       if (sizeBytes >= APPEND_BYTES) return { outputs, isFull: true };
     }

@@ -32,7 +32,18 @@ export function isOutput(name: string): boolean {
 export function firstRowOf({ state, nowMs }: StorageContext, name: string): InlineRecordsRow {
   const ttlSeconds = isOutput(name) ? outputTtlSecondsOf(state.config.settings) : null;
   const beganAtMs = Math.floor(nowMs());
-  return { kind: "records", name, from: 0, texts: [], beganAtMs, ttlSeconds, streamSeq: null, isClosed: false, wantsStream: false };
+  return {
+    kind: "records",
+    name,
+    from: 0,
+    texts: [],
+    timesMs: [],
+    beganAtMs,
+    ttlSeconds,
+    streamSeq: null,
+    isClosed: false,
+    wantsStream: false,
+  };
 }
 
 export class Spiller {
@@ -106,13 +117,15 @@ export class Spiller {
     const isUnfinished = entry !== undefined && entry.state !== "dead" && originOfEntry(state, entry)?.timestampMs === origin.timestampMs;
     const copy = isUnfinished ? null : await this.packs.find(origin);
     if (copy === null) return;
-    state.inlineStreams.change({ ...firstRowOf(this.context, name), texts: copy.texts, ttlSeconds: copy.ttlSeconds, isClosed: true });
+    const { texts, timesMs, ttlSeconds } = copy;
+    state.inlineStreams.change({ ...firstRowOf(this.context, name), texts, timesMs, ttlSeconds, isClosed: true });
   }
 
   async #spillRecords(inline: InlineStream): Promise<void> {
     const { state, store } = this.context;
     const { name, texts } = inline;
-    if (!inline.wantsStream) state.inlineStreams.change({ ...toRow(inline), from: texts.length, texts: [], wantsStream: true });
+    if (!inline.wantsStream)
+      state.inlineStreams.change({ ...toRow(inline), from: texts.length, texts: [], timesMs: [], wantsStream: true });
     await store();
     await this.own.createFrom(inline);
     state.inlineStreams.change({ kind: "spilled", name, createdBy: this.#latestCommands() });

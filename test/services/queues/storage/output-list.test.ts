@@ -31,14 +31,15 @@ class Queue {
     const name = outputName("/jobs", QUEUE_ID, origin);
     if (texts.length === 0) this.expected.delete(name);
     else this.expected.set(name, { name, ttlSeconds, isClosed: true, tail: texts.length });
+    const timesMs = texts.map(() => 0);
     if (place === "inline") {
-      const row = { kind: "records", name, from: 0, texts, beganAtMs: 0, ttlSeconds, streamSeq: null, isClosed: true, wantsStream: false };
-      this.state.inlineStreams.change(row);
+      const row = { kind: "records", name, from: 0, texts, timesMs, beganAtMs: 0, ttlSeconds };
+      this.state.inlineStreams.change({ ...row, streamSeq: null, isClosed: true, wantsStream: false });
       return;
     }
     const packs = this.#packsByTtl.get(ttlSeconds);
     const block = { ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) };
-    const { body } = encodePack({ ...block, previous: this.state.packIndex.newestPackOf(block) }, [{ origin, texts }]);
+    const { body } = encodePack({ ...block, previous: this.state.packIndex.newestPackOf(block) }, [{ origin, texts, timesMs }]);
     this.state.packIndex.change({ ...block, offset: packs.length });
     packs.push({ offset: packs.length, timestampMs: 0, body });
   }

@@ -56,6 +56,33 @@ test("results share one hidden stream, and are found there after a crash", async
   expect([outputStreams(queue), namesOf(queue, "results ").length]).toEqual([[], 1]);
 });
 
+test("events keep their times in every place, and a stream's TTL starts when it is created", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const job = await running(queue);
+  const minuteOf = (timeMs) => Math.round((timeMs - beganAtMs) / MINUTE_MS);
+  const beganAtMs = queue.node.core.metadata.databaseNowMs();
+  await report(queue, job, { seq: 0, progress: [1, 2] });
+  await pass(cluster, MINUTE_MS - UPKEEP_MS);
+  await report(queue, job, { seq: 1, progress: [3] });
+  await pass(cluster, MINUTE_MS - UPKEEP_MS);
+  await report(queue, job, { seq: 2, result: 4 });
+  await queue.settle({ ack: [job.receipt] });
+  await cluster.clock.advance(UPKEEP_MS);
+  await pass(cluster, 90 * MINUTE_MS);
+  queue = await queue.restart();
+  expect(outputStreams(queue)).toEqual([]);
+  const minutesOfEvents = async () => {
+    const response = await fetch(`${queue.node.url}${streamOf(queue, job.ref)}?format=json`);
+    expect(response.headers.get("pico-closed")).toBe("true");
+    return (await response.json()).map(({ timestamp }) => minuteOf(timestamp));
+  };
+  expect(await minutesOfEvents()).toEqual([0, 0, 1, 2]);
+  queue = await queue.restart();
+  await pass(cluster, 50 * MINUTE_MS);
+  expect(await minutesOfEvents()).toEqual([0, 0, 1, 2]);
+});
+
 test("reports and steps need no database", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);

@@ -13,6 +13,7 @@ const RECORDS = {
   name: "/a/output/c-0-1-5",
   from: 1,
   texts: ['{"type":"result","value":9007199254740993}'],
+  timesMs: [19],
   beganAtMs: 7,
   ttlSeconds: 300,
   streamSeq: "2-3",
@@ -41,7 +42,7 @@ test("the members of version 6 are pinned", () => {
     isRepairOfJobStreams: true,
   };
   const golden =
-    '{"version":6,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],7,300,"2-3",1,0],' +
+    '{"version":6,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],[12],7,300,"2-3",1,0],' +
     '[1,"/a/output/c-0-2-5",17],[2,"/a/output/c-0-3-5",1,900,4],[3,"steps c-0-4-5"]],' +
     '"packs":[[300,2,3,17],[300,2,4,null]],"isRepairOfJobStreams":true}';
   expect(textOf(record)).toBe(golden);
@@ -54,7 +55,11 @@ test("a record without those members is written in the version that 0.7.0 reads"
 
 test("a snapshot replaces a stream whose first rows have been trimmed", () => {
   const late = { ...RECORDS, from: 2, texts: ["3"], isClosed: false };
-  const state = load([{ inline: [late] }, { inline: [{ ...late, from: 0, texts: ["1", "2", "3"] }] }, { inline: [{ ...late, from: 3 }] }]);
+  const state = load([
+    { inline: [late] },
+    { inline: [{ ...late, from: 0, texts: ["1", "2", "3"], timesMs: [7, 8, 19] }] },
+    { inline: [{ ...late, from: 3 }] },
+  ]);
   expect(state.inlineStreams.find(RECORDS.name).texts).toEqual(["1", "2", "3", "3"]);
   const reloaded = load([...state.inlineStreams.snapshot()].map((inline) => ({ inline })));
   expect(reloaded.inlineStreams.find(RECORDS.name)).toEqual(state.inlineStreams.find(RECORDS.name));
@@ -63,17 +68,21 @@ test("a snapshot replaces a stream whose first rows have been trimmed", () => {
 
 test("a pack is pinned", () => {
   const outputs = [
-    { origin: { segmentId: 2, offset: 256, timestampMs: 5 }, texts: ['{"type":"started","attempt":1}', '{"type":"result","value":"é"}'] },
-    { origin: { segmentId: 2, offset: 300, timestampMs: 6 }, texts: [] },
-    { origin: { segmentId: 2, offset: 257, timestampMs: 5 }, texts: ['{"type":"result","value":7}'] },
+    {
+      origin: { segmentId: 2, offset: 256, timestampMs: 5 },
+      texts: ['{"type":"started","attempt":1}', '{"type":"result","value":"é"}'],
+      timesMs: [5, 955],
+    },
+    { origin: { segmentId: 2, offset: 300, timestampMs: 6 }, texts: [], timesMs: [] },
+    { origin: { segmentId: 2, offset: 257, timestampMs: 5 }, texts: ['{"type":"result","value":7}'], timesMs: [4] },
   ];
   const golden =
-    '{"version":1,"segmentId":2,"block":2,"previous":17,"jobs":[[256,5,2],[300,6,0],[257,5,1]]}\n' +
+    '{"version":1,"segmentId":2,"block":2,"previous":17,"jobs":[[256,5,[0,950]],[300,6,[]],[257,5,[-1]]]}\n' +
     '{"type":"started","attempt":1}\n{"type":"result","value":"é"}\n{"type":"result","value":7}\n';
   expect(Buffer.from(encodePack({ segmentId: 2, block: 2, previous: 17 }, outputs).body).toString()).toBe(golden);
   const pack = decodePack({ offset: 18, timestampMs: 9, body: Buffer.from(golden) }, "results c-300");
   expect(pack).toMatchObject({ segmentId: 2, block: 2, previous: 17, packedAtMs: 9 });
-  expect(pack.jobs.map((job) => ({ origin: job.origin, texts: pack.textsOf(job) }))).toEqual(outputs);
+  expect(pack.jobs.map((job) => pack.outputOf(job))).toEqual(outputs);
   expect(packStreamName(36 ** 2, 300)).toBe("results 100-300");
 });
 

@@ -346,6 +346,7 @@ type StoredInline =
       name: string,
       from: number,
       texts: readonly string[],
+      msAfterBeginning: readonly number[],
       beganAtMs: number,
       ttlSeconds: number | null,
       streamSeq: string | null,
@@ -361,7 +362,9 @@ const INLINE: Codec<InlineRow, StoredInline> = {
     if (row.kind === "packed") return [1, row.name, row.packOffset];
     if (row.kind === "spilled") return [2, row.name, row.createdBy.nodeId, row.createdBy.nodeEpoch, row.createdBy.batch];
     if (row.kind === "dropped") return [3, row.name];
-    return [0, row.name, row.from, row.texts, row.beganAtMs, row.ttlSeconds, row.streamSeq, row.isClosed ? 1 : 0, row.wantsStream ? 1 : 0];
+    const { name, from, texts, beganAtMs, ttlSeconds, streamSeq } = row;
+    const msAfterBeginning = row.timesMs.map((timeMs) => timeMs - beganAtMs);
+    return [0, name, from, texts, msAfterBeginning, beganAtMs, ttlSeconds, streamSeq, row.isClosed ? 1 : 0, row.wantsStream ? 1 : 0];
   },
   decode(stored) {
     if (stored[0] === 1) return { kind: "packed", name: stored[1], packOffset: stored[2] };
@@ -370,12 +373,13 @@ const INLINE: Codec<InlineRow, StoredInline> = {
       const [, name, nodeId, nodeEpoch, batch] = stored;
       return { kind: "spilled", name, createdBy: { nodeId, nodeEpoch, batch } };
     }
-    const [, name, from, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream] = stored;
+    const [, name, from, texts, msAfterBeginning, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream] = stored;
     return {
       kind: "records",
       name,
       from,
       texts,
+      timesMs: msAfterBeginning.map((ms) => beganAtMs + ms),
       beganAtMs,
       ttlSeconds,
       streamSeq,

@@ -318,6 +318,8 @@ export interface InlineRecordsRow {
   readonly from: number;
   /** Each is JSON text on one line. */
   readonly texts: readonly string[];
+  /** When each of the texts was appended. */
+  readonly timesMs: readonly number[];
   readonly beganAtMs: number;
   /** Null for steps. */
   readonly ttlSeconds: number | null;

@@ -8,7 +8,7 @@ import type { CommandPosition, InlineRecordsRow, InlineRow } from "../format/rec
 
 /** The memory that a stream and each of its records take besides their texts. */
 const STREAM_OVERHEAD_BYTES = 250;
-const RECORD_OVERHEAD_BYTES = 32;
+const RECORD_OVERHEAD_BYTES = 40;
 const SNAPSHOT_PART_BYTES = MIB;
 
 /** `InlineRecordsRow` explains the fields. */
@@ -16,7 +16,10 @@ export interface InlineStream extends Omit<InlineRecordsRow, "kind" | "from"> {
   readonly sizeBytes: number;
 }
 
-type MutableStream = { -readonly [Field in keyof InlineStream]: InlineStream[Field] } & { readonly texts: string[] };
+type MutableStream = { -readonly [Field in keyof InlineStream]: InlineStream[Field] } & {
+  readonly texts: string[];
+  readonly timesMs: number[];
+};
 
 /** A marker has no records. It hides an older copy of its output in the packs, and is packed like an output. */
 export function isMarker({ isClosed, texts }: InlineStream): boolean {
@@ -107,7 +110,7 @@ export class InlineStreams {
     const stream = this.#remove(row.name);
     // Only a closed output can have been packed. Its stream may be deleted, and that copy must then stay hidden.
     if (row.kind === "spilled" && stream?.isClosed === true) {
-      this.#putRecords({ ...stream, kind: "records", from: 0, texts: [], streamSeq: null, wantsStream: false });
+      this.#putRecords({ ...stream, kind: "records", from: 0, texts: [], timesMs: [], streamSeq: null, wantsStream: false });
     }
   }
 
@@ -115,17 +118,18 @@ export class InlineStreams {
    * The rows before `from` are missing if they were trimmed, and a later part of the snapshot then replaces the stream. They are also
    * missing if a part of the WAL was lost, and the records that have survived are then kept.
    */
-  #putRecords({ name, from, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineRecordsRow): void {
+  #putRecords({ name, from, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineRecordsRow): void {
     let stream = this.#streams.get(name);
     if (stream === undefined || from === 0) {
       this.#sizeBytes -= stream?.sizeBytes ?? 0;
       const sizeBytes = STREAM_OVERHEAD_BYTES + name.length;
-      stream = { name, texts: [], beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, sizeBytes };
+      stream = { name, texts: [], timesMs: [], beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream, sizeBytes };
       this.#streams.set(name, stream);
       this.#sizeBytes += sizeBytes;
     }
     const addedBytes = sizeOfTexts(texts);
     stream.texts.push(...texts);
+    stream.timesMs.push(...timesMs);
     stream.streamSeq = streamSeq;
     stream.isClosed = isClosed;
     stream.wantsStream = wantsStream;
@@ -159,6 +163,6 @@ export class InlineStreams {
 }
 
 /** Returns the row that holds the whole stream. */
-export function toRow({ name, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineStream): InlineRecordsRow {
-  return { kind: "records", name, from: 0, texts, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream };
+export function toRow({ name, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream }: InlineStream): InlineRecordsRow {
+  return { kind: "records", name, from: 0, texts, timesMs, beganAtMs, ttlSeconds, streamSeq, isClosed, wantsStream };
 }
