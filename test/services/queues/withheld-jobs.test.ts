@@ -58,6 +58,65 @@ test("children are cancelled even if their queue cannot withhold them", async ()
   expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
 });
 
+test("no child starts while its family is withheld in parts, and other jobs do", async () => {
+  await using family = await Family.create();
+  const parent = await family.calling([{}, {}]);
+  const later = [await family.sendChild(parent), await family.sendChild(parent)];
+  await family.store(parent, family.callOf(later, "later"));
+  const others = [await family.children.post(), await family.sendChild(await family.startParent())];
+  const withholdPart = ChildCanceller.prototype.withhold;
+  const received: string[][] = [];
+  using _ = spyOn(ChildCanceller.prototype, "withhold").mockImplementation(async function (...part) {
+    await withholdPart.apply(this, part);
+    received.push(await family.children.refsReceived());
+  });
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(received).toEqual([others, []]);
+  expect(await family.children.fates(...parent.refs, ...later)).toEqual(Array(4).fill("cancelled"));
+});
+
+test("a job that only claims a parent is delivered once the cancels of the real children begin", async () => {
+  await using family = await Family.create();
+  const parent = await family.waiting();
+  const stranger = await family.sendChild(parent);
+  await withhold(family.parents, [parent.ref]);
+  expect(await family.children.refsReceived()).toEqual([]);
+  await family.parents.cancel(parent.ref);
+  await family.untilCleaned();
+  expect(await family.children.refsReceived()).toEqual([stranger]);
+});
+
+/** The parent has the only slot of its children's queue, and is cancelled before its worker has stored the whole call. */
+async function cancelDuringSends(family: Family) {
+  family.children = family.parents;
+  await family.parents.call("PATCH", "", { concurrencyMax: 1 });
+  const parent = await family.startParent();
+  await family.store(parent, family.callOf([], "work (partial 0)"));
+  const child = await family.sendChild(parent);
+  await family.parents.cancel(parent.ref);
+  return { parent, child };
+}
+
+test("a parent that is cancelled during its sends does not leave its slot to its children", async () => {
+  await using family = await Family.create();
+  const { parent, child } = await cancelDuringSends(family);
+  const refs = [child, await family.sendChild(parent)];
+  expect(await family.children.refsReceived()).toEqual([]);
+  await family.exchange(parent, 0, family.callOf(refs));
+  expect(await family.children.fates(...refs)).toEqual(["cancelled", "cancelled"]);
+});
+
+test("children that no call ever names are released, even if more of them arrive", async () => {
+  await using family = await Family.create();
+  const { parent, child } = await cancelDuringSends(family);
+  await family.cluster.clock.advance(20_000);
+  await family.sendChild(parent);
+  expect(await family.children.refsReceived()).toEqual([]);
+  await family.cluster.clock.advance(20_000);
+  expect(await family.children.refsReceived()).toEqual([child]);
+});
+
 /** Two letters of one key are in an ordered dead-letter queue, where the first is in its backoff. */
 async function createLetters(cluster: PayloadCluster) {
   const queue = await JobRequests.create(cluster);

@@ -43,7 +43,9 @@ export async function cancelUnstoredCall(deps: MessageDeps, parentQueueId: numbe
 /** Withholds the children that `cancelStoredCalls` would cancel. It skips those that it cannot reach, since they must still be cancelled. */
 export async function withholdStoredCalls(deps: MessageDeps, steps: ParentSteps, withholding: Withholding): Promise<void> {
   await unlessRejected(async () => {
-    for (const related of unfinishedGroupsOf(await callsOf(steps))) {
+    const calls = await callsOf(steps);
+    for (const related of groupsOf(calls)) await unlessRejected(() => withholdUnlisted(deps, steps, related, withholding));
+    for (const related of unfinishedGroupsOf(calls)) {
       await unlessRejected(async () => {
         for await (const { call } of partsOf(steps, related)) await withhold(deps, steps.queueId, call, withholding);
       });
@@ -72,6 +74,21 @@ export async function cancelStoredCalls(deps: MessageDeps, steps: ParentSteps, e
   for (const progress of calls) progress.nextToCancel = 0;
 }
 
+/** If a group ends with a partial call, the worker may be sending children that no call lists yet. A part without any withholds those too. */
+async function withholdUnlisted(
+  deps: MessageDeps,
+  steps: ParentSteps,
+  related: readonly CallProgress[],
+  withholding: Withholding,
+): Promise<void> {
+  const newest = related.at(-1);
+  if (newest === undefined || callOfPartial(newest.name) === null) return;
+  const step = await unlessCorrupt(steps.reader.readOne(steps.name, newest.offset));
+  if (step === undefined) return;
+  const call = parseCall(step);
+  await askCalledQueue(deps.metadata, call, deps.childMessages.withholdChildren, [steps.queueId, call.parent, [], withholding]);
+}
+
 async function withhold(deps: MessageDeps, parentQueueId: number | null, call: StoredCall, withholding: Withholding): Promise<void> {
   if (call.refs.length === 0) return;
   await askCalledQueue(deps.metadata, call, deps.childMessages.withholdChildren, [parentQueueId, call.parent, call.refs, withholding]);
@@ -87,9 +104,13 @@ async function callsOf({ reader, name }: ParentSteps): Promise<readonly CallProg
 }
 
 /** Groups each call with its partial calls and its rounds, which list the same children. */
-function unfinishedGroupsOf(calls: readonly CallProgress[]): CallProgress[][] {
+function groupsOf(calls: readonly CallProgress[]): CallProgress[][] {
   const groups = Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name);
-  return [...groups.values()].filter((related) => related.some(({ counts, childCount }) => counts.result < childCount));
+  return [...groups.values()];
+}
+
+function unfinishedGroupsOf(calls: readonly CallProgress[]): CallProgress[][] {
+  return groupsOf(calls).filter((related) => related.some(({ counts, childCount }) => counts.result < childCount));
 }
 
 /** Yields the children of a group that are still to be cancelled. The newest call that lists a child tells whether it has a result. */

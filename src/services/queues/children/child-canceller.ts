@@ -41,11 +41,13 @@ export class ChildCanceller {
     private readonly deps: ChildCancellerDeps,
   ) {}
 
-  /** Withholds the jobs that `cancel` would end now. */
+  /** Withholds the jobs that `cancel` would end now. Until the cancels begin, so is any other job whose header names the parent. */
   async withhold(parentQueueId: number | null, parentRef: string, refs: readonly string[], withholding: Withholding): Promise<void> {
     const { jobs, withholder } = this.deps;
     const parent = { ref: parentRef, endedAtMs: withholding.endedAtMs };
-    const children = await withholder.find(await this.#originsOf(parentQueueId, parentRef, refs), async (child) => {
+    if (await this.#isAmbiguous(parentQueueId, parentRef)) return;
+    this.context.withheld.addParent(parentRef);
+    const children = await withholder.find(originsOf(refs), async (child) => {
       const original = await this.#originalOf(child);
       const found = await jobs.findJobOrCopy(original);
       return found !== null && this.#endsWith(parent, original, found) ? found : null;
@@ -55,10 +57,12 @@ export class ChildCanceller {
 
   /** A node of 0.7.0 does not say when the parent ended. */
   async cancel(parentQueueId: number | null, parentRef: string, refs: readonly string[], endedAtMs?: number): Promise<void> {
-    const { state, queue, queueId, nowMs } = this.context;
+    const { state, withheld, queue, queueId, nowMs } = this.context;
     const parent = { ref: parentRef, endedAtMs: endedAtMs ?? nowMs() };
-    const children = await this.#originsOf(parentQueueId, parentRef, refs);
-    const dead = await mapConcurrently(children, CONCURRENT_CANCELS_MAX, (child) => this.#cancelOne(parent, child));
+    if (await this.#isAmbiguous(parentQueueId, parentRef)) return;
+    // All parts have been withheld by now.
+    withheld.releaseParent(parentRef);
+    const dead = await mapConcurrently(originsOf(refs), CONCURRENT_CANCELS_MAX, (child) => this.#cancelOne(parent, child));
     if (!state.config.hasCalls) return;
     const streams = dead
       .filter((job) => job !== null)
@@ -88,10 +92,9 @@ export class ChildCanceller {
     }
   }
 
-  async #originsOf(parentQueueId: number | null, parentRef: string, refs: readonly string[]): Promise<JobOrigin[]> {
-    // Someone could choose a queue's name so that its jobs pass for those of another queue.
-    if (await this.deps.finder.hasSteps(parentRef, parentQueueId)) return [];
-    return refs.flatMap((ref) => parseRef(ref) ?? []).map(({ prefix, ...origin }) => origin);
+  /** Someone could choose a queue's name so that its jobs pass for those of another queue. */
+  #isAmbiguous(parentQueueId: number | null, parentRef: string): Promise<boolean> {
+    return this.deps.finder.hasSteps(parentRef, parentQueueId);
   }
 
   async #originalOf(child: JobOrigin): Promise<JobOrigin> {
@@ -116,4 +119,8 @@ export class ChildCanceller {
     // A snooze overwrites `sinceMs`. The first delivery after the redrive is then the closest time that the queue has.
     return entry.firstReceivedAtMs === 0 ? entry.sinceMs : Math.min(entry.sinceMs, entry.firstReceivedAtMs);
   }
+}
+
+function originsOf(refs: readonly string[]): JobOrigin[] {
+  return refs.flatMap((ref) => parseRef(ref) ?? []).map(({ prefix, ...origin }) => origin);
 }

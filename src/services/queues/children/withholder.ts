@@ -78,11 +78,11 @@ export class Withholder {
     return found.filter((each) => each !== null);
   }
 
-  /** Returns the streams of steps that may name further jobs. The descendants of a job that was withheld before have been found then. */
+  /** Returns the streams of steps that may name further jobs. The descendants of a job that was named before have been found then. */
   #add(requestId: string, found: readonly Found[]): string[] {
     const { state, withheld, queue } = this.context;
     const { streams } = this.deps;
-    const fresh = found.filter((each) => !withheld.has(each));
+    const fresh = found.filter((each) => !withheld.isNamed(each));
     for (const each of found) if (each.job.state !== "dead") withheld.add(requestId, each);
     if (!state.config.hasCalls) return [];
     return fresh
