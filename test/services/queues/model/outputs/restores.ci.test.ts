@@ -22,9 +22,11 @@ const [NEW_PACKS, NEWER_QUEUE, ...OTHERS] = Object.keys(BACKUPS);
 async function checkRestore({ hasPacks, early }, { before, move, places }) {
   using stage = await ClusterStage.start(hasPacks);
   const { node, ledger } = stage;
-  await before(stage);
+  if (hasPacks) await before(stage);
   await node.beginBackup();
   ledger.isBackupRunning = true;
+  // The queue's first report creates the stream of packs.
+  if (!hasPacks) await before(stage);
   expect(await stage.placeOf("a")).toBe(places[0]);
   for (const part of early) await node.copyWal(node.ownerIdOf(part === "queue" ? QUEUE_STREAM : stage.packStream));
   await move(stage);
@@ -59,13 +61,13 @@ function trustPacks() {
 }
 
 test.each([
-  ["spill", trustSpills, NEWER_QUEUE, "a spill for a page that follows midway"],
-  ["pack", trustPacks, NEW_PACKS, "a pack"],
+  ["spill", trustSpills, NEWER_QUEUE, "a spill for a page that follows midway", KEPT],
+  ["pack", trustPacks, NEW_PACKS, "a pack", "GET messages succeeds"],
 ])(
   "the model notices if a queue overlooks a %s that the backup lacks",
-  async (_name, install, backup, move) => {
+  async (_name, install, backup, move, law) => {
     const uninstall = install();
-    await expect(checkRestore(BACKUPS[backup], MOVES[move]).finally(uninstall)).rejects.toMatchObject({ law: KEPT });
+    await expect(checkRestore(BACKUPS[backup], MOVES[move]).finally(uninstall)).rejects.toMatchObject({ law });
   },
   TEST_MS,
 );
