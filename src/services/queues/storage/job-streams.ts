@@ -12,6 +12,7 @@
  * An append may resolve before its records are durable. They are durable once the queue's state is, for which every response waits.
  */
 import type { Engine } from "../../../engine/engine.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
@@ -184,7 +185,18 @@ export class JobStreams implements JobStreamSource {
   prepare(name: string, values: readonly string[]): Promise<void> | null {
     const sizeBytes = sizeOfTexts(values) + (values.length + 1) * WRAPPER_BYTES;
     if (this.#fitsInline(name, sizeBytes)) return null;
-    return this.#enableFor(name).then(() => (this.#fitsInline(name, sizeBytes) ? undefined : this.requireStream(name)));
+    return this.#prepareSlowly(name, sizeBytes);
+  }
+
+  async #prepareSlowly(name: string, sizeBytes: number): Promise<void> {
+    await this.#enableFor(name);
+    if (this.#fitsInline(name, sizeBytes)) return;
+    try {
+      await this.requireStream(name);
+    } catch (error) {
+      // This may have been the first sign of an outage, during which more fits.
+      if (!isPicoError(error) || !this.#fitsInline(name, sizeBytes)) throw error;
+    }
   }
 
   async append(name: string, texts: readonly string[], terms: AppendTerms): Promise<Appended> {

@@ -101,8 +101,7 @@ test("while the database is down, a running job may report more than the state o
   await report(queue, job, { seq: 0, progress: [1] });
   cluster.isDatabaseDown = true;
   const body = { receipt: job.receipt, seq: 1, progress: ["x".repeat(70_000)] };
-  expect((await cluster.during(queue.fetch("POST", `/messages/${job.ref}/output`, body))).ok).toBe(false);
-  expect(await report(queue, job, body)).toEqual({ status: "running" });
+  expect((await cluster.during(queue.fetch("POST", `/messages/${job.ref}/output`, body))).ok).toBe(true);
   await cluster.clock.advance(2 * UPKEEP_MS);
   expect(await report(queue, job, { seq: 2, result: 7 })).toEqual({ status: "finished" });
   cluster.isDatabaseDown = false;
