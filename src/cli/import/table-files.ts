@@ -5,7 +5,7 @@
  *
  * The check never changes a record, because a stream recognises the files of earlier imports by their records.
  */
-import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
+import { basename, dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { resolveLinks, statPath } from "../../io/storage/file/path-info.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { HIDDEN_NAME, partitionsOf } from "./input/file-names.ts";
@@ -20,6 +20,9 @@ import { ICEBERG_DATA, ICEBERG_METADATA, newestMetadata } from "./tables/iceberg
 import { readIcebergTable } from "./tables/iceberg-table.ts";
 import { findMisreading } from "./tables/plain-file.ts";
 import type { TableContents } from "./tables/table-contents.ts";
+
+/** How Iceberg's Java and Python libraries name a data file: a partition, a task and a UUID, and perhaps counters. */
+const ICEBERG_FILE_NAME = /^\d{5}-\d+-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}(?:-\d+)*\.parquet$/;
 
 /** The flags of the import describe the user's rows, and not a table's log. */
 const LOG_OPTIONS: ReadOptions = {
@@ -51,7 +54,9 @@ interface Selection {
 export async function checkTableFiles(found: FoundSources, deps: TableCheckDeps): Promise<Source[]> {
   const skipped = new Set<string>();
   const replacements = new Set<string>();
-  for (const selection of await selectTables(found)) {
+  const { selections, loose } = await selectTables(found);
+  await checkLooseFiles(loose, deps);
+  for (const selection of selections) {
     const contents = await checkTable(selection, deps);
     if (contents === null) continue;
     for (const file of selection.files) {
@@ -67,7 +72,9 @@ export async function checkTableFiles(found: FoundSources, deps: TableCheckDeps)
     .map((source) => (replacements.has(source.name) ? { ...source, isReplacement: true } : source));
 }
 
-async function selectTables({ sources, tableRoots }: FoundSources): Promise<Selection[]> {
+/** `loose` are the files that lie in no table's directory. */
+async function selectTables({ sources, tableRoots }: FoundSources): Promise<{ selections: Selection[]; loose: Source[] }> {
+  const loose: Source[] = [];
   const known = new Map<string, Selection | null>();
   for (const root of tableRoots) {
     const selection = await findSelection(root, known);
@@ -79,14 +86,44 @@ async function selectTables({ sources, tableRoots }: FoundSources): Promise<Sele
     const locate = async (path: string): Promise<string> => (isInTable ? path : resolveLinks(path));
     const path = await locate(source.path);
     const selection = await findSelection(dirname(path), known);
-    if (selection === null) continue;
+    if (selection === null) {
+      loose.push(source);
+      continue;
+    }
     selection.files.push({ ...source, path });
     if (source.operand !== null) selection.directories.add(await locate(resolve(source.path, relative(source.name, source.operand))));
   }
   const selections = [...new Set(known.values())].filter((selection) => selection !== null);
   for (const selection of selections) selection.isWhole ||= impliesWhole(selection);
   // Otherwise the user has asked for the table's metadata or its change feed.
-  return selections.filter(({ table, files, isWhole }) => isWhole || files.some((file) => !isInternal(table, file)));
+  const withRows = selections.filter(({ table, files, isWhole }) => isWhole || files.some((file) => !isInternal(table, file)));
+  return { selections: withRows, loose };
+}
+
+/** An Iceberg table may keep its metadata anywhere, and without that nothing proves which files are current. Throws `InvalidFile`. */
+async function checkLooseFiles(files: readonly Source[], deps: TableCheckDeps): Promise<void> {
+  const { named = [], found = [] } = Object.groupBy(files, (file) => (isNamed(file, { isWhole: false }) ? "named" : "found"));
+  for (const file of [...found, ...named]) {
+    deps.signal.throwIfAborted();
+    if (!(await isIcebergDataFile(file.path))) continue;
+    const problem = `${file.name}: is a data file of an Iceberg table whose metadata was not found, so it may have deleted or repeated rows`;
+    const text = withQuery(problem, "iceberg", "NEWEST.metadata.json");
+    if (found.includes(file)) throw new InvalidFile(`${text}; to import the files as they are, name each of them`);
+    deps.note(text);
+    return;
+  }
+}
+
+/** Other programs write field ids too, so the name must also fit. */
+async function isIcebergDataFile(path: string): Promise<boolean> {
+  if (!ICEBERG_FILE_NAME.test(basename(path))) return false;
+  const { readStoredColumns } = await import("./parquet/stored-columns.ts");
+  return (await readStoredColumns(path)).every(({ id }) => id !== null);
+}
+
+function withQuery(problem: string, kind: Table["kind"], location: string): string {
+  const query = `copy (from ${kind}_scan('${location.replaceAll("'", "''")}')) to 'rows.parquet'`;
+  return `${problem}; to import the table's current rows, save them to a file first, as in DuckDB: ${query}`;
 }
 
 /** Returns the selection of the table that the directory lies in, and enters it in `known`. */
@@ -111,9 +148,8 @@ async function checkTable(selection: Selection, deps: TableCheckDeps): Promise<T
   const { table, files, isWhole } = selection;
   const { root } = table;
   const location = table.kind === "delta" ? root : join(root, ICEBERG_METADATA, await newestMetadata(root, table.metadataNames));
-  const query = `copy (from ${table.kind}_scan('${location.replaceAll("'", "''")}')) to 'rows.parquet'`;
   const report = (problem: string, isRefused: boolean): void => {
-    const text = `${problem}; to import the table's current rows, save them to a file first, as in DuckDB: ${query}`;
+    const text = withQuery(problem, table.kind, location);
     if (isRefused) throw new InvalidFile(text);
     deps.note(text);
   };
@@ -142,7 +178,21 @@ async function checkTable(selection: Selection, deps: TableCheckDeps): Promise<T
   }
   const lack = await findLack(selection, contents);
   if (lack !== null) report(`${root}: ${lack.problem}`, lack.isExpected);
+  for (const column of outerColumnsOf(table, own, contents)) {
+    const effect = `a directory above the table adds the field ${JSON.stringify(column)} to each row, although the table has no such column`;
+    deps.note(`${root}: ${effect}; to import the rows without it, run the command in ${root} and name . instead`);
+  }
   return contents;
+}
+
+/** These fields stay in the rows, because they may tell one tenant's table from another's, and earlier imports have them. */
+function outerColumnsOf({ root }: Table, files: readonly Source[], { columns }: TableContents): Set<string> {
+  const outer = new Set<string>();
+  for (const { path, partitions } of files) {
+    const innerCount = partitionsOf(relative(root, path)).length;
+    for (const [column] of partitions.slice(0, Math.max(0, partitions.length - innerCount))) outer.add(column);
+  }
+  return outer.difference(new Set(columns.map(({ name }) => name)));
 }
 
 /** Returns why the file does not give rows of its table, as words that follow its name, or null if it does. */
@@ -189,7 +239,7 @@ async function readLogRows(path: string, deps: RecordScannerDeps): Promise<Itera
   return Iterator.from(rows).map(({ body }): unknown => (body === null ? null : JSON.parse(utf8Decoder.decode(body))));
 }
 
-function isNamed({ operand, isMatch }: Source, { isWhole }: Selection): boolean {
+function isNamed({ operand, isMatch }: Source, { isWhole }: Pick<Selection, "isWhole">): boolean {
   return operand === null && isMatch !== true && !isWhole;
 }
 

@@ -125,6 +125,29 @@ test.each(["iceberg-bucketed/data/*/*.parquet", "iceberg-missing-manifest/data/*
   },
 );
 
+test.each(["delta-plain", "iceberg-plain"])("a column=value directory above %s gets a note with the remedy", async (table) => {
+  const copy = `above-${table}/env=prod/t`;
+  cpSync(pathOf(table), pathOf(copy), { recursive: true });
+  const { rows, errors } = await importRows(copy);
+  expect(rows).toEqual(USERS.map((user) => ({ ...user, env: "prod" })));
+  expect(errors.match(/adds the field "env".* run the command in \S+env=prod\/t /g)).toHaveLength(1);
+});
+
+test("the data files of an Iceberg table without its metadata are refused, unless they are named", async () => {
+  const table = copyTable("iceberg-deleted");
+  rmSync(pathOf(`${table}/metadata`), { recursive: true });
+  const pattern = `${table}/data/*.parquet`;
+  for (const operand of [table, `${table}/data`, pattern]) await expectRefusal(operand, "whose metadata was not found");
+  const { exitCode, errors } = await importRows(find(pattern).join(" "));
+  expect([exitCode, errors.match(/whose metadata was not found/g)?.length]).toEqual([0, 1]);
+});
+
+test("a file without field ids is plain, even if it is named like an Iceberg table's", async () => {
+  const copy = "lookalike/00000-0-0b1c2d3e-0000-4000-8000-000000000000.parquet";
+  cpSync(pathOf(find("delta-plain/*.parquet")[0] ?? ""), pathOf(copy));
+  expect(await importRows("lookalike")).toMatchObject({ exitCode: 0, errors: expect.stringMatching(/^records=/) });
+});
+
 describe("a Delta table", () => {
   const firstAdd = (table: string) =>
     JSON.parse(/^\{"add".*/m.exec(readFileSync(pathOf(`${logName(table, 0)}.json`), "utf8"))?.[0] ?? "").add;
