@@ -2,7 +2,7 @@
 
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { type GivenTime, parseGivenTime } from "../../services/values/given-time.ts";
+import { type GivenTime, parseGivenTime, spellCompactTime } from "../../services/values/given-time.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
@@ -67,6 +67,8 @@ export function parseTimeSpan(given: RawValue, nowMs: number): GivenTime {
     const ms = Math.max(0, Math.floor(nowMs) - agoMs);
     return { firstMs: ms, lastMs: ms };
   }
+  const spelling = spellCompactTime(given.text);
+  if (spelling !== null) throw invalidFlagValue(given, `looks like a date, but digits alone are Unix milliseconds; write ${spelling}`);
   const time = parseGivenTime(given.text);
   if (time === "no_zone") {
     throw invalidFlagValue(given, "could be in any zone; use a time with its zone, by adding Z for UTC or an offset such as +01:00");

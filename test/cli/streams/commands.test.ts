@@ -256,6 +256,7 @@ test.each([
   ["read /formats --delimiter nul", 2, "--delimiter applies only to --raw"],
   ["tail /formats --last -1", 2, '--last "-1" is not an integer'],
   ["read /formats --since 2030-01-31T09:00:00", 2, "a time with its zone"],
+  ["read /formats --since 203001311230", 2, "write 2030-01-31T12:30:00Z"],
   ["read /formats --since 1760000000", 2, "if it is Unix seconds, write 1760000000000"],
   ["read /formats --since 300", 2, "add a unit"],
   ["append /formats --key a --key-field b", 2, "--key cannot be combined with --key-field"],

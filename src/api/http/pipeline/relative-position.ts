@@ -1,7 +1,7 @@
 /** The read parameters `since` and `last`, which mean the same in both protocols. */
 import { PicoError } from "../../../lib/errors.ts";
 import type { LastPosition, SincePosition } from "../../../services/streams/read-position.ts";
-import { parseGivenTime } from "../../../services/values/given-time.ts";
+import { parseGivenTime, spellCompactTime } from "../../../services/values/given-time.ts";
 import { TextField } from "../../../wire/field-schemas.ts";
 import { parseStrictU64, toCount } from "../../../wire/integers.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
@@ -45,6 +45,8 @@ export function parseTimeParameter(name: string, text: string): number {
     const unixMs = seconds + fraction.padEnd(3, "0").slice(0, 3);
     throw invalidField("parameter", name, `in Unix milliseconds, not seconds (send ${unixMs})`, text);
   }
+  const spelling = spellCompactTime(text);
+  if (spelling !== null) throw invalidField("parameter", name, `in Unix milliseconds, or a date with hyphens (send ${spelling})`, text);
   const time = parseGivenTime(text.replace(UNESCAPED_PLUS, "$1+"));
   if (time === "no_zone") throw invalidField("parameter", name, "a time with its zone, as in RFC 3339 (add Z for UTC)", text);
   if (time !== "invalid") return time.firstMs;

@@ -12,6 +12,11 @@ function parse(query: string) {
 test.each([
   [`${NOON_MS}`, NOON_MS],
   ["0", 0],
+  ["1", 1],
+  ["2000", 2000],
+  ["20301301", 20_301_301],
+  ["2030013100000", 2_030_013_100_000],
+  ["99999999999999", 99_999_999_999_999],
   ["2030-01-31T12:00:00Z", NOON_MS],
   ["2030-01-31t12:00:00z", NOON_MS],
   ["2030-01-31%2012:00:00Z", NOON_MS],
@@ -39,6 +44,11 @@ test.each([
 test.each([
   ["since=1896091200", "not seconds (send 1896091200000)"],
   ["since=1896091200.25", "not seconds (send 1896091200250)"],
+  ["since=2030", "send 2030-01-01)"],
+  ["since=203002", "send 2030-02-01)"],
+  ["since=20300131", "send 2030-01-31)"],
+  ["since=203001311230", "send 2030-01-31T12:30:00Z)"],
+  ["since=20300131123059", "send 2030-01-31T12:30:59Z)"],
   ["since=5m", "not a duration (subtract it from the current time)"],
   ["since=-1h30m", "not a duration"],
   ["since=now-5m", "not a duration"],
