@@ -41,6 +41,18 @@ describe("a new question", () => {
   });
 });
 
+describe("a message that the page no longer has", () => {
+  test.each([
+    ["is removed if it is a question without an answer", [Q1, A1, Q2], [Q1, A1, Q3], ["q1", "a1", "q2"], [Q1, A1, Q3]],
+    ["is removed if it is the first question", [SYSTEM, Q1, EMPTY], [Q2], ["system", "q1"], [SYSTEM, Q2]],
+    ["stays if the page has not seen it", [Q1, A1, Q2], [Q1, A1, Q3], ["q1", "a1"], [Q1, A1, Q2, Q3]],
+    ["stays if it has an answer", [Q1, A1, Q2, A2], [Q1, A1, Q3], ["q2", "a2"], [Q1, A1, Q2, A2, Q3]],
+    ["stays if the page lacks the last answer too", [Q1, A1, Q2], [Q3], ["q1", "a1", "q2"], [Q1, A1, Q2, Q3]],
+  ])("%s", (_name, saved, sent, seen, merged) => {
+    expect(merge(saved, sent, seen)).toEqual(merged);
+  });
+});
+
 describe("a saved question", () => {
   test.each([
     ["is regenerated although its answer was never seen", [Q1, A1], [Q1], [], [Q1]],

@@ -257,6 +257,20 @@ describe.each(SETUPS)("with version %s of the AI SDK, and the history from the %
       expect(linesOf(stage.saved)).toEqual(lines);
     });
 
+    test("a failed question that the page removes is in no later prompt", async () => {
+      using stage = new ChatStage(node, project, history);
+      const chat = stage.open();
+      await ask(stage, chat, "one");
+      stage.losesResponses = true;
+      await chat.sendMessage({ text: "bad" });
+      stage.losesResponses = false;
+      (await stage.model.next()).ends();
+      await stage.afterEnd(0);
+      chat.messages = chat.messages.slice(0, -1);
+      await ask(stage, chat, "two");
+      expect(linesOf(stage.saved)).toEqual(["one", "ONE", "two", "TWO"]);
+    });
+
     test("an edit replaces a running answer that has not reached the page", async () => {
       using stage = new ChatStage(node, project, history);
       const chat = stage.open();

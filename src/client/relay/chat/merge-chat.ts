@@ -5,7 +5,8 @@
  * questions of another tab.
  *
  * Invariants:
- * - A saved message is removed only by an edit or a regeneration. Apart from the answer that is regenerated, the page must have seen it.
+ * - A saved message is removed only by an edit or a regeneration, or if it is an unanswered question that the page has dropped. Apart from
+ *   the answer that is regenerated, the page must have seen it.
  * - A saved answer only gains content (`merge-answer.ts`).
  * - The result ends with the page's last message, which is the one that the SDK answers or continues.
  */
@@ -59,13 +60,24 @@ export function mergeChat<Message extends RelayMessage>(saved: readonly Message[
   });
   const index = merged.findIndex(({ id }) => id === last.id);
   const original = merged[index];
-  if (original === undefined) return addUnsaved(merged, sent);
+  if (original === undefined) return addUnsaved(withoutDropped(merged, sent, request), sent);
   if (original.role !== last.role) return null;
 
   const later = merged.slice(index + 1);
   if (isQuestion(last)) return mayAskAgain(original, last, later, request) ? [...merged.slice(0, index), last] : null;
   const continued = later.length === 0 ? continueAnswer(original, last) : null;
   return continued === null ? null : [...merged.slice(0, index), continued];
+}
+
+/** Leaves out the questions after the last answer that the page has shown and no longer has, as when it removes one that has failed. */
+function withoutDropped<Message extends RelayMessage>(chat: readonly Message[], sent: readonly Message[], request: ChatRequest): Message[] {
+  const sentIds = new Set(sent.map(({ id }) => id));
+  const answerIndex = chat.findLastIndex(isAnswer);
+  const lastAnswer = chat[answerIndex];
+  // A page that lacks that answer too may be sending only its newest messages.
+  if (lastAnswer !== undefined && !sentIds.has(lastAnswer.id)) return [...chat];
+  const dropped = new Set(request.seen?.filter((id) => !sentIds.has(id)));
+  return chat.filter((message, index) => index <= answerIndex || !isQuestion(message) || !dropped.has(message.id));
 }
 
 /** Adds the page's messages that follow the last one that both sides have. */
