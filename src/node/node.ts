@@ -52,6 +52,7 @@ import { MetricsCollector } from "./admin/metrics/collector.ts";
 import { RecentErrorLogger } from "./admin/metrics/recent-errors.ts";
 import { createAdminService } from "./admin/service/admin-service.ts";
 import { ClusterAudit } from "./admin/service/cluster-audit.ts";
+import { defaultFilesRoot } from "./backends/file-store.ts";
 import { type OpenBackends, type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
@@ -76,6 +77,7 @@ import { NodeCore } from "./core/node-core.ts";
 import type { NodeDeps } from "./core/options.ts";
 import { coreSettings } from "./core-settings.ts";
 import { startKafka } from "./kafka.ts";
+import { warnOfMovedTables } from "./moved-tables.ts";
 import { awaitDatabase } from "./retries/await-database.ts";
 import { logSlowStart } from "./slow-start-log.ts";
 import { buildSqsListener } from "./sqs.ts";
@@ -234,6 +236,10 @@ class Node implements RunningNode {
     void this.#stopIfFilesMove(localFiles);
     memory.start();
     this.#stopping.signal.addEventListener("abort", () => memory.stop(), { once: true });
+    // In a bucket, this would cost requests for each such table at every start.
+    if ((settings.files ?? defaultFilesRoot(settings)).kind === "file") {
+      void warnOfMovedTables(deps.fileStore, metadata, this.#log, this.#stopping.signal);
+    }
     void watchWalCost(this.#settings, systemClock, this.#log, () => engine.stats.wal, this.#stopping.signal);
     if (settings.memoryLimit !== undefined) {
       const streamCount = (): number => metadata.view.streamCount;

@@ -150,7 +150,7 @@ async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveR
   const remedy = "If that copy is gone, confirm it once with --force. If both run, give each its own --to";
   for (const sibling of siblings) warnings.push(`${describeSibling(sibling)}. ${remedy}`);
   warnings.push(...(await findRisks(backup, archive)));
-  warnings.push(...keptTables.warnings);
+  warnings.push(...copied.warnings, ...keptTables.warnings);
   const hindrance = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
   const mixedOwners = hindrance === null ? null : await findMixedOwners(place, deps.clusterId);
   if (mixedOwners !== null) faults.push(mixedOwners);

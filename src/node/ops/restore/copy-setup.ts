@@ -126,6 +126,7 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
 
   const warnings = [...obstacles.map((obstacle) => describeAccepted(obstacle, "--force")), ...excusedTables.map(({ message }) => message)];
   if (copied.listingFailure !== null) warnings.push(copied.listingFailure);
+  warnings.push(...copied.warnings);
   const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
   const summary = summaryOf(deps.clusterId, copied);
   const notes = await destination.finish(image, copy);

@@ -10,7 +10,8 @@ import { Archive } from "../../../../src/node/ops/backup/archive/archive.ts";
 import { decodeManifest } from "../../../../src/services/export/iceberg/manifest.ts";
 import { decodeManifestList } from "../../../../src/services/export/iceberg/manifest-list.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { type FileNode, filesIn, makeSite, onlyFile, pico } from "./site.ts";
+import { noted } from "../../../support/noted-log.ts";
+import { FileNode, filesIn, makeSite, onlyFile, pico } from "./site.ts";
 
 setDefaultTimeout(120_000);
 
@@ -156,6 +157,24 @@ test.each(["files", `files/${GONE}/*/metadata`])("while %s is missing, every bac
   expect(await readRestoredTable(site)).toEqual(original);
 });
 
+test("a copy of a table under another name is left out with a warning, and is no loss", async () => {
+  await using site = await makeSiteWithFormerTable();
+  const root = join(site.data, "files");
+  fs.cpSync(join(root, GONE), join(root, `${GONE}.bak`), { recursive: true });
+  expect(await site.backUp("--keep", "1")).toMatch(/^0 .*~47one\.bak\S+ is not in the backup, because it is a copy/s);
+  expect(await readRestoredTable(site)).toEqual(readTable(root));
+});
+
+test.each(["stream", "table"])("renaming the directory of the %s fails the backup, which keeps the table's copy", async (level) => {
+  await using site = await makeSiteWithFormerTable();
+  await site.backUp("--keep", "1");
+  const copies = filesIn(site.archive, "*/files/*");
+  const path = join(onlyFile(site.data, `files/${GONE}/*/metadata/version-hint.text`), level === "table" ? "../.." : "../../..");
+  fs.renameSync(path, join(dirname(path), "2030"));
+  expect(await site.backUp()).toMatch(/^1 .*~47one.* is no longer in /s);
+  expect(filesIn(site.archive, "*/files/*")).toEqual(copies);
+});
+
 test("after a failed listing, a full archive keeps the older generation that has the table's last copy", async () => {
   await using site = await makeSiteWithFormerTable();
   await site.backUp("--keep", "2");
@@ -168,4 +187,16 @@ test("after a failed listing, a full archive keeps the older generation that has
   using _room = spyOn(Archive.prototype, "addGeneration").mockImplementation(() => Promise.reject(new PicoError("storage_full", "full")));
   expect(await site.backUp("--keep", "1")).toMatch(/^1 .*No generation was deleted to make room: cannot list/s);
   expect(await site.times()).toEqual(times);
+});
+
+test("after a move, a node says that the table names its previous location, and a restore repairs that", async () => {
+  await using site = await makeSiteWithFormerTable();
+  const original = readTable(join(site.data, "files"));
+  const moved = site.newPath();
+  fs.renameSync(site.data, moved);
+  const { log, lines } = noted();
+  await using _node = await FileNode.start(moved, {}, log);
+  await eventually("the node has warned", () => lines.some(({ text }) => text.includes("at a previous location")));
+  expect(await pico("backup", "--data-dir", moved, "--to", site.archive)).toStartWith("0 ");
+  expect(await readRestoredTable(site)).toEqual(original);
 });

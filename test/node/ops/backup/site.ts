@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
+import type { Logger } from "../../../../src/lib/telemetry/log.ts";
 import type { Settings } from "../../../../src/node/config/settings.ts";
 import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
@@ -41,8 +42,8 @@ export class FileNode extends PayloadRequests {
     super(node.pico);
   }
 
-  static async start(directory: string, settings: Partial<Settings> = {}): Promise<FileNode> {
-    return new FileNode(await MemoryNode.start({ ...setupIn(directory, "picomq"), ...settings }));
+  static async start(directory: string, settings: Partial<Settings> = {}, log?: Logger): Promise<FileNode> {
+    return new FileNode(await MemoryNode.start({ ...setupIn(directory, "picomq"), ...settings }, log));
   }
 
   async write(name: string, body: string): Promise<void> {

@@ -4,11 +4,11 @@ import { listAll, type ObjectStore } from "../../../../io/storage/object-store.t
 import { isPicoError, messageOf } from "../../../../lib/errors.ts";
 import type { MetadataLog } from "../../../../metadata/metadata-log.ts";
 import { objectKey } from "../../../../metadata/state/entries.ts";
-import { metadataKey } from "../../../../services/export/iceberg/table-paths.ts";
+import { metadataKey, TABLES_ROOT } from "../../../../services/export/iceberg/table-paths.ts";
 import { findTable, type Table, tableScopeIds } from "../../../../services/export/table-lookup.ts";
 import type { Item } from "../core/archive-format.ts";
 import { isOnFiles, unusableLocation } from "../core/setup.ts";
-import { type FormerTable, findFormerTables } from "./former-tables.ts";
+import { type FormerTable, findFormerTables, isCopyOfTable } from "./former-tables.ts";
 import type { Source } from "./source.ts";
 import { findTableFiles, type TableFiles } from "./table-files.ts";
 
@@ -21,6 +21,8 @@ export interface Contents {
   readonly unreadableTables: UnreadableTable[];
   /** Says why the tables of deleted and expired streams are left out, or is null if they are not. */
   readonly listingFailure: string | null;
+  /** One for each directory that is left out although nothing is lost. */
+  readonly warnings: string[];
 }
 
 export interface UnreadableTable {
@@ -37,7 +39,7 @@ export async function findContents(source: Source, metadata: MetadataLog): Promi
   const { view } = metadata;
   const { clusterId } = source.setup;
   const { tables: formerTables, listingFailure } = await findFormerTables(source.files, metadata);
-  const contents: Contents = { required: [], optional: [], tableFiles: [], unreadableTables: [], listingFailure };
+  const contents: Contents = { required: [], optional: [], tableFiles: [], unreadableTables: [], listingFailure, warnings: [] };
   for (const entry of view.objects()) {
     if (entry.state !== "live") continue;
     contents.required.push({ store: "objects", key: objectKey(clusterId, entry), sizeBytes: entry.summary?.sizeBytes ?? 0 });
@@ -82,7 +84,13 @@ async function addFormerTable(contents: Contents, { directory, listedVersion }: 
   try {
     version = Math.max(version, await directory.readHint());
     // Without a version, the directory has only the files of a first commit that never happened.
-    if (version > 0) addFiles(contents, await findTableFiles(directory, { version, waiting: [] }));
+    if (version === 0) return;
+    if (isCopyOfTable(directory, await directory.readVersion(version))) {
+      const problem = `${directory.location} is not in the backup, because it is a copy of a table under another name`;
+      contents.warnings.push(`${problem}; move it out of ${TABLES_ROOT}, or give it its original name`);
+      return;
+    }
+    addFiles(contents, await findTableFiles(directory, { version, waiting: [] }));
   } catch (error) {
     if (!isPicoError(error)) throw error;
     // The error's own remedy needs the stream.

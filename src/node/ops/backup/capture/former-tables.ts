@@ -2,16 +2,18 @@
  * Finds the *former tables*: those that have outlived their streams. The metadata no longer names them, so only a listing of the files
  * root shows them. No node changes them any more, and they may hold the last copy of their records.
  */
-import { type ListPage, listAll } from "../../../../io/storage/object-store.ts";
+import { type ListPage, listAll, type ObjectStore } from "../../../../io/storage/object-store.ts";
 import { isPicoError, messageOf } from "../../../../lib/errors.ts";
 import type { MetadataLog } from "../../../../metadata/metadata-log.ts";
 import { IDENTITY_DIGITS } from "../../../../services/export/formats/paths.ts";
 import { TableDirectory, type TableStore } from "../../../../services/export/iceberg/table-directory.ts";
+import type { TableVersion } from "../../../../services/export/iceberg/table-metadata.ts";
 import { TABLES_ROOT, tableDirectoryOfKey, versionOfKey } from "../../../../services/export/iceberg/table-paths.ts";
 import { findTable, tableScopeIds } from "../../../../services/export/table-lookup.ts";
-import type { Source } from "./source.ts";
 
 const PAGE_KEYS = 1000;
+
+export type ListedTableStore = TableStore & Pick<ObjectStore, "list">;
 
 export interface FormerTable {
   readonly directory: TableDirectory;
@@ -25,7 +27,7 @@ export interface FormerTables {
   readonly listingFailure: string | null;
 }
 
-export async function findFormerTables(files: Source["files"], metadata: MetadataLog): Promise<FormerTables> {
+export async function findFormerTables(files: ListedTableStore, metadata: MetadataLog): Promise<FormerTables> {
   try {
     const tables: FormerTable[] = [];
     for (const key of selectFormerTables(await listTables(files), files, metadata)) {
@@ -54,7 +56,13 @@ export function selectFormerTables(keys: readonly string[], files: TableStore, m
   return [...new Set(keys.map(tableDirectoryOfKey))].filter((key) => hasExisted(key) && !current.has(key));
 }
 
-async function listTables(files: Source["files"]): Promise<string[]> {
+/** Whether the directory was copied or renamed from another table's. A move of the files root changes no key, and so does not count. */
+export function isCopyOfTable({ key }: TableDirectory, { root, snapshots }: TableVersion): boolean {
+  const url = root ?? snapshots.at(-1)?.["manifest-list"];
+  return url !== undefined && !`${url}/`.includes(`/${key}/`);
+}
+
+async function listTables(files: ListedTableStore): Promise<string[]> {
   const directories = new Set<string>();
   let after: string | null = null;
   for (;;) {

@@ -56,7 +56,7 @@ export interface FaultyItem {
   readonly hasCopy: boolean;
 }
 
-export interface CopiedSetup extends Pick<Contents, "listingFailure"> {
+export interface CopiedSetup extends Pick<Contents, "listingFailure" | "warnings"> {
   /** The destination has all of its items. */
   readonly image: Image;
   readonly copy: LoadedDump;
@@ -103,7 +103,7 @@ class Rounds {
     const { view } = copy.metadata;
     const previous = this.#previous;
     const contents = await findContents(source, copy.metadata);
-    const { tableFiles, unreadableTables, listingFailure } = contents;
+    const { tableFiles, unreadableTables, listingFailure, warnings } = contents;
     if (previous === null) await destination.begin(copy.metadata);
 
     const payloadSizes = await listSizes(source.objects, payloadsPrefix(this.deps.clusterId));
@@ -125,7 +125,7 @@ class Rounds {
 
     const items = wanted.filter(({ key }) => faults.get(key)?.hasCopy ?? true);
     const image = { atMs, database: await copy.toDump(), segments, items, tableFiles, filesRoot: source.files.description };
-    return { image, copy, faultyItems, unreadableTables, lostRecords, listingFailure };
+    return { image, copy, faultyItems, unreadableTables, lostRecords, listingFailure, warnings };
   }
 
   #payloadsOf(view: View, sizes: ReadonlyMap<string, number>): Item[] {
