@@ -180,8 +180,8 @@ test("a command changes nothing if more jobs match than a queue can change singl
 
 test("an interrupt waits for the job in progress, and prints what was done", async () => {
   const { queue, refs } = await createWithLetters("interrupted");
-  const result = await pico("redrive interrupted --key anna", ({ method }) => {
-    if (method === "POST") interrupt();
+  const result = await pico("redrive interrupted --key anna", ({ method, target }) => {
+    if (method === "POST" && !target.includes("/withheld")) interrupt();
     return PASS;
   });
   const errors = "redriven=1\npico: 2 of 3 matching jobs had not been reached when the command stopped\n";
