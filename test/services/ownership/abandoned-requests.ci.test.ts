@@ -13,7 +13,6 @@ import { buildSqsListener } from "../../../src/node/sqs.ts";
 import type { Route } from "../../../src/services/ownership/router.ts";
 import { textHeader } from "../../../src/services/queues/message-format.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
-import { stepStreamPrefix } from "../../../src/services/queues/steps/step-format.ts";
 import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../src/wire/jobs.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -109,7 +108,7 @@ const ROWS: readonly Row[] = [
 ];
 
 /** They store nothing, except for `CreateQueue`, which waits for an owner only if the queue exists. */
-const HARMLESS = /^(GET |Get|List|AddPermission$|RemovePermission$|CreateQueue$)|\/(locate|withheld)$/;
+const HARMLESS = /^(GET |Get|List|AddPermission$|RemovePermission$|CreateQueue$)|\/(locate|results|withheld)$/;
 
 async function createScene(core: NodeCore, name: string, { prepare }: Row): Promise<Scene> {
   const { queues } = core;
@@ -132,13 +131,15 @@ async function createScene(core: NodeCore, name: string, { prepare }: Row): Prom
   return { name, receipt, leasedRef, delayedRef };
 }
 
-async function stateOf({ queues, metadata }: NodeCore, name: string): Promise<string> {
+async function stateOf({ queues, metadata }: NodeCore, { name, leasedRef }: Scene): Promise<string> {
   if (metadata.view.streamByName(queueStreamName(name)) === null) return "deleted";
-  const { queueId, ready, leased, delayed, dead, settings } = await queues.describe(name);
+  const { ready, leased, delayed, dead, settings } = await queues.describe(name);
   const schedules = (await queues.schedules(name, "", 10)).map((schedule) => schedule.name);
   const streams = metadata.view.listStreams(`/${name}/`, null, 10).map((entry) => entry.name);
-  const steps = metadata.view.listStreams(stepStreamPrefix(queueId), null, 10).length;
-  return JSON.stringify({ ready, leased, delayed, dead, settings, schedules, streams, steps });
+  const jobs = queues.jobs(name);
+  const { events } = JSON.parse(await jobs.readOutput(leasedRef, 0, 0, NEVER));
+  const steps = await jobs.listSteps(leasedRef, 0);
+  return JSON.stringify({ ready, leased, delayed, dead, settings, schedules, streams, events, steps });
 }
 
 /** A node's SQS listener, and its Pico routes as the dashboard reaches them. */
@@ -207,7 +208,7 @@ async function requestsThatRun(rows: readonly Row[], wait: Wait, via: "successor
   const cases = await settled(
     Promise.all(rows.map(async (row, at) => ({ row, scene: await createScene(nodes.victim.core, `q${at}`, row) }))),
   );
-  const statesOn = (core: NodeCore): Promise<string[]> => Promise.all(cases.map(({ scene }) => stateOf(core, scene.name)));
+  const statesOn = (core: NodeCore): Promise<string[]> => Promise.all(cases.map(({ scene }) => stateOf(core, scene)));
   await clock.advance(500);
   const before = await settled(statesOn(nodes.victim.core));
   const resumes = wait === "load" ? [delayLoads(nodes.successor.core), delayLoads(nodes.bystander.core)] : [];
