@@ -7,10 +7,9 @@
  * - An output is marked with `wantsStream` before its stream is created, and is then never packed. A create that has timed out may take
  *   effect much later, and its stream would hide the packed copy.
  */
-import { assert } from "../../../lib/assert.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
-import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { outputTtlSecondsOf, parseOutputName } from "../output-streams.ts";
@@ -147,7 +146,7 @@ export class Spiller {
   /** Returns a position in the command log that is not before the stream's create (see `restore-repair.ts`). */
   #latestCommands(): CommandPosition {
     const { view, registration } = this.context.metadata;
-    assert(registration !== null, "a node that runs a queue is registered");
+    if (registration === null) throw unavailable("this node is not registered");
     return { ...registration, batch: view.registration(registration)?.lastBatch ?? 0 };
   }
 }

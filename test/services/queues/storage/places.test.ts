@@ -150,6 +150,25 @@ test("a result whose spill a crash has interrupted does not come back after its 
   expect([outputStreams(queue), await resultOf(queue, ref)]).toEqual([[], undefined]);
 });
 
+test("a node that loses its registration during a spill responds with 503, and the result is kept", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const ref = await finished(queue, 1);
+  const { metadata } = queue.node.core;
+  const { ensure } = ClusterStreams.prototype;
+  {
+    using _ = spyOn(ClusterStreams.prototype, "ensure").mockImplementation(async function (...values) {
+      const streamId = await ensure.apply(this, values);
+      Object.defineProperty(metadata, "registration", { value: null, configurable: true });
+      return streamId;
+    });
+    expect((await fetch(queue.node.url + streamOf(queue, ref))).status).toBe(503);
+  }
+  delete metadata.registration;
+  queue = await queue.restart();
+  expect(await resultOf(queue, ref)).toBe(1);
+});
+
 test("an output that outgrows the state keeps its offsets, and still knows a repeated report", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
