@@ -45,7 +45,7 @@ test("CreateTopics finds that an output's name is taken", async () => {
   expect((await client.request("CreateTopics", 7, { topics })).topics[0].errorCode).toBe(ERROR_CODES.TOPIC_ALREADY_EXISTS);
 });
 
-test("DeleteTopics deletes an output for good", async () => {
+test("DeleteTopics permanently deletes an output", async () => {
   const { name, topic } = await newOutput();
   const { responses } = await client.request("DeleteTopics", 5, { topicNames: [topic] });
   expect([responses[0].errorCode, await statusOf(null, node.http.pico + name)]).toEqual([ERROR_CODES.NONE, 404]);
