@@ -1,7 +1,7 @@
 /** `pico queue work`: runs a command for each message. */
 import { resolve } from "node:path";
-import type { QueueMessage } from "../../client/queue/core/message.ts";
-import { headingOf, WORK_CONCURRENCY_MAX } from "../../client/queue/working/work-options.ts";
+import { JobWarning, type QueueMessage } from "../../client/queue/core/message.ts";
+import { WORK_CONCURRENCY_MAX } from "../../client/queue/working/work-options.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
@@ -86,6 +86,11 @@ async function work(call: CommandCall): Promise<number> {
     await command.whenIdle();
   }
   return exitCode;
+}
+
+/** Returns what precedes the error in its line. Scripts may match it, so it stays as it was released. */
+function headingOf(error: unknown, { attempt, label }: QueueMessage): string {
+  return error instanceof JobWarning ? `message ${label}` : `attempt ${attempt} of message ${label} failed`;
 }
 
 /** Fails before a message is received, so that a typing error costs no attempts. */

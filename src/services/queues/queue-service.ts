@@ -175,6 +175,8 @@ export interface Message extends SentMessage {
   readonly receipt: string;
   /** From 1. */
   readonly attempt: number;
+  /** The limit that applies to this job now, or null if there is none. Absent if the coordinator is a node of 0.7.0. */
+  readonly attemptsMax?: number | null;
   readonly leaseMs: number;
   readonly firstReceivedAtMs: number;
   /** This is attempt 1, but not the first delivery. The job has been released, snoozed or redriven, and may have a result. */

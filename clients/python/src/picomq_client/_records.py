@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from typing import Any
 
 from ._http.transport import Transport
 from ._json import Document
 from ._payload import Payload
 from ._value_types import Body_co, HasBody, returns_body
+
+#: The id that a redrive gives to the job that it moves out of a dead-letter queue.
+COPY_ID = re.compile(r"moved-\d+-\d+-\d+")
 
 
 class Record(HasBody[Body_co]):
@@ -55,6 +59,14 @@ def read_body(document: Document) -> bytes | None:
 
 def read_headers(document: Document) -> dict[str, str | bytes | None]:
     return {header["name"]: text_or_bytes(header, "value") for header in document.get("headers", ())}
+
+
+def sent_id_of(headers: dict[str, str | bytes | None]) -> str | None:
+    """Returns the id that a job's sender gave it, even if the job has since been moved, or become a job of a dead-letter queue."""
+    sent = headers.get("pico-message-id") or headers.get("pico-dead-message-id")
+    if isinstance(sent, str) and COPY_ID.fullmatch(sent):
+        sent = headers.get("pico-first-message-id")
+    return sent if isinstance(sent, str) and sent else None
 
 
 def text_or_bytes(document: Document, name: str) -> str | bytes | None:

@@ -36,7 +36,6 @@ export class Delivery {
   readonly arrivedAtMs: number;
   #state: DeliveryState = "running";
   #halt: { readonly reason: unknown } | null = null;
-  #hasProgressed = false;
   /** The monotonic time at which the message arrived, or at which its last successful extension was sent. */
   #leaseStartedAtMs: number;
   /** True while an extension is on its way, and permanently once the server has refused one. */
@@ -69,7 +68,7 @@ export class Delivery {
 
   /** The attempt's number as the queue counts it now. Storing a step resets it to 1. */
   get attempt(): number {
-    return this.#hasProgressed ? 1 : this.message.attempt;
+    return QueueMessage.countedAttemptOf(this.message);
   }
 
   /** Whether the server has said that the lease is over. */
@@ -115,7 +114,7 @@ export class Delivery {
 
   /** Call it if the delivery has stored a step. The queue then counts it as the job's first attempt. */
   noteProgress(): void {
-    this.#hasProgressed = true;
+    QueueMessage.noteProgress(this.message);
   }
 
   /** Aborts the message's signal if the lease has run out while the handler or its steps are running. */

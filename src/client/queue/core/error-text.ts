@@ -1,6 +1,7 @@
 /** Describes whatever a handler threw. Nothing here throws, whatever the value. */
 import { messageOf } from "../../../lib/errors.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../wire/queue-settings.ts";
+import { framesOf } from "../../core/errors/stack-frames.ts";
 import { describeChildOf, JobError } from "./job-error.ts";
 
 /** How many levels of `cause` are described. The bound also stops the recursion if the causes form a cycle. */
@@ -13,8 +14,6 @@ const STACK_CHARACTERS_MIN = 300;
  * out, and the stack is taken from their `cause`.
  */
 const VERDICTS: readonly unknown[] = ["PermanentError", "RetryLaterError", "JobWarning"];
-/** A line of a stack in Bun, Node and Chrome, or in Firefox and Safari. */
-const FRAME = /^\s+at |^[^@]*@.*:\d+$/;
 
 type Thrown = Readonly<Record<string, unknown>>;
 
@@ -44,7 +43,7 @@ export function errorText(error: unknown, depth = 0): string {
 /** Returns the text for a dead letter: that of `errorText`, and then the frames of the stack. */
 export function errorReport(error: unknown): string {
   const text = errorText(error);
-  const frames = framesOf(error);
+  const frames = framesOfFault(error);
   return frames.length === 0 ? text : [text.slice(0, QUEUE_ERROR_CHARACTERS_MAX - STACK_CHARACTERS_MIN), ...frames].join("\n");
 }
 
@@ -53,11 +52,9 @@ export function errorWithoutStack(message: string, options?: ErrorOptions): Erro
   return Object.assign(new Error(message, options), { stack: `Error: ${message}` });
 }
 
-function framesOf(error: unknown): string[] {
+function framesOfFault(error: unknown): string[] {
   try {
-    const { stack, message } = (VERDICTS.includes((error as Thrown).name) ? (error as Thrown).cause : error) as Thrown;
-    const lines = typeof stack === "string" ? stack.replace(String(message), "").split("\n") : [];
-    return lines.filter((line) => FRAME.test(line));
+    return framesOf(VERDICTS.includes((error as Thrown).name) ? (error as Thrown).cause : error);
   } catch {
     // The value is null or undefined, or one of its getters throws.
     return [];

@@ -1,8 +1,8 @@
 /** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
 
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { firstRefOf, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
-import { QUEUE_DELAY_MS_MAX } from "../../../wire/queue-settings.ts";
+import { firstRefOf, isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../../wire/queue-settings.ts";
 import { describeValue, invalidInput } from "../../core/arguments/input.ts";
 import { brandErrorClass } from "../../core/errors/error-brand.ts";
 import type { CallOptions } from "../../core/options.ts";
@@ -28,8 +28,14 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
 
   /** The reference that `send` returned. It stays the same through retries and every redrive, so use it as an idempotency key. */
   get firstRef(): string {
-    const value = this.headers.findLast(({ name }) => name === MOVE_HEADERS.firstRef)?.value ?? null;
-    return firstRefOf(this.ref, value === null ? null : decodeUtf8(value));
+    return firstRefOf(this.ref, headerText(this, MOVE_HEADERS.firstRef));
+  }
+
+  /** The `id` that the job was sent with, or null if it had none. It stays the same through retries and every redrive. */
+  get id(): string | null {
+    const current = headerText(this, MESSAGE_HEADERS.messageId) ?? headerText(this, DEAD_LETTER_HEADERS.messageId);
+    const sent = current !== null && isCopyId(current) ? headerText(this, MOVE_HEADERS.firstMessageId) : current;
+    return sent === "" ? null : sent;
   }
 
   /** Its position in the source, such as `17`, or `2:17` in a topic. It is the same in every attempt. */
@@ -42,8 +48,19 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
   }
 }
 
+function headerText({ headers }: PicoRecord, name: string): string | null {
+  const value = headers.findLast((header) => header.name === name)?.value ?? null;
+  return value === null ? null : decodeUtf8(value);
+}
+
 /** One delivery of a message. */
 export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
+  /** The name of the queue that has delivered it. */
+  readonly queue: string = "";
+  /** Infinite if the job has no limit, and null if the server has not said. */
+  #attemptsMax: number | null = null;
+  #hasProgressed = false;
+  #failure: "ordinary" | "permanent" | null = null;
   /** The controller of `signal`. It is created on first use, because most handlers never read the signal. */
   #lease: AbortController | null = null;
   #abortReason: Error | null = null;
@@ -81,6 +98,16 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     this.#lease ??= new AbortController();
     if (this.#abortReason !== null) this.#lease.abort(this.#abortReason);
     return this.#lease.signal;
+  }
+
+  /**
+   * True if the job becomes a dead letter when this attempt fails, by the limit that applied at its delivery. A stored step gives the job
+   * its attempts back, so read it after the failure. In `onError`, it is also true after a `PermanentError`. Null if the server is too
+   * old to tell, as those up to 0.7.0 are.
+   */
+  get isLastAttempt(): boolean | null {
+    if (this.#failure === "permanent") return true;
+    return this.#attemptsMax === null ? null : QueueMessage.countedAttemptOf(this) >= this.#attemptsMax;
   }
 
   /** Whether the job was sent with `output`. */
@@ -169,6 +196,31 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /** Connects steps, waits and calls to the worker. @internal */
   static allowSteps(message: QueueMessage, open: () => StepMethods): void {
     message.#openSteps = open;
+  }
+
+  /** Takes the member `attemptsMax` of a received message. @internal */
+  static noteAttemptsMax(message: QueueMessage, attemptsMax: unknown): void {
+    if (typeof attemptsMax === "number" || attemptsMax === null) message.#attemptsMax = attemptsMax ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Call it if the delivery has stored a step. @internal */
+  static noteProgress(message: QueueMessage): void {
+    message.#hasProgressed = true;
+  }
+
+  /** Returns the attempt's number as the queue counts it now. Storing a step resets it to 1. @internal */
+  static countedAttemptOf(message: QueueMessage): number {
+    return message.#hasProgressed ? 1 : message.attempt;
+  }
+
+  /** Call it before `onError` is told that the attempt has failed. @internal */
+  static noteFailure(message: QueueMessage, failure: "ordinary" | "permanent"): void {
+    message.#failure = failure;
+  }
+
+  /** @internal */
+  static hasFailed(message: QueueMessage): boolean {
+    return message.#failure !== null;
   }
 
   /** Returns why `signal` has aborted, or null. Unlike a read of `signal`, it does not affect `isInterrupted`. @internal */

@@ -201,7 +201,9 @@ export class QueueRoutes {
   async receive(request: ReceiveRequest, signal?: Signal): Promise<Received> {
     const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
     return sendOutcomes(request, (body) =>
-      this.#call({ ...this.#request("POST", "/receive", signal, body), timeoutMs, isUrgent: true }, readReceived),
+      this.#call({ ...this.#request("POST", "/receive", signal, body), timeoutMs, isUrgent: true }, (document) =>
+        readReceived(document, this.queue),
+      ),
     );
   }
 
@@ -378,8 +380,8 @@ function readStatus(document: JsonObject): QueueStatus {
   return { ...document, blocked: document.blocked ?? 0 } as unknown as QueueStatus;
 }
 
-function readReceived(document: JsonObject): Received {
-  return { messages: readObjects(document, "messages").map(withRef(readMessage)), stale: readStale(document) };
+function readReceived(document: JsonObject, queue: string): Received {
+  return { messages: readObjects(document, "messages").map(withRef((item) => readMessage(item, queue))), stale: readStale(document) };
 }
 
 function readReportStatus({ status }: JsonObject): ReportStatus {
@@ -419,7 +421,7 @@ function withRef<Read extends object>(read: (item: JsonObject) => Read): (item: 
   return (item) => Object.assign(read(item), { ref: item.ref ?? "" });
 }
 
-function readMessage(item: JsonObject): QueueMessage {
+function readMessage(item: JsonObject, queue: string): QueueMessage {
   const segment = readOptionalInteger(item, "segment");
   const message = new QueueMessage(
     readJsonRecord(item),
@@ -433,8 +435,9 @@ function readMessage(item: JsonObject): QueueMessage {
     item.holdsSlot === true,
     item.redelivered === true,
   );
+  QueueMessage.noteAttemptsMax(message, item.attemptsMax);
   keepDeliveredSteps(message, item);
-  return message;
+  return Object.assign(message, { queue });
 }
 
 /** A node of 0.6.0 or older rejects a request that names a failed step, and does nothing. It gets the request again without the names. */

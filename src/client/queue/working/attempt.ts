@@ -234,7 +234,7 @@ export class Attempt {
     const lacksSteps = isLackOfSteps(error);
     if (lacksSteps) worker.fail(error);
     // A handler that ends because its job was cancelled has not failed.
-    else if (!isSnooze && !delivery.isJobRemoved) worker.report(error, message);
+    else if (!isSnooze && !delivery.isJobRemoved) this.#reportFailure(error);
     isolation.leave(message);
     worker.freeSlot();
     // After a timeout, children may still be on their way. The next delivery must know of them, and a stopping worker must wait for that.
@@ -254,6 +254,13 @@ export class Attempt {
     else if (lacksSteps) outcomes.release(message.receipt);
     else if (error instanceof PermanentError) outcomes.reject(message.receipt, errorReport(error), failedStep);
     else outcomes.retry(message.receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined, failedStep);
+  }
+
+  #reportFailure(error: unknown): void {
+    // Once the lease is over, the queue ignores the rejection, and counts the attempt like any other.
+    const isPermanent = error instanceof PermanentError && !this.delivery.isLeaseRefused;
+    QueueMessage.noteFailure(this.#message, isPermanent ? "permanent" : "ordinary");
+    this.deps.worker.report(error, this.#message);
   }
 
   /**

@@ -2,11 +2,10 @@
 
 import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../../wire/queue-settings.ts";
 import { checkOptionNames, checkSignal } from "../../core/arguments/option-names.ts";
-import { printWarning } from "../../core/environment.ts";
 import type { RetryOptions } from "../../core/retry.ts";
 import { checkInteger } from "../../group/options.ts";
-import { errorText } from "../core/error-text.ts";
-import { JobWarning, type QueueMessage } from "../core/message.ts";
+import type { QueueMessage } from "../core/message.ts";
+import { logWorkerError } from "./failure-log.ts";
 
 export const WORK_CONCURRENCY_MAX = 10_000;
 /** The longest pause between the retries of a request. It is short, so that work resumes soon after a failover. */
@@ -39,7 +38,7 @@ export interface WorkOptions<Value = unknown> {
   /**
    * Called when a handler fails or a lease runs out, with a `JobWarning` for what is not a failure, and with a null message when an outage
    * begins. If it throws, the worker stops and rejects.
-   * @default prints one line with `console.warn`
+   * @default prints the job, what becomes of it, the error and its stack with `console.warn`
    */
   readonly onError?: (error: unknown, message: QueueMessage<Value> | null) => void;
   /** Retry limits for each outage. @default the client's `retry`, and otherwise no limit */
@@ -75,20 +74,12 @@ export function toWorkSettings(queue: string, options: WorkOptions, clientRetry:
   checkInteger("leaseMs", leaseMs, QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
   checkInteger("sleepAfterMs", sleepAfterMs, 0);
   const unlimited = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX };
-  const warn = (error: unknown, message: QueueMessage | null): void => {
-    printWarning(`queue ${queue}: ${message === null ? "retrying" : headingOf(error, message)}: ${errorText(error)}`);
-  };
   return {
     ...options,
     concurrency,
     untilEmpty,
     sleepAfterMs,
-    onError: options.onError ?? warn,
+    onError: options.onError ?? ((error, message) => logWorkerError(queue, error, message)),
     retry: { ...unlimited, ...clientRetry, ...options.retry },
   };
-}
-
-/** Returns what precedes the error in a line of a log. */
-export function headingOf(error: unknown, { attempt, label }: QueueMessage): string {
-  return error instanceof JobWarning ? `message ${label}` : `attempt ${attempt} of message ${label} failed`;
 }

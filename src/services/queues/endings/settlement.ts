@@ -164,11 +164,16 @@ export function releaseLease(state: QueueState, entry: Entry, nowMs: number, del
   putBack(state, entry, nowMs, delayMs, reason);
 }
 
+/** Returns the job's own limit of attempts, or else the queue's. Null means no limit. */
+export function attemptLimitOf({ details, config }: QueueState, entry: Entry): number | null {
+  return details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
+}
+
 /** Counts a failed attempt. The job becomes a dead letter if that was its last, and otherwise waits `delayMs` for the next. */
 function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number, failedStep?: string): void {
   assert(entry.state === "leased", "only a leased job fails");
-  const { entries, config, details } = state;
-  const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
+  const { entries, details } = state;
+  const attemptsMax = attemptLimitOf(state, entry);
   entry.isCrashSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
   state.countAttempt("failed");
   if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, error, nowMs, failedStep);

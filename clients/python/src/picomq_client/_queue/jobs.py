@@ -14,7 +14,7 @@ from .._http.transport import Transport
 from .._job_handle import JobStatus, read_job_status
 from .._json import Document
 from .._listing import Listing, checked_page_size
-from .._records import Record
+from .._records import Record, sent_id_of
 from .._value_types import Body, Body_co
 from .base import QueueBase
 from .filters import Filters, SkippedJobs
@@ -37,6 +37,7 @@ class DeadLetter(Record[Body_co]):
 
     Attributes:
         ref: Identifies the job in `Queue.job`, whose `retry` redrives it and whose `cancel` discards it.
+        id: The `id` that it was sent with, or None.
         attempts: The attempts that were made.
         error: The error of the last attempt.
         failed_step: The step or call from which that error came, or None.
@@ -46,6 +47,7 @@ class DeadLetter(Record[Body_co]):
     def __init__(self, transport: Transport, document: Document) -> None:
         super().__init__(transport, document)
         self.ref: str = document["ref"]
+        self.id: str | None = sent_id_of(self.headers)
         self.attempts: int = document["attempts"]
         self.error: str = document["error"]
         self.failed_step: str | None = document.get("failedStep")

@@ -151,6 +151,8 @@ class Attempt:
     def _fail(self, job: Job, error: BaseException) -> Outcome:
         if is_request_to_exit(error):
             self._deps.on_exit(error)
+        # Once the lease is over, the queue ignores the rejection, and counts the attempt like any other.
+        self.lease.is_rejected = isinstance(error, PermanentError) and not self.lease.is_refused
         self._report(job, error)
         if self.output is not None:
             self._deps.leases.end_handler(self.lease)
@@ -171,6 +173,6 @@ class Attempt:
             return
         if self.lease.loss == "removed":
             # `on_error` has had a warning. A handler that ends because its job was cancelled has not failed.
-            self._deps.reporter.log_failure(error, job)
+            self._deps.reporter.log_failure(error, job, is_removed=True)
         else:
             self._deps.reporter.report_failure(error, job)

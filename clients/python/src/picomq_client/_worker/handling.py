@@ -77,7 +77,7 @@ class Handling:
         """Call it on the thread that will call `run`."""
         thread = threading.current_thread()
         transport = self._deps.routes.transport
-        return Job(transport, self._lease.queue, message, self._cancellation, self._output, lambda: self._open_steps(thread))
+        return Job(transport, self._lease, message, self._cancellation, self._output, lambda: self._open_steps(thread))
 
     def uses_loop(self) -> bool:
         return self._invocation.loop is not None

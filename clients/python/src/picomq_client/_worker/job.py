@@ -17,10 +17,11 @@ from .._new_jobs import NewJob
 from .._new_records import Headers
 from .._paths import REF
 from .._queue.base import QueueBase
-from .._records import Record
+from .._records import Record, sent_id_of
 from .._value_types import Body_co, JsonValue, Value
 from .cancellation import Cancellation
 from .children.new_children import NewChildren, Parent, encode_children
+from .leases import Lease
 from .output import Output
 from .steps import calling
 from .steps.delivery import Delivery
@@ -34,6 +35,7 @@ class Job(Record[Body_co]):
     Attributes:
         queue: The name of its queue.
         ref: Identifies the job in `Queue.job`, until a redrive moves it out of a dead-letter queue.
+        id: The `id` that it was sent with, or None. It stays the same through retries and every redrive.
         attempt: 1 for the first attempt.
         cancelled: Becomes true when the job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes
             to sleep. A handler that takes long should check it, and return.
@@ -42,19 +44,21 @@ class Job(Record[Body_co]):
     def __init__(
         self,
         transport: Transport,
-        queue: str,
+        lease: Lease,
         message: Document,
         cancellation: Cancellation,
         output: Output | None,
         open_steps: Callable[[], Delivery],
     ) -> None:
         super().__init__(transport, message)
-        self.queue = queue
+        self.queue = lease.queue
+        self.id: str | None = sent_id_of(self.headers)
         self.ref: str = message["ref"]
         self.attempt: int = message["attempt"]
         self.cancelled = cancellation
         self._url = transport.url
         self._is_ordered: bool = message.get("ordered", False)
+        self._lease = lease
         self._output = output
         self._open_steps = open_steps
 
@@ -69,6 +73,15 @@ class Job(Record[Body_co]):
         if isinstance(first, str) and REF.fullmatch(first) and first.split("-")[0] == self.ref.split("-")[0]:
             return first
         return self.ref
+
+    @property
+    def is_last_attempt(self) -> bool | None:
+        """True if the job becomes a dead letter when this attempt fails, by the limit that applied at its delivery.
+
+        A stored step gives the job its attempts back, so read it after the failure. In `on_error`, it is also true after a
+        `PermanentError`. None if the server is too old to tell, as those up to 0.7.0 are.
+        """
+        return self._lease.is_last_attempt()
 
     def report(self, value: object) -> None:
         """Adds a value to the job's progress, if the job was sent with `output=True`.

@@ -35,6 +35,11 @@ class Lease:
         self.milliseconds: int = message["leaseMs"]
         #: The attempt as the queue counts it now.
         self.attempt: int = message["attempt"]
+        #: None if the job has no limit, or the server has not said.
+        self._attempts_max: int | None = message.get("attemptsMax")
+        self._knows_limit = "attemptsMax" in message
+        #: Whether the attempt has ended with a `PermanentError` that the queue will accept.
+        self.is_rejected = False
         self.is_first_delivery = self.attempt == 1 and not message.get("redelivered")
         self.arrived_at = time.monotonic()
         self.started_at = self.arrived_at
@@ -48,6 +53,13 @@ class Lease:
         self.loss: Literal["expired", "removed"] | None = None
         #: Tells the handler to stop. It is set if the lease is lost while the handler runs, at a timeout, and by `Delivery` after a halt.
         self.stop_handler = threading.Event()
+
+    def is_last_attempt(self) -> bool | None:
+        if self.is_rejected:
+            return True
+        if not self._knows_limit:
+            return None
+        return self._attempts_max is not None and self.attempt >= self._attempts_max
 
     def has_passed(self, share: float) -> bool:
         return time.monotonic() >= self.started_at + share * self.milliseconds / 1000

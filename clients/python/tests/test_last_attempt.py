@@ -1,0 +1,86 @@
+"""What a handler, `on_error` and the log say about a job that fails."""
+
+import pytest
+
+from picomq_client import PermanentError, RetryLater
+from picomq_client._worker.leases import Lease
+
+
+def fail(job):
+    raise ValueError("no luck")
+
+
+def run_until_dead(queue, handler=fail):
+    """Returns `is_last_attempt` of each attempt, at the handler's start and in `on_error`."""
+    at_start, in_on_error = [], []
+
+    def handle(job):
+        at_start.append(job.is_last_attempt)
+        handler(job)
+
+    queue.work(handle, until_empty=True, on_error=lambda error, job: in_on_error.append(job.is_last_attempt))
+    return list(zip(at_start, in_on_error, strict=True))
+
+
+@pytest.mark.parametrize(("own_limit", "attempts"), [(None, 3), (1, 1), (4, 4)])
+def test_the_last_attempt_follows_the_limit_of_the_job_or_else_of_the_queue(queue, own_limit, attempts):
+    queue.send(1, attempts_max=own_limit)
+    assert run_until_dead(queue) == [(False, False)] * (attempts - 1) + [(True, True)]
+
+
+def test_the_last_attempt_follows_changes_of_the_limit(queue):
+    def change_limit(job):
+        queue.ensure(attempts_max=5)
+        fail(job)
+
+    queue.send(1)
+    assert run_until_dead(queue, change_limit) == [(False, False)] * 4 + [(True, True)]
+
+
+def test_an_attempt_that_stores_a_step_is_no_longer_the_last(queue):
+    def fail_after_step(job):
+        if job.attempt == 2:
+            job.step("a", int)
+        fail(job)
+
+    queue.send(1, attempts_max=2)
+    assert run_until_dead(queue, fail_after_step) == [(False, False), (True, False), (True, True)]
+
+
+def test_a_permanent_error_makes_any_attempt_the_last(queue):
+    def refuse(job):
+        raise PermanentError("refused")
+
+    queue.send(1)
+    assert run_until_dead(queue, refuse) == [(False, True)]
+
+
+def test_the_last_attempt_is_unknown_if_the_server_names_no_limit():
+    assert Lease("q", {"ref": "q-0-0-5", "receipt": "1", "leaseMs": 1000, "attempt": 9}).is_last_attempt() is None
+
+
+def test_a_job_keeps_its_id_after_it_is_moved_back_from_a_dead_letter_queue(pico, name):
+    pico.queue(f"{name}-failed").create()
+    queue = pico.queue(name)
+    queue.create(attempts_max=1, dead_letters=f"/{name}-failed")
+    queue.send(1, id="order-1")
+    queue.send(2)
+    ids = []
+    queue.work(fail, until_empty=True, on_error=lambda error, job: ids.append(job.id))
+    ids.extend(letter.id for letter in queue.dead_letters())
+    queue.redrive()
+    queue.work(lambda job: ids.append(job.id), until_empty=True)
+    assert ids == ["order-1", None] * 3
+
+
+def test_the_log_says_what_becomes_of_the_job(queue, caplog):
+    def handler(job):
+        raise ValueError("no luck") if job.attempt == 1 else RetryLater("busy", 0)
+
+    ref = queue.send(1, attempts_max=2)
+    queue.work(handler, until_empty=True)
+    assert caplog.messages == [
+        f"queue {queue.name}: attempt 1 of job {ref} failed, and the job will be retried",
+        f"queue {queue.name}: attempt 2 of job {ref} failed, and the job becomes a dead letter",
+    ]
+    assert "in handler" in caplog.text

@@ -1,0 +1,30 @@
+/** What a worker prints if it has no `onError`. */
+import { printWarning } from "../../core/environment.ts";
+import { programFramesOf } from "../../core/errors/stack-frames.ts";
+import { errorText } from "../core/error-text.ts";
+import { JobWarning, PermanentError, QueueMessage, RetryLaterError } from "../core/message.ts";
+
+/** `queues` names all of the worker's queues, for an outage, which has no message. */
+export function logWorkerError(queues: string, error: unknown, message: QueueMessage | null): void {
+  if (message === null) {
+    printWarning(`queue ${queues}: retrying: ${errorText(error)}`);
+    return;
+  }
+  const line = `queue ${message.queue}: ${headingOf(error, message)}: ${errorText(error)}`;
+  printWarning([line, ...programFramesOf(originOf(error))].join("\n"));
+}
+
+function headingOf(error: unknown, message: QueueMessage): string {
+  // A server that has no references has no command for a single job either.
+  const job = message.ref === "" ? `message ${message.label}` : `job ${message.ref}`;
+  if (error instanceof JobWarning || !QueueMessage.hasFailed(message)) return job;
+  const failure = `attempt ${message.attempt} of ${job} failed`;
+  if (message.isLastAttempt === null) return failure;
+  return `${failure}, and the job ${message.isLastAttempt ? "becomes a dead letter" : "will be retried"}`;
+}
+
+/** Returns the error whose stack leads to the fault, or undefined if there is no fault in the program. */
+function originOf(error: unknown): unknown {
+  if (error instanceof JobWarning || error instanceof RetryLaterError) return error.cause;
+  return error instanceof PermanentError && error.cause instanceof Error ? error.cause : error;
+}

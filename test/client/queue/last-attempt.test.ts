@@ -1,0 +1,107 @@
+/** What a handler, `onError` and the default log say about a job that fails. */
+import { expect, spyOn, test } from "bun:test";
+import { PermanentError, type QueueHandler, type QueueMessage, RetryLaterError } from "../../../src/client/index.ts";
+import { refOf, ScriptedQueue } from "./scripted-queue.ts";
+import { fail, Scene } from "./step-scene.ts";
+
+/** Fails one delivery. Returns `isLastAttempt` at the handler's start and in `onError`, and the job's state afterwards. */
+async function failOnce(scene: Scene, handler: QueueHandler = fail): Promise<unknown[]> {
+  const seen: unknown[] = [];
+  const note = (job: QueueMessage) => seen.push(job.isLastAttempt);
+  const handle = (job: QueueMessage) => {
+    note(job);
+    return handler(job);
+  };
+  const state = await scene.deliver(handle, { onError: (_: unknown, job: QueueMessage) => note(job) });
+  return [...seen, state];
+}
+
+const RETRIED = [false, false, "ready"];
+const DIES = [true, true, "dead"];
+
+test.each([
+  ["the queue's limit", { attemptsMax: 2 }, {}],
+  ["a job's lower limit", { attemptsMax: 5 }, { attemptsMax: 2 }],
+  ["a job's higher limit", { attemptsMax: 1 }, { attemptsMax: 2 }],
+  ["a job's limit in a queue without one", { attemptsMax: null }, { attemptsMax: 2 }],
+])("the last attempt follows %s, also after a redrive", async (_case, settings, options) => {
+  await using scene = await Scene.withJob(settings, options);
+  expect([await failOnce(scene), await failOnce(scene)]).toEqual([RETRIED, DIES]);
+  await scene.queue.redrive();
+  expect([await failOnce(scene), await failOnce(scene)]).toEqual([RETRIED, DIES]);
+});
+
+test("the last attempt follows changes of the queue's limit", async () => {
+  await using scene = await Scene.withJob({ attemptsMax: 2 });
+  await failOnce(scene);
+  await scene.queue.updateSettings({ attemptsMax: null });
+  expect(await failOnce(scene)).toEqual(RETRIED);
+  await scene.queue.updateSettings({ attemptsMax: 1 });
+  expect(await failOnce(scene)).toEqual(DIES);
+});
+
+test("an attempt that stores a step is no longer the last, but one that only reads it is", async () => {
+  await using scene = await Scene.withJob({ attemptsMax: 2 });
+  const failAfterStep = (job: QueueMessage) => job.step("a", () => 1).then(fail);
+  await failOnce(scene);
+  expect(await failOnce(scene, failAfterStep)).toEqual([true, false, "ready"]);
+  expect(await failOnce(scene, failAfterStep)).toEqual(DIES);
+});
+
+test("a permanent error makes any attempt the last", async () => {
+  await using scene = await Scene.withJob();
+  expect(await failOnce(scene, () => Promise.reject(new PermanentError("refused")))).toEqual([false, true, "dead"]);
+});
+
+test("a job keeps its id in a dead-letter queue, and after it is moved back", async () => {
+  await using scene = await Scene.withJob();
+  const [orders, failed] = [scene.client.queue("orders"), scene.client.queue("failed")];
+  await failed.create();
+  await orders.create({ deadLetters: "/failed" });
+  await orders.send(1, { id: "order-1" });
+  await orders.send(2);
+  const sent = await orders.receive({ max: 2 });
+  await orders.settle({ reject: sent.map(({ receipt }: QueueMessage) => ({ receipt })) });
+  const letters = await Array.fromAsync<QueueMessage>(orders.deadLetters());
+  const waiting = await failed.receive({ max: 2, waitMs: 10_000 });
+  await failed.settle({ release: waiting.map(({ receipt }: QueueMessage) => receipt) });
+  await orders.redrive();
+  const moved = await orders.receive({ max: 2, waitMs: 10_000 });
+  for (const jobs of [sent, letters, waiting, moved]) expect(jobs.map(({ id }: QueueMessage) => id)).toEqual(["order-1", null]);
+});
+
+test("the log names the job's own queue, its reference and its fate, with only the program's frames", async () => {
+  using warn = spyOn(console, "warn").mockReturnValue();
+  await using scene = await Scene.withJob({ attemptsMax: 2 });
+  await scene.client.queue("urgent").create();
+  const stopping = new AbortController();
+  function renderInvoice(job: QueueMessage): never {
+    if (job.attempt === 2) stopping.abort();
+    throw new Error("no template");
+  }
+  await scene.client.work(["urgent", "jobs"], renderInvoice, { signal: stopping.signal });
+
+  const { ref } = await scene.job.describe();
+  const frame = expect.stringMatching(/^ +at renderInvoice .*last-attempt\.test\.ts:\d+/);
+  expect(warn.mock.calls.map(([text]) => text.split("\n"))).toEqual([
+    [`queue jobs: attempt 1 of job ${ref} failed, and the job will be retried: no template`, frame],
+    [`queue jobs: attempt 2 of job ${ref} failed, and the job becomes a dead letter: no template`, frame],
+  ]);
+});
+
+test.each([
+  ["an older server", {}, new Error("no luck"), "failed: no luck\n    at "],
+  ["a permanent error", {}, new PermanentError("no luck"), "failed, and the job becomes a dead letter: no luck\n    at "],
+  [
+    "a retry that is asked for too late",
+    { attemptsMax: 1 },
+    new RetryLaterError("busy", 1),
+    "failed, and the job becomes a dead letter: busy",
+  ],
+])("the log promises no retry after %s", async (_case, members, error, expected) => {
+  using warn = spyOn(console, "warn").mockReturnValue();
+  const server = new ScriptedQueue().work(() => Promise.reject(error), { onError: undefined as never });
+  await server.deliver("0.1", members);
+  await server.stop();
+  expect(warn.mock.calls).toEqual([[expect.stringContaining(`queue q: attempt 1 of job ${refOf(0)} ${expected}`)]]);
+});
