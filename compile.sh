@@ -10,11 +10,11 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 platforms=(linux-x64 linux-arm64 linux-x64-musl linux-arm64-musl darwin-x64 darwin-arm64 windows-x64)
-# The first entry is the program. The others are workers, which it loads by their paths under src/.
-entries=(src/cli/main.ts src/io/sql/sqlite/worker.ts src/services/export/formats/worker.ts)
 
 if command -v node >/dev/null; then bun="$(node scripts/bootstrap.mjs --print-bun)"; else bun="$(bun scripts/bootstrap.mjs --print-bun)"; fi
 bun_version="$("$bun" --version)"
+entry_points="$("$bun" --print 'require("./src/io/entry-points.ts").ENTRY_POINTS.join(" ")')"
+read -r -a entries <<<"$entry_points"
 
 commit="unknown"
 if git rev-parse --git-dir >/dev/null 2>&1; then

@@ -1,10 +1,12 @@
 /**
  * The static files of the dashboard and the API explorer: everything under `public/`, plus the third-party files listed
- * here with their licences. `compile.sh` embeds them in the executable. A clone or an installed package reads them from disk.
+ * here with their licences. `compile.sh` embeds them in the executable. The npm tarball has them all in one directory.
+ * A clone, or a package installed from git, reads them from where they were installed.
  */
 import { existsSync, readdirSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
+import { bundleUrl, IS_BUNDLED } from "../../entry-points.ts";
 
 export interface EmbeddedAsset {
   /** The URL path without its leading slash, such as `docs/index.html`. */
@@ -12,7 +14,7 @@ export interface EmbeddedAsset {
   bytes(): Promise<Uint8Array<ArrayBuffer>>;
 }
 
-const PUBLIC_DIRECTORY = "public";
+export const PUBLIC_DIRECTORY = "public";
 
 /** The directory under `.cache` where `scripts/stage-packages.ts` copies third-party files for the build. */
 export const STAGED_DIRECTORY = "packages";
@@ -41,6 +43,7 @@ export const VENDORED_FILES: readonly PackageFile[] = [
 
 /** Returns an empty list in an executable that was built without the files. */
 export function findEmbeddedAssets(): readonly EmbeddedAsset[] {
+  if (IS_BUNDLED) return filesUnder(Bun.fileURLToPath(bundleUrl(PUBLIC_DIRECTORY)));
   const embedded = Bun.embeddedFiles.flatMap((blob) => {
     const path = servedPath(nameOf(blob));
     return path === null ? [] : [{ path, bytes: () => blob.bytes() }];

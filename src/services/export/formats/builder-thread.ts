@@ -1,5 +1,6 @@
 /** Builds files on a worker thread, so that encoding never delays a request. The thread exists only while it is used. */
 
+import { workerUrl } from "../../../io/entry-points.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { LookUpSchemas, RecordPart, SchemaId, SchemaSources } from "../../schemas/schema.ts";
@@ -86,12 +87,8 @@ export class BuilderThread {
   }
 
   #start(): Worker {
-    const isCompiled = /[/\\](\$bunfs|~BUN)[/\\]/.test(Bun.main);
-    const url = isCompiled
-      ? new URL("./services/export/formats/worker.ts", Bun.pathToFileURL(Bun.main))
-      : new URL("./worker.ts", import.meta.url);
     // `smol` makes the thread collect its garbage sooner.
-    const worker = new Worker(url, { smol: true });
+    const worker = new Worker(workerUrl("fileBuilder"), { smol: true });
     const onExit = (reason: string): void => {
       if (this.#worker === worker) this.stop(reason);
     };

@@ -1,4 +1,4 @@
-/** The thread that builds files for `BuilderThread`. In a compiled executable this is a separate entry point. */
+/** The thread that builds files for `BuilderThread`. In a build this is a separate entry point; see `io/entry-points.ts`. */
 
 import { systemHeap } from "../../../domain/memory/memory-governor.ts";
 import { messageOf } from "../../../lib/errors.ts";
