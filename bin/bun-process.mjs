@@ -7,6 +7,9 @@ import { fileURLToPath } from "node:url";
 
 export const PACKAGE_ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 export const BUN_VERSION = JSON.parse(readFileSync(join(PACKAGE_ROOT, "package.json"), "utf8")).engines.bun;
+/** Where `scripts/bootstrap.mjs` installs Bun in a clone. */
+export const CACHED_BUN_DIRECTORY = join(PACKAGE_ROOT, ".cache", `bun-${BUN_VERSION}`);
+export const CACHED_BUN = join(CACHED_BUN_DIRECTORY, "node_modules", "bun", "bin", "bun.exe");
 
 const FORWARDED_SIGNALS = process.platform === "win32" ? ["SIGINT", "SIGTERM"] : ["SIGINT", "SIGTERM", "SIGHUP"];
 

@@ -1,14 +1,19 @@
 /**
- * Finds the command line that runs the package's sources.
+ * Finds the command line that runs the package's server.
  *
  * Bun comes from the `@oven/bun-*` optional dependencies, which contain only the executable. The `bun` package would
  * need its install script, and npm may skip that. Nothing is downloaded or written here, so the package may be read-only.
  */
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { BUN_VERSION, isRequiredBun, PACKAGE_ROOT } from "./bun-process.mjs";
+import { BUN_VERSION, CACHED_BUN, isRequiredBun, PACKAGE_ROOT } from "./bun-process.mjs";
 
 const require = createRequire(import.meta.url);
+
+/** Only the tarball has the bundle, so a clone never runs an outdated build. A clone and an install from git have the sources. */
+const BUNDLE = join(PACKAGE_ROOT, "server", "cli", "main.js");
+const SOURCES = join(PACKAGE_ROOT, "src", "cli", "main.ts");
 
 function resolveOrNull(specifier) {
   try {
@@ -28,7 +33,8 @@ function findBun() {
     // If the project also depends on `bun`, that package's install script moves the executable here.
     "bun/bin/bun.exe",
   ].map(resolveOrNull);
-  return [...installed, "bun"].find((path) => path !== null && isRequiredBun(path));
+  // After `npm start`, a clone has no optional dependencies.
+  return [...installed, CACHED_BUN, "bun"].find((path) => path !== null && isRequiredBun(path));
 }
 
 /** Returns Bun, and the arguments that precede those of `pico`. */
@@ -48,7 +54,7 @@ export function findPicoOrExit() {
     "--no-install",
     // SIGKILL cannot be forwarded. Without this flag, the server would outlive a killed launcher and keep its lock.
     "--no-orphans",
-    join(PACKAGE_ROOT, "src", "cli", "main.ts"),
+    existsSync(BUNDLE) ? BUNDLE : SOURCES,
   ];
   return { bun, bunArguments };
 }

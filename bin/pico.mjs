@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The `pico` command of the npm package: runs the sources with the Bun executable that npm installed beside them. */
+/** The `pico` command of the npm package: runs the server with the Bun executable that npm installed next to it. */
 import { runBun } from "./bun-process.mjs";
 import { findPicoOrExit } from "./find-pico.mjs";
 

@@ -3,11 +3,14 @@
  * This is plain JavaScript for Node 18 and later, with no dependencies, because it runs before anything is installed.
  *
  *   node scripts/bootstrap.mjs                      install what is missing
+ *   node scripts/bootstrap.mjs --server-only        the same, without the development tools
  *   node scripts/bootstrap.mjs --print-bun          install, then print the path of Bun
  *   node scripts/bootstrap.mjs FILE [ARGUMENT...]   install, then run `bun run FILE ARGUMENT...`
  *
  * It first finds or installs the required Bun version, then installs the packages in `bun.lock`. Both steps are skipped
  * once done, so later starts need no network. Progress goes to stderr, because stdout belongs to the program.
+ *
+ * Starting a node and packing the tarballs install only the server's packages. The development tools take several times their space.
  *
  * package.json starts this file with `exec`. npm sends signals to the intermediate shell, which would otherwise die
  * and leave the program running. `cmd.exe` has no `exec`, so on Windows run this file directly.
@@ -16,11 +19,14 @@ import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { BUN_VERSION, isRequiredBun, PACKAGE_ROOT, runBun } from "../bin/bun-process.mjs";
+import { BUN_VERSION, CACHED_BUN, CACHED_BUN_DIRECTORY, isRequiredBun, PACKAGE_ROOT, runBun } from "../bin/bun-process.mjs";
 
 const isWindows = process.platform === "win32";
-const bunDirectory = join(PACKAGE_ROOT, ".cache", `bun-${BUN_VERSION}`);
-const cachedBun = join(bunDirectory, "node_modules", "bun", "bin", "bun.exe");
+
+/** The first arguments that need no development tools. */
+const WITHOUT_TOOLS = ["--server-only", "src/cli/main.ts", "scripts/release/bundle-server.ts"];
+/** Follows the hash in the stamp of an install without those tools. */
+const SERVER_ONLY_MARK = " server only";
 
 class BootstrapError extends Error {}
 
@@ -38,10 +44,10 @@ function runStep(command, commandArguments, options, remedy) {
 /** Returns the path of the required Bun version, installing it under `.cache/` if the machine does not have it. */
 function ensureBun() {
   if (process.versions.bun === BUN_VERSION) return process.execPath;
-  if (existsSync(cachedBun) && isRequiredBun(cachedBun)) return cachedBun;
+  if (existsSync(CACHED_BUN) && isRequiredBun(CACHED_BUN)) return CACHED_BUN;
   if (isRequiredBun("bun")) return "bun";
   installBun();
-  return cachedBun;
+  return CACHED_BUN;
 }
 
 /**
@@ -50,8 +56,8 @@ function ensureBun() {
  * install is never mistaken for a complete one.
  */
 function installBun() {
-  log(`installing Bun ${BUN_VERSION} into ${relative(process.cwd(), bunDirectory) || bunDirectory}`);
-  const staging = `${bunDirectory}.${process.pid}`;
+  log(`installing Bun ${BUN_VERSION} into ${relative(process.cwd(), CACHED_BUN_DIRECTORY) || CACHED_BUN_DIRECTORY}`);
+  const staging = `${CACHED_BUN_DIRECTORY}.${process.pid}`;
   mkdirSync(staging, { recursive: true });
   try {
     writeFileSync(join(staging, "package.json"), '{ "private": true }\n');
@@ -66,8 +72,8 @@ function installBun() {
         `the installed Bun does not run on this machine; install Bun ${BUN_VERSION} manually and put it on the PATH`,
       );
     }
-    rmSync(bunDirectory, { recursive: true, force: true });
-    renameSync(staging, bunDirectory);
+    rmSync(CACHED_BUN_DIRECTORY, { recursive: true, force: true });
+    renameSync(staging, CACHED_BUN_DIRECTORY);
   } finally {
     rmSync(staging, { recursive: true, force: true });
   }
@@ -85,23 +91,30 @@ function runNpm(npmArguments, cwd) {
 }
 
 /** Installs the packages in the lock file, unless an earlier run recorded that it installed the same ones. */
-function ensurePackages(bun) {
+function ensurePackages(bun, needsTools) {
   const stampPath = join(PACKAGE_ROOT, "node_modules", ".installed");
   const hash = createHash("sha256").update(`${process.platform} ${process.arch} ${BUN_VERSION}\n`);
   for (const file of ["package.json", "bun.lock"]) hash.update(readFileSync(join(PACKAGE_ROOT, file)));
-  const stamp = hash.digest("hex");
-  if (existsSync(stampPath) && readFileSync(stampPath, "utf8") === stamp) return;
-  log("installing packages");
+  const fullStamp = hash.digest("hex");
+  const previousStamp = existsSync(stampPath) ? readFileSync(stampPath, "utf8") : null;
+  // A clone that has the tools keeps them, so `npm start` and `npm test` do not undo each other's install.
+  const hasTools = previousStamp !== null && !previousStamp.endsWith(SERVER_ONLY_MARK);
+  const isServerOnly = !needsTools && !hasTools;
+  const stamp = isServerOnly ? fullStamp + SERVER_ONLY_MARK : fullStamp;
+  if (stamp === previousStamp) return;
+  log(isServerOnly ? "installing the server's packages" : "installing all packages");
   const remedy = "check the network; if package.json changed, run `bun install` to update bun.lock";
+  // The server's only optional package is Bun, which is already here.
+  const omissions = isServerOnly ? ["--omit=dev", "--omit=optional"] : [];
   // `--ignore-scripts` skips `prepare`: running from a clone does not need the compiled client.
-  runStep(bun, ["install", "--frozen-lockfile", "--ignore-scripts"], { cwd: PACKAGE_ROOT }, remedy);
+  runStep(bun, ["install", "--frozen-lockfile", "--ignore-scripts", ...omissions], { cwd: PACKAGE_ROOT }, remedy);
   linkBun(bun);
   writeFileSync(stampPath, stamp);
 }
 
 /** Links the cached Bun into node_modules/.bin, where package scripts and editors look for executables. */
 function linkBun(bun) {
-  if (isWindows || bun !== cachedBun) return;
+  if (isWindows || bun !== CACHED_BUN) return;
   const binDirectory = join(PACKAGE_ROOT, "node_modules", ".bin");
   mkdirSync(binDirectory, { recursive: true });
   rmSync(join(binDirectory, "bun"), { force: true });
@@ -110,10 +123,10 @@ function linkBun(bun) {
 
 try {
   const bun = ensureBun();
-  ensurePackages(bun);
   const [first, ...rest] = process.argv.slice(2);
+  ensurePackages(bun, !WITHOUT_TOOLS.includes(first));
   if (first === "--print-bun") process.stdout.write(`${bun}\n`);
-  else if (first !== undefined) runBun(bun, ["run", resolve(PACKAGE_ROOT, first), ...rest]);
+  else if (first !== undefined && first !== "--server-only") runBun(bun, ["run", resolve(PACKAGE_ROOT, first), ...rest]);
 } catch (error) {
   if (!(error instanceof BootstrapError)) throw error;
   log(error.message);

@@ -1,6 +1,6 @@
 /**
- * Compiles `picomq/client` and `picomq/testing`. npm runs this as the `prepare` script, before `npm pack` and during an install from
- * git, so it must work with Node alone.
+ * Compiles `picomq/client` and `picomq/testing`. npm runs this as the `prepare` script, during an install from git, so it must
+ * work with Node alone. `pack.mjs` runs it too.
  *
  *   node scripts/build-client.mjs [DIRECTORY]     the default is dist
  *
@@ -31,8 +31,10 @@ const PRIVATE_MEMBER = /^ +(#private|private (static )?(readonly )?\w+\??);\r?\n
 
 async function loadCompiler() {
   if (!existsSync(join(PACKAGE_ROOT, "node_modules", "typescript"))) {
+    // The compiler comes with the server's packages, because Elysia has it as a peer dependency.
+    const bootstrap = [join(PACKAGE_ROOT, "scripts", "bootstrap.mjs"), "--server-only"];
     // Output goes to stderr, because `npm pack` prints its result on stdout.
-    const { status } = spawnSync(process.execPath, [join(PACKAGE_ROOT, "scripts", "bootstrap.mjs")], { stdio: ["ignore", 2, 2] });
+    const { status } = spawnSync(process.execPath, bootstrap, { stdio: ["ignore", 2, 2] });
     if (status !== 0) process.exit(status ?? 1);
   }
   return (await import("typescript")).default;

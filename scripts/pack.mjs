@@ -3,6 +3,7 @@
  *
  *   npm run packages [-- DIRECTORY]     the default is dist
  *
+ * `picomq` has the compiled client and the server, bundled with the versions in bun.lock. So it depends only on Bun, and has no scripts.
  * `picomq-client` is the compiled `picomq/client` under a manifest of its own.
  */
 import { spawnSync } from "node:child_process";
@@ -12,25 +13,65 @@ import { basename, join, resolve } from "node:path";
 import { PACKAGE_ROOT } from "../bin/bun-process.mjs";
 
 const CLIENT_NAME = "picomq-client";
-const destination = resolve(process.argv[2] ?? join(PACKAGE_ROOT, "dist"));
+/** The fields of package.json that only a clone or an install from git needs. */
+const CLONE_FIELDS = ["files", "scripts", "dependencies", "devDependencies", "scarfSettings", "trustedDependencies"];
+
+/** `npm run` changes to the clone, so a relative directory would not be the one that the user means. */
+const userDirectory = (process.env.npm_lifecycle_event === "packages" && process.env.INIT_CWD) || process.cwd();
+const destination = resolve(userDirectory, process.argv[2] ?? join(PACKAGE_ROOT, "dist"));
 const manifest = JSON.parse(readFileSync(join(PACKAGE_ROOT, "package.json"), "utf8"));
 
-function pack(name, directory) {
-  // The destination is passed as a variable, because the shell that Windows needs would split a path with spaces.
-  const { status, error } = spawnSync("npm", ["pack", "--loglevel=warn"], {
-    cwd: directory,
-    env: { ...process.env, npm_config_pack_destination: destination },
-    stdio: ["ignore", "ignore", 2],
-    shell: process.platform === "win32",
-  });
-  if (status !== 0) throw new Error(`npm pack failed for ${name}`, { cause: error });
+/** Has `stage` fill an empty directory, and packs that. */
+function pack(name, stage) {
+  const directory = mkdtempSync(join(tmpdir(), `${name}-`));
+  try {
+    stage(directory);
+    // The destination is passed as a variable, because the shell that Windows needs would split a path with spaces.
+    const { status, error } = spawnSync("npm", ["pack", "--loglevel=warn"], {
+      cwd: directory,
+      env: { ...process.env, npm_config_pack_destination: destination },
+      stdio: ["ignore", "ignore", 2],
+      shell: process.platform === "win32",
+    });
+    if (status !== 0) throw new Error(`npm pack failed for ${name}`, { cause: error });
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
   process.stdout.write(`${join(destination, `${name}-${manifest.version}.tgz`)}\n`);
+}
+
+/** The script's output goes to stderr, because stdout is for the paths of the tarballs. */
+function runScript(...command) {
+  const { status, error } = spawnSync(process.execPath, command, { cwd: PACKAGE_ROOT, stdio: ["ignore", 2, 2] });
+  if (status !== 0) throw new Error(`${command.join(" ")} failed; see its output above`, { cause: error });
+}
+
+function writeManifest(directory, contents) {
+  writeFileSync(join(directory, "package.json"), `${JSON.stringify(contents, null, 2)}\n`);
+}
+
+/** Returns an export without the condition `bun`. The tarballs have no sources, so Bun runs the compiled code too. */
+function withoutSources(target) {
+  if (typeof target === "string") return target;
+  const kept = Object.entries(target).filter(([condition]) => condition !== "bun");
+  return Object.fromEntries(kept.map(([condition, nested]) => [condition, withoutSources(nested)]));
+}
+
+function serverManifest() {
+  const kept = Object.entries(manifest).filter(([field]) => !CLONE_FIELDS.includes(field));
+  return { ...Object.fromEntries(kept), exports: withoutSources(manifest.exports) };
+}
+
+function stageServer(directory) {
+  runScript("scripts/bootstrap.mjs", "scripts/release/bundle-server.ts", directory);
+  for (const path of ["bin", "dist/client", "dist/commonjs", "CHANGELOG.md", "LICENSE", "README.md"]) {
+    cpSync(join(PACKAGE_ROOT, path), join(directory, path), { recursive: true });
+  }
+  writeManifest(directory, serverManifest());
 }
 
 function clientManifest() {
   const { require: commonJs, default: esModules } = manifest.exports["./client"];
-  // The package has no sources, so Bun runs the compiled code too.
-  const withoutSources = ({ bun: _, ...conditions }) => conditions;
   return {
     name: CLIENT_NAME,
     version: manifest.version,
@@ -42,7 +83,7 @@ function clientManifest() {
     module: esModules.default,
     types: commonJs.types,
     exports: {
-      ".": { require: withoutSources(commonJs), default: withoutSources(esModules) },
+      ".": withoutSources(manifest.exports["./client"]),
       "./package.json": "./package.json",
     },
     files: ["dist"],
@@ -62,16 +103,10 @@ function stageClient(directory) {
   }
   cpSync(join(PACKAGE_ROOT, "LICENSE"), join(directory, "LICENSE"));
   cpSync(join(PACKAGE_ROOT, "src", "client", "README.md"), join(directory, "README.md"));
-  writeFileSync(join(directory, "package.json"), `${JSON.stringify(clientManifest(), null, 2)}\n`);
+  writeManifest(directory, clientManifest());
 }
 
 mkdirSync(destination, { recursive: true });
-// This runs the `prepare` script, which compiles the client.
-pack(manifest.name, PACKAGE_ROOT);
-const staging = mkdtempSync(join(tmpdir(), `${CLIENT_NAME}-`));
-try {
-  stageClient(staging);
-  pack(CLIENT_NAME, staging);
-} finally {
-  rmSync(staging, { recursive: true, force: true });
-}
+runScript("scripts/build-client.mjs");
+pack(manifest.name, stageServer);
+pack(CLIENT_NAME, stageClient);

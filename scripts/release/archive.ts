@@ -2,7 +2,7 @@
 import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { thirdPartyNotices } from "./notices.ts";
+import { executableNotices, NOTICES_NAME } from "./notices.ts";
 import { archiveName, builtExecutable, directoryName, executableName, type Platform, ROOT } from "./platforms.ts";
 
 /** Returns the archive's path. `destination` is absolute. */
@@ -32,7 +32,7 @@ function stageFiles(platform: Platform, directory: string): void {
   mkdirSync(directory);
   copyFileSync(builtExecutable(platform), join(directory, executableName(platform)));
   copyFileSync(join(ROOT, "LICENSE"), join(directory, "LICENSE"));
-  writeFileSync(join(directory, "THIRD-PARTY-NOTICES.txt"), thirdPartyNotices());
+  writeFileSync(join(directory, NOTICES_NAME), executableNotices());
   // The modes would otherwise depend on the umask.
   chmodSync(directory, 0o755);
   for (const name of readdirSync(directory)) chmodSync(join(directory, name), name === executableName(platform) ? 0o755 : 0o644);

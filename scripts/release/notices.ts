@@ -1,6 +1,6 @@
 /**
- * The notices of everything third-party in an executable. The list comes from the last build, and the texts from the installed packages
- * and from `bun-licences/`, so no network is needed.
+ * The notices of everything third-party in an executable, or in the npm tarball. The list comes from the build, and the texts from the
+ * installed packages and from `bun-licences/`, so no network is needed.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -8,6 +8,8 @@ import { version } from "../../package.json";
 import { PACKAGE_FILES, VENDORED_FILES } from "../../src/io/storage/file/embedded-assets.ts";
 import { bunLibraries } from "./bun-libraries.ts";
 import { ROOT } from "./platforms.ts";
+
+export const NOTICES_NAME = "THIRD-PARTY-NOTICES.txt";
 
 /** `compile.sh` writes it. */
 const METAFILE = join(ROOT, "dist/bundle.json");
@@ -29,22 +31,41 @@ interface Manifest {
   readonly license?: string;
 }
 
-export function thirdPartyNotices(): string {
-  const introduction =
+/** The bundler's list of the modules in a build. */
+interface Metafile {
+  readonly inputs: Readonly<Record<string, unknown>>;
+}
+
+/** Returns the notices of the executable that was built last. */
+export function executableNotices(): string {
+  const serverNotices = serverSections(JSON.parse(readText(METAFILE)));
+  return [introduction("Its executable"), ...runtimeSections(), ...serverNotices].join("\n");
+}
+
+/** Returns the notices of the npm tarball. Bun is not in it, but is a package of its own. */
+export function bundleNotices(metafile: Metafile): string {
+  return [introduction("The directory server/"), ...serverSections(metafile)].join("\n");
+}
+
+function introduction(container: string): string {
+  return (
     `PicoMQ ${version} is licensed under the Apache License 2.0, which is in the file LICENSE.\n` +
-    "Its executable also contains the software below.\n";
+    `${container} also contains the software below.\n`
+  );
+}
+
+function serverSections(metafile: Metafile): string[] {
   // A package may be installed in several places.
-  const packages = [...new Set(bundledPackages().map(packageSection))].sort();
+  const packages = [...new Set(bundledPackages(metafile).map(packageSection))].sort();
   const kafka = section(
     "Apache Kafka (Apache-2.0), from which the definitions of its messages are derived",
     VENDORED_FILES.map(({ source }) => readText(join(ROOT, source))),
   );
-  return [introduction, ...runtimeSections(), kafka, ...packages].join("\n");
+  return [kafka, ...packages];
 }
 
-/** Returns the directories of the packages whose modules or static files are in the executable. */
-function bundledPackages(): string[] {
-  const { inputs } = JSON.parse(readText(METAFILE)) as { inputs: Record<string, unknown> };
+/** Returns the directories of the packages whose modules or static files are in the build. */
+function bundledPackages({ inputs }: Metafile): string[] {
   const files = [...Object.keys(inputs), ...PACKAGE_FILES.map(({ source }) => `node_modules/${source}`)];
   const directories = new Set(files.flatMap((file) => PACKAGE_DIRECTORY.exec(file) ?? []));
   return [...directories].map((directory) => resolve(ROOT, directory));
@@ -70,10 +91,10 @@ export function describedBunVersion(): string {
 
 function statementIntroduction(): string[] {
   const described = describedBunVersion();
-  const introduction = `Bun ${described} describes its licence and its contents as follows. Each library that it names has a section further down.`;
-  if (described === Bun.version) return [introduction];
+  const opening = `Bun ${described} describes its licence and its contents as follows. Each library that it names has a section further down.`;
+  if (described === Bun.version) return [opening];
   return [
-    introduction,
+    opening,
     `This executable has Bun ${Bun.version}. The software that Bun has added since is missing from these notices, and is listed in`,
     `https://github.com/oven-sh/bun/blob/${Bun.revision}/LICENSE.md`,
   ];
@@ -90,7 +111,7 @@ function runtimeSections(): string[] {
     `  TinyCC   https://github.com/oven-sh/tinycc   commit ${versions.tinycc}`,
     "",
     "To use PicoMQ with changed versions of these libraries, build Bun as described below. The package",
-    `picomq-${version}.tgz of this release has PicoMQ's sources. Install it, and run its src/cli/main.ts with your Bun.`,
+    `picomq-${version}.tgz of this release has PicoMQ as JavaScript. Unpack it, and run its server/cli/main.js with your Bun.`,
     "In PicoMQ's repository, compile.sh makes an executable from the Bun on the PATH.",
     "",
     "This software is based in part on the work of the Independent JPEG Group.",

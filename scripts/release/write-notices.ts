@@ -4,8 +4,8 @@
  *   ./compile.sh && node scripts/bootstrap.mjs scripts/release/write-notices.ts FILE
  */
 import { writeFileSync } from "node:fs";
-import { thirdPartyNotices } from "./notices.ts";
+import { executableNotices } from "./notices.ts";
 
 const [file] = process.argv.slice(2);
 if (file === undefined) throw new Error("usage: write-notices.ts FILE");
-writeFileSync(file, thirdPartyNotices());
+writeFileSync(file, executableNotices());

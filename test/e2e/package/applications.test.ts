@@ -1,8 +1,8 @@
 /** The packed packages in ordinary applications and under their test runners. These tests need the npm registry. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { version } from "../../../package.json";
 import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
@@ -31,6 +31,10 @@ beforeAll(async () => {
   const repository = join(scratch, "repository");
   await snapshotCheckout(machine, repository);
   symlinkSync(join(CHECKOUT, "node_modules"), join(repository, "node_modules"));
+  // Saves installing Bun. `install.test.ts` packs in a clone that has nothing.
+  const cachedBun = join(repository, `.cache/bun-${Bun.version}/node_modules/bun/bin/bun.exe`);
+  mkdirSync(dirname(cachedBun), { recursive: true });
+  symlinkSync(process.execPath, cachedBun);
   await machine.mustRun(["npm", "run", "packages"], repository);
   // Otherwise the example could find a dependency there that it does not declare.
   rmSync(join(repository, "node_modules"));

@@ -1,14 +1,27 @@
-/** The npm package, installed from a tarball and from git. These tests need the npm registry. */
+/** A fresh clone, and the npm package installed from its tarball and from git. These tests need the npm registry. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { version } from "../../../package.json";
+import manifest from "../../../package.json";
 import { ANY_PORTS, ChildServer } from "../../support/child-server.ts";
-import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
-import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
+import { inLongRun } from "../../support/long-run.ts";
+import {
+  CHECKOUT,
+  commitSnapshot,
+  createMachine,
+  createProject,
+  DEPENDENCY_AGE_SECONDS_MIN,
+  installInto,
+  type Machine,
+  snapshotCheckout,
+  TSC,
+} from "./install.ts";
 
 setDefaultTimeout(600_000);
+
+/** Half of what `npm start` installed in 0.7.0. */
+const CLONE_INSTALL_MIB_MAX = 294;
 
 /** `--no` keeps npx from downloading an unrelated package if the command is missing. */
 const NPX_PICO = ["npx", "--no", "--", "pico"];
@@ -31,12 +44,14 @@ export const misuse = () => stream.read({ from: "0007" });
 let scratch: string;
 let machine: Machine;
 let repository: string;
+let gitUrl: string;
 
 beforeAll(async () => {
   scratch = mkdtempSync(join(tmpdir(), "pico-package-"));
   machine = createMachine(scratch);
   repository = join(scratch, "repository");
   await snapshotCheckout(machine, repository);
+  gitUrl = await commitSnapshot(machine, repository);
 });
 
 afterAll(() => rmSync(scratch, { recursive: true, force: true }));
@@ -71,7 +86,35 @@ function filesUnder(directory: string): string[] {
   return [...new Bun.Glob("**").scanSync({ cwd: directory, dot: true })].sort();
 }
 
-// For an install from git, npm first installs every development dependency and compiles the client. Then it packs the same tarball.
+async function expectStaticFiles(server: Server): Promise<void> {
+  const thirdParty = ["/docs/swagger-ui-bundle.js", "/docs/LICENSE", "/uplot/uPlot.iife.min.js", "/kafka/NOTICE"];
+  for (const path of ["/", "/docs", "/openapi.json", ...thirdParty]) {
+    const response = await fetch(server.adminUrl + path);
+    expect([path, response.status, (await response.text()).length > 100]).toEqual([path, 200, true]);
+  }
+}
+
+describe("a fresh clone, with no Bun on the PATH", () => {
+  test("npm start serves, and installs no development tools", async () => {
+    await using server = await serve(["npm", "start", "--", "--data-dir", join(scratch, "data")], repository);
+    expect((await fetch(`${server.adminUrl}/ready`)).status).toBe(200);
+    await expectStaticFiles(server);
+
+    const usage = await Bun.$`du --summarize --total --block-size=1M node_modules .cache`.cwd(repository).text();
+    expect(Number(/(\d+)\s+total/.exec(usage)?.[1])).toBeLessThanOrEqual(CLONE_INSTALL_MIB_MAX);
+    const has = (name: string): boolean => existsSync(join(repository, "node_modules", name));
+    expect(["@biomejs", "@oven", "playwright-core"].filter(has)).toEqual([]);
+    // Packing compiles the client with it.
+    expect(has("typescript")).toBe(true);
+  });
+
+  test("its pico command finds the Bun that was installed", async () => {
+    await machine.mustRun(["node", "scripts/bootstrap.mjs", "--server-only"], repository);
+    expect(await machine.mustRun(["node", "bin/pico.mjs", "--version"], repository)).toStartWith(`pico ${manifest.version} `);
+  });
+});
+
+// For an install from git, npm first installs every development dependency and compiles the client. That package runs the sources.
 describe.each(["tarball", ...inLongRun("git")])("installed from %s", (source) => {
   let project: string;
   let pico: string;
@@ -84,28 +127,41 @@ describe.each(["tarball", ...inLongRun("git")])("installed from %s", (source) =>
     project = join(scratch, `project from ${source}`);
     pico = join(project, "node_modules/.bin/pico");
     if (source === "git") {
-      await installInto(machine, project, [`git+file://${repository}`]);
+      await installInto(machine, project, [gitUrl]);
     } else {
-      await machine.mustRun(["npm", "pack", "--pack-destination", scratch], repository);
-      await installInto(machine, project, ["--ignore-scripts", join(scratch, `picomq-${version}.tgz`)]);
+      createProject(project);
+      await machine.mustRun(["npm", "--prefix", repository, "run", "packages", "--", "vendor"], project);
+      await installInto(machine, project, [`./vendor/picomq-${manifest.version}.tgz`]);
     }
     installedFiles = modificationTimes();
   });
 
   test("the package has no tests, benchmarks or development scripts", () => {
     const entries = readdirSync(join(project, "node_modules/picomq")).filter((name) => name !== "node_modules");
-    expect(entries.sort()).toEqual(["CHANGELOG.md", "LICENSE", "README.md", "bin", "dist", "package.json", "public", "src"]);
+    const server = source === "git" ? ["public", "src"] : ["THIRD-PARTY-NOTICES.txt", "server"];
+    expect(entries.sort()).toEqual(["CHANGELOG.md", "LICENSE", "README.md", "bin", "dist", "package.json", ...server].sort());
     expect(readdirSync(join(project, "node_modules/picomq/dist")).sort()).toEqual(["client", "commonjs"]);
   });
+
+  test.each(["picomq/client", "picomq/testing"])("%s has every export of its sources, in both module formats", async (name) => {
+    const expected = Object.keys(await import(join(CHECKOUT, name.replace("picomq", "src"), "index.ts"))).sort();
+    const program = `
+      import { createRequire } from "node:module";
+      const builds = [await import("${name}"), createRequire(import.meta.url)("${name}")];
+      console.log(JSON.stringify(builds.map((build) => Object.keys(build).sort())));`;
+    writeFileSync(join(project, "exports.js"), program);
+    for (const runtime of ["node", process.execPath]) {
+      expect(JSON.parse(await machine.mustRun([runtime, "exports.js"], project))).toEqual([expected, expected]);
+    }
+  });
+
+  if (source === "tarball") testBundle(() => project);
 
   test("npx pico serve serves the dashboard and explorer, stops at Ctrl-C, and keeps its data in the user's directory", async () => {
     const cwd = join(project, "subdirectory");
     mkdirSync(cwd);
     await using first = await serve([...NPX_PICO, "serve"], cwd);
-    for (const path of ["/", "/docs", "/openapi.json", "/docs/swagger-ui-bundle.js", "/docs/LICENSE", "/uplot/uPlot.iife.min.js"]) {
-      const response = await fetch(first.adminUrl + path);
-      expect([path, response.status, (await response.text()).length > 100]).toEqual([path, 200, true]);
-    }
+    await expectStaticFiles(first);
     await machine.mustRun([...NPX_PICO, "create", "/lines", "--endpoint", first.url], cwd);
     const appended = await machine.run([...NPX_PICO, "append", "/lines", "--endpoint", first.url], cwd, "one\ntwo\n");
     expect(appended).toEqual({ exitCode: 0, output: "start=0 next=1\nstart=1 next=2\n" });
@@ -174,9 +230,52 @@ describe.each(["tarball", ...inLongRun("git")])("installed from %s", (source) =>
   });
 });
 
-test("npm start works in a clone, with no Bun on the PATH", async () => {
-  await using server = await serve(["npm", "start", "--", "--data-dir", join(scratch, "data")], IS_LONG_RUN ? repository : CHECKOUT);
-  expect((await fetch(`${server.adminUrl}/ready`)).status).toBe(200);
+/** The tests that apply only to the tarball, whose server is bundled. */
+function testBundle(project: () => string): void {
+  const inPackage = (path: string): string => join(project(), "node_modules/picomq", path);
+
+  test("it has no scripts and no dependency but Bun, and packing it has installed no development tools", async () => {
+    const packed = await Bun.file(inPackage("package.json")).json();
+    expect(Object.keys(packed).filter((field) => /scripts|dependencies/i.test(field))).toEqual(["optionalDependencies"]);
+    expect(Object.keys(packed.exports)).toEqual(Object.keys(manifest.exports));
+    const installed = readdirSync(join(project(), "node_modules")).filter((name) => !name.startsWith("."));
+    expect(installed.sort()).toEqual(["@oven", "picomq"]);
+    expect(existsSync(join(repository, "node_modules/@biomejs"))).toBe(false);
+  });
+
+  test("the bundle passes the smoke test", async () => {
+    const smokeTest = [process.execPath, join(CHECKOUT, "test/e2e/smoke/run.ts"), inPackage("server/cli/main.js")];
+    const output = await machine.mustRun([...smokeTest, "--launcher", process.execPath, "--no-install"], project());
+    expect(output).toContain("ok     SIGTERM stops a node");
+  });
+
+  test("the source maps name files by their paths in the repository, and the notices name every package among them", () => {
+    const maps = filesUnder(inPackage("server")).filter((file) => file.endsWith(".js.map"));
+    const sources = maps.flatMap((file) => {
+      const map: { sources: string[] } = JSON.parse(readFileSync(inPackage(`server/${file}`), "utf8"));
+      return map.sources.map((source) => join("server", file, "..", source));
+    });
+    expect(sources).toContain("src/cli/main.ts");
+    expect(sources.filter((source) => !existsSync(join(repository, source)))).toEqual([]);
+
+    const notices = readFileSync(inPackage("THIRD-PARTY-NOTICES.txt"), "utf8");
+    const bundled = new Set(sources.flatMap((source) => /.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(source)?.[1] ?? []));
+    expect(bundled).toContain("sonic-boom");
+    const expected = [...bundled, ...Object.keys(manifest.dependencies), "Apache Kafka"];
+    expect(expected.filter((name) => !notices.includes(`=\n${name} `))).toEqual([]);
+  });
+}
+
+// Bun does not run `prepare`, so this package has no compiled client, and Bun runs the sources of both the client and the server.
+test("installed from git with Bun, the server and the client work", async () => {
+  const project = join(scratch, "project of Bun");
+  createProject(project);
+  const flags = [`--cache-dir=${join(scratch, "cache")}`, `--minimum-release-age=${DEPENDENCY_AGE_SECONDS_MIN}`];
+  await machine.mustRun([process.execPath, "add", ...flags, gitUrl], project);
+  await using server = await serve([join(project, "node_modules/.bin/pico"), "serve"], project);
+  await expectStaticFiles(server);
+  writeFileSync(join(project, "consumer.ts"), CONSUMER);
+  expect(await machine.mustRun([process.execPath, "consumer.ts", server.url, "/bun"], project)).toBe("hello true\n");
 });
 
 test("bun.lock names no download addresses, so it works with any registry", async () => {

@@ -65,8 +65,8 @@ export function createMachine(scratch: string): Machine {
 }
 
 /**
- * Copies the working tree to a new git repository, including uncommitted changes but no node_modules. A long run commits the copy, to
- * install from it. Any other run adds the checkout's build of the client instead.
+ * Copies the working tree to a new git repository, including uncommitted changes but no node_modules. Except in a long run, it adds the
+ * checkout's build of the client.
  */
 export async function snapshotCheckout(machine: Machine, repository: string): Promise<void> {
   await machine.mustRun(["git", "init", "--quiet", repository], CHECKOUT);
@@ -76,14 +76,24 @@ export async function snapshotCheckout(machine: Machine, repository: string): Pr
   for (const file of files.split("\0")) {
     if (file !== "" && existsSync(join(CHECKOUT, file))) cpSync(join(CHECKOUT, file), join(repository, file));
   }
-  if (!IS_LONG_RUN) return copyClientBuild(join(repository, "dist"));
+  if (!IS_LONG_RUN) copyClientBuild(join(repository, "dist"));
+}
+
+/** Returns the URL from which the snapshot can then be installed. */
+export async function commitSnapshot(machine: Machine, repository: string): Promise<string> {
+  const git = ["git", `--git-dir=${join(repository, ".git")}`];
   await machine.mustRun([...git, "add", "."], repository);
   const settings = ["user.name=test", "user.email=test@localhost", "commit.gpgsign=false"].flatMap((setting) => ["-c", setting]);
   await machine.mustRun([...git, ...settings, "commit", "--quiet", "--no-verify", "--message=snapshot"], repository);
+  return `git+file://${repository}`;
+}
+
+export function createProject(project: string): void {
+  mkdirSync(project, { recursive: true });
+  writeFileSync(join(project, "package.json"), '{ "private": true, "type": "module" }\n');
 }
 
 export async function installInto(machine: Machine, project: string, npmArguments: readonly string[]): Promise<void> {
-  mkdirSync(project);
-  writeFileSync(join(project, "package.json"), '{ "private": true, "type": "module" }\n');
+  createProject(project);
   await machine.mustRun(["npm", "install", "--no-audit", "--no-fund", "--prefer-offline", ...npmArguments], project);
 }

@@ -3,12 +3,13 @@
  *
  *   node scripts/bootstrap.mjs test/e2e/smoke/run.ts EXECUTABLE [--launcher PROGRAM [ARGUMENT...]]
  *
- * A launcher, such as `qemu-aarch64-static` or `wine`, is put before the executable in every command.
+ * A launcher, such as `qemu-aarch64-static` or `wine`, is put before the executable in every command. With Bun as the launcher,
+ * the executable may be `server/cli/main.js` of the npm tarball.
  */
 import { match, strictEqual } from "node:assert";
 import { copyFileSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { version } from "../../../package.json";
 import { formatFileUrl } from "../../../src/io/storage/file/paths.ts";
 import { closeSuite } from "../../support/test-report.ts";
@@ -109,12 +110,13 @@ if (!existsSync(executable)) {
 }
 
 const directory = mkdtempSync(join(tmpdir(), "pico smoke-"));
-// The executable finds its workers and files by its own path, so that path has a space too.
-const copy = join(directory, basename(executable));
-const pico = new Program([...launcher, copy], directory);
+// The executable finds its workers and files by its own path, so that path has a space too. A bundle must stay with its other files.
+const isBundle = executable.endsWith(".js");
+const program = isBundle ? resolve(executable) : join(directory, basename(executable));
+const pico = new Program([...launcher, program], directory);
 let failed = 0;
 try {
-  copyFileSync(executable, copy);
+  if (!isBundle) copyFileSync(executable, program);
   await runSteps(pico, directory, executable.endsWith(".exe"));
 } catch (error) {
   console.log(error);
