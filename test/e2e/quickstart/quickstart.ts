@@ -4,8 +4,10 @@
  *
  * Each code block names its terminal, or the file to save it as. Long-running commands (`pico serve`, the worker) may print other lines
  * between the expected ones. All other output must match exactly, except that of `pico doctor` and npm, which depends on the machine.
+ *
+ * Many readers come from the README, so its example runs on the node before the page goes on.
  */
-import { writeFile } from "node:fs/promises";
+import { mkdir, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Terminal } from "./terminal.ts";
 
@@ -23,6 +25,8 @@ const OUTPUT_MARK = /^#> ?/;
 const root = join(import.meta.dir, "../../..");
 const [home = ""] = process.argv.slice(2);
 const page = await Bun.file(join(root, "docs/start/quickstart.md")).text();
+const project = join(home, "pico-quickstart");
+const tools = join(home, "tools");
 const terminals = new Map<string, Terminal>();
 
 // This is the first process of its namespace, so its exit ends everything that it started.
@@ -31,13 +35,42 @@ process.exit(await followPage());
 async function followPage(): Promise<number> {
   try {
     const blocks = blocksOf(page);
-    for (const block of blocks) await follow(block);
+    const firstStart = blocks.find(({ text }) => text.startsWith("pico serve"));
+    if (firstStart === undefined) throw new Error("the page starts no node");
+    await provideBun();
+    for (const block of blocks) {
+      await follow(block);
+      if (block === firstStart) await runReadmeExample();
+    }
     console.log(`${terminals.size} terminals, ${blocks.length} blocks: all output matches the page`);
     return 0;
   } catch (error) {
     console.log(error);
     return 1;
   }
+}
+
+/** No registry can be reached from here, so npm skips the package's optional Bun, and `pico` takes the one on the PATH. */
+async function provideBun(): Promise<void> {
+  await mkdir(tools);
+  await symlink(process.execPath, join(tools, "bun"));
+}
+
+async function runReadmeExample(): Promise<void> {
+  const example = /^```js\n([\s\S]*?)^```$/m.exec(await Bun.file(join(root, "README.md")).text())?.[1];
+  if (example === undefined) throw new Error("the README has no example in JavaScript");
+  const directory = join(project, "readme");
+  await mkdir(directory);
+  // It gets `picomq` from the project, and any other package from the checkout.
+  await symlink(join(root, "node_modules"), join(directory, "node_modules"));
+  await writeFile(join(directory, "worker.mjs"), example);
+  const worker = Bun.spawn(["node", "worker.mjs"], { cwd: directory, stdio: ["ignore", "pipe", "inherit"] });
+  let output = "";
+  for await (const text of worker.stdout.pipeThrough(new TextDecoderStream())) {
+    output += text;
+    if (output.includes("ada@example.com")) worker.kill();
+  }
+  if (!output.includes("ada@example.com")) throw new Error(`the README's example ended without printing its job:\n${output}`);
 }
 
 function blocksOf(text: string): Block[] {
@@ -51,7 +84,7 @@ function blocksOf(text: string): Block[] {
 }
 
 async function follow(block: Block): Promise<void> {
-  if (block.kind === "js") return writeFile(join(home, "pico-quickstart", block.target), block.text);
+  if (block.kind === "js") return writeFile(join(project, block.target), block.text);
   if (block.text.includes("kcat") && Bun.which("kcat") === null && process.env.CI === undefined) {
     return console.log(`line ${block.line} of the page: skipped, because kcat is not installed`);
   }
@@ -77,7 +110,7 @@ async function follow(block: Block): Promise<void> {
 function terminalOf(name: string): Terminal {
   let terminal = terminals.get(name);
   if (terminal === undefined) {
-    terminal = new Terminal({ HOME: home, PATH: process.env.PATH ?? "", LANG: "C.UTF-8" }, root);
+    terminal = new Terminal({ HOME: home, PATH: `${tools}:${process.env.PATH}`, LANG: "C.UTF-8", npm_config_offline: "true" }, root);
     terminals.set(name, terminal);
   }
   return terminal;

@@ -1,7 +1,7 @@
 /** A shell to type commands into. Its stdout and stderr are merged, as on a terminal. */
 
-/** Long enough for a busy machine. */
-const OUTPUT_MS_MAX = 120_000;
+/** Long enough to compile the client and bundle the server on a busy machine. */
+const OUTPUT_MS_MAX = 600_000;
 const decoder = new TextDecoder();
 
 export class Terminal {
