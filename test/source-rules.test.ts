@@ -158,6 +158,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/queue/steps",
   "client/queue/working",
   "client/queue",
+  "client/queue/typed",
   "client/relay",
   "client/relay/chat",
   "client/durable-streams",

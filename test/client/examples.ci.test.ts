@@ -1,6 +1,6 @@
 /** Type-checks and runs the examples in the client's doc comments and in the guides, unchanged, against a node. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { CURRENT_PROGRAM } from "../support/pico-program.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../support/temporary-folder.ts";
@@ -57,6 +57,8 @@ function toRunnable(code: string): string {
 
 beforeAll(async () => {
   folder = await makeTemporaryFolder();
+  // Some examples import zod.
+  symlinkSync(join(root, "node_modules"), join(folder.path, "node_modules"));
   server = await ServeProcess.start(CURRENT_PROGRAM);
   for (const { code } of examples) {
     const name = MODULE_NAME.exec(code)?.[1];

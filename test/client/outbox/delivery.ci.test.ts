@@ -1,7 +1,9 @@
 /** Runs the client's statements on a real Postgres, and compares what a real node then delivers with the result of `send` and `append`. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Sql } from "postgres";
+import { z } from "zod";
 import {
+  defineQueue,
   type OutboxJobOptions,
   type OutboxRecord,
   type OutboxStatement,
@@ -189,6 +191,30 @@ describeOnPostgres("statements of the outbox", (server) => {
     const expected = await read("/direct");
     expect(await read("/stream")).toEqual(expected);
     expect(await read("/topic")).toEqual(expected.slice(0, records.length));
+  });
+
+  check("a defined queue's committed jobs are parsed and have results, and an invalid one does not reach Postgres", async () => {
+    const mail = defineQueue(client, "typed", { body: z.object({ to: z.email(), at: z.coerce.date<Date>() }), result: z.string() });
+    await mail.create();
+    const at = new Date(5000);
+    const rolledBack = sql.begin(async (transaction) => {
+      await transaction(...mail.outboxStatement({ to: "lost@example.com", at }).template);
+      await transaction(...mail.outboxStatement({ to: "nobody", at }).template);
+    });
+    await expect(rolledBack).rejects.toMatchObject({ code: "bad_request", message: expect.stringContaining("to: Invalid email") });
+    await relay(mail.outboxStatement({ to: "ada@example.com", at }, { headers: { tenant: "a" } }));
+    await relay(mail.outboxBatchStatement([{ value: { to: "grace@example.com", at }, headers: { tenant: "b" } }]));
+
+    const refs: string[] = [];
+    await mail.work(
+      (job) => {
+        refs.push(job.ref);
+        const tenant = job.headers.find(({ name }) => name === "tenant")?.value ?? undefined;
+        return `${job.data.to} ${job.data.at.getTime()} ${new TextDecoder().decode(tenant)}`;
+      },
+      { untilEmpty: true },
+    );
+    expect(await Promise.all(refs.map((ref) => mail.job(ref).result()))).toEqual(["ada@example.com 5000 a", "grace@example.com 5000 b"]);
   });
 
   check("a batch keeps its order with more values than a statement has parameters, and may be empty", async () => {

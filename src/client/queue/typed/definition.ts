@@ -1,0 +1,74 @@
+/** A queue's name and schemas, and the checks that its handles share. */
+import { isObject } from "../../../lib/encoding/json-value.ts";
+import { describeValue, invalidInput, isPlainObject } from "../../core/arguments/input.ts";
+import { checkOptionNames } from "../../core/arguments/option-names.ts";
+import { isSchema, type Schema } from "./schema.ts";
+import type { QueueSchemas } from "./types.ts";
+import { checkBeforeSending } from "./validation.ts";
+
+const PART_NAMES = ["body", "result", "progress", "signals"] satisfies (keyof QueueSchemas)[];
+
+/** It has only public members of a `TypedQueue`, because the queue of a call may come from another copy of the client. */
+export interface Definition {
+  readonly name: string;
+  readonly schemas: QueueSchemas;
+}
+
+/** Throws `bad_request` unless these are the schemas of a queue. */
+export function checkSchemas(schemas: QueueSchemas): void {
+  if (!isObject(schemas as unknown) || isSchema(schemas)) {
+    const given = isSchema(schemas) ? "one schema" : describeValue(schemas);
+    throw invalidInput(`the third argument of defineQueue is ${given}; pass an object such as { body: schema }`);
+  }
+  checkOptionNames("defineQueue", schemas, PART_NAMES);
+  const { body, result, progress, signals = {} } = schemas;
+  checkSchema("body", body);
+  if (result !== undefined) checkSchema("result", result);
+  if (progress !== undefined) checkSchema("progress", progress);
+  if (isSchema(signals) || !isObject(signals as unknown) || !isPlainObject(signals)) {
+    throw invalidInput("option signals needs a schema for each name; pass an object such as { approval: schema }");
+  }
+  for (const [name, schema] of Object.entries(signals)) checkSchema(`signals.${name}`, schema);
+}
+
+function checkSchema(option: string, schema: unknown): void {
+  if (isSchema(schema)) return;
+  throw invalidInput(`option ${option} is ${describeValue(schema)}; pass a Standard Schema, such as one of zod, or unchecked<Type>()`);
+}
+
+/** Names a value in an error. */
+export function subjectOf({ name }: Definition, part: string): string {
+  return `${part} in queue ${name}`;
+}
+
+export function checkBody(queue: Definition, value: unknown, part = "body"): void {
+  checkBeforeSending(queue.schemas.body, value, subjectOf(queue, part));
+}
+
+/**
+ * Checks the bodies of a list of jobs, and returns the list with each job converted. Whatever is not a list of jobs is passed on, so that
+ * the untyped method reports it.
+ */
+export function checkJobs<Job extends { readonly value: unknown }, Converted>(
+  queue: Definition,
+  jobs: readonly Job[],
+  convert: (job: Job) => Converted,
+): Converted[] {
+  if (!Array.isArray(jobs)) return jobs as never;
+  return jobs.map((job: Job, index) => {
+    if (job?.value !== undefined) checkBody(queue, job.value, `body of job ${index}`);
+    return convert(job);
+  });
+}
+
+/** A name such as `approval:2` has the schema of the part before its first colon. Throws `bad_request` if the queue has no such signal. */
+export function findSignal(queue: Definition, name: string): { readonly schema: Schema; readonly subject: string } {
+  const { signals = {} } = queue.schemas;
+  const candidates = typeof name === "string" ? [name, ...name.split(":", 1)] : [];
+  const declared = candidates.find((candidate) => Object.hasOwn(signals, candidate));
+  const schema = declared === undefined ? undefined : signals[declared];
+  if (schema !== undefined) return { schema, subject: subjectOf(queue, `signal ${JSON.stringify(name)}`) };
+  const names = Object.keys(signals);
+  const others = names.length === 0 ? "" : `use ${names.join(", ")}, or `;
+  throw invalidInput(`the queue ${queue.name} has no signal ${JSON.stringify(name)}; ${others}add it to signals in defineQueue`);
+}

@@ -1,0 +1,48 @@
+/** Makes a job's handle parse its result and reports, and check its signals. */
+import { isObject } from "../../../lib/encoding/json-value.ts";
+import { acceptingSignal } from "../../core/arguments/signal-arguments.ts";
+import { printWarning } from "../../core/environment.ts";
+import type { CallOptions } from "../../core/options.ts";
+import { errorText } from "../core/error-text.ts";
+import type { PicoJob, ResultOptions } from "../job.ts";
+import { type Definition, findSignal, subjectOf } from "./definition.ts";
+import type { JobOf, QueueSchemas } from "./types.ts";
+import { checkBeforeSending, parseResult, parseStored } from "./validation.ts";
+
+/** Changes the handle in place, so that it keeps all its other methods. */
+export function toTypedJob(queue: Definition, job: PicoJob, ref: string): JobOf<QueueSchemas> {
+  const { result, signal } = job;
+  return Object.assign(job, {
+    result: acceptingSignal(0, async (options: ResultOptions = {}): Promise<unknown> => {
+      const stored = await result.call(job, withParsedReports(queue, ref, options));
+      // Unlike a worker's errors, this one reaches the program's own code, so it has a stack.
+      return parseResult(queue.schemas.result, stored, subjectOf(queue, "result"), (message) => new Error(message));
+    }),
+
+    signal: acceptingSignal(2, async (name: string, value: unknown = null, options: CallOptions = {}): Promise<boolean> => {
+      const { schema, subject } = findSignal(queue, name);
+      checkBeforeSending(schema, value, subject);
+      return signal.call(job, name, value, options);
+    }),
+  });
+}
+
+/** An invalid report is skipped, so that one from an older worker does not cost the caller its result. */
+function withParsedReports(queue: Definition, ref: string, options: ResultOptions): ResultOptions {
+  if (!isObject(options as unknown) || typeof options.onProgress !== "function") return options;
+  const { onProgress } = options;
+  let hasWarned = false;
+  const parseAndPassOn = (stored: unknown): unknown => {
+    let report: unknown;
+    try {
+      report = parseStored(queue.schemas.progress, stored, subjectOf(queue, "progress"));
+    } catch (error) {
+      // A job may have thousands of reports, all with the same mistake.
+      if (!hasWarned) printWarning(`skipping the invalid reports of job ${ref}: ${errorText(error)}`);
+      hasWarned = true;
+      return undefined;
+    }
+    return onProgress(report);
+  };
+  return { ...options, onProgress: parseAndPassOn };
+}

@@ -1,0 +1,72 @@
+/** Gives a delivery its parsed body, and checks what its waits and calls send and get. */
+import type { ChildQueue } from "../core/child-jobs.ts";
+import { errorWithoutStack } from "../core/error-text.ts";
+import type { QueueMessage } from "../core/message.ts";
+import { checkBody, checkJobs, type Definition, findSignal, subjectOf } from "./definition.ts";
+import { type TypedChildOptions, withHeaderList } from "./options.ts";
+import type { MessageOf, QueueSchemas, TypedChildJob } from "./types.ts";
+import { parseResult, parseStored } from "./validation.ts";
+
+/** A JavaScript program may also pass a queue without schemas, or something that is no queue. The untyped call deals with both. */
+type CalledQueue = ChildQueue & Partial<Definition>;
+
+/**
+ * Changes the message in place, because the worker and the message's private fields know it by its identity. Throws if the body is invalid.
+ *
+ * Its waits and calls throw for an invalid argument, instead of rejecting. A handler may await them late or never, and the mistake would
+ * then go unnoticed.
+ */
+export function toTypedMessage(queue: Definition, message: QueueMessage): MessageOf<QueueSchemas> {
+  const data = parseBody(queue, message);
+  const { waitFor, call, callEach } = message;
+  return Object.assign(message, {
+    data,
+
+    waitFor(name: string, timeoutMs: number): Promise<unknown> {
+      const { schema, subject } = findSignal(queue, name);
+      const waiting = waitFor.call(message, name, timeoutMs);
+      return convert(waiting, (value) => (value === undefined ? undefined : parseStored(schema, value, subject)));
+    },
+
+    call(name: string, child: CalledQueue, value: unknown, options: TypedChildOptions = {}): Promise<unknown> {
+      if (!isDefined(child)) return call.call(message, name, child, value, withHeaderList(options));
+      checkBody(child, value);
+      const calling = call.call(message, name, child, value, withHeaderList(options));
+      return convert(calling, (result) => parseResult(child.schemas.result, result, subjectOf(child, "result")));
+    },
+
+    callEach(name: string, child: CalledQueue, jobs: readonly TypedChildJob[]): Promise<PromiseSettledResult<unknown>[]> {
+      if (!isDefined(child)) return callEach.call(message, name, child, jobs as never);
+      const calling = callEach.call(message, name, child, checkJobs(child, jobs, withHeaderList));
+      return convert(calling, (ends) => ends.map((end, index) => parseEnd(child, end, index)));
+    },
+  }) as MessageOf<QueueSchemas>;
+}
+
+function isDefined(queue: CalledQueue): queue is CalledQueue & Definition {
+  return queue?.schemas !== undefined;
+}
+
+function parseBody(queue: Definition, message: QueueMessage): unknown {
+  const subject = subjectOf(queue, "body");
+  let sent: unknown;
+  try {
+    sent = message.json();
+  } catch {
+    throw errorWithoutStack(`invalid ${subject}: it is not JSON; send JSON, or run such jobs with client.queue(name).work`);
+  }
+  return parseStored(queue.schemas.body, sent, subject);
+}
+
+/** An invalid result throws. As a rejected end, it would make the parent treat finished work as failed. */
+function parseEnd(child: Definition, end: PromiseSettledResult<unknown>, index: number): PromiseSettledResult<unknown> {
+  if (end.status === "rejected") return end;
+  return { ...end, value: parseResult(child.schemas.result, end.value, subjectOf(child, `result of job ${index}`)) };
+}
+
+function convert<Value, Converted>(promise: Promise<Value>, toConverted: (value: Value) => Converted): Promise<Converted> {
+  const converted = promise.then(toConverted);
+  // Of two calls that are started together and awaited in turn, the second may never be awaited.
+  converted.catch(() => {});
+  return converted;
+}

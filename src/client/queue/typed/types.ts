@@ -1,0 +1,182 @@
+/**
+ * The types of `defineQueue`. Each extends its untyped counterpart, and so gets every member that is added there. They are not overloads of
+ * the untyped methods, because a subclass that overrides one of those would stop compiling.
+ *
+ * The compiler's errors print type arguments. So messages and jobs take plain types, such as `{ order: number }`, and not the long types of
+ * a schema library. It prints an alias by its name and arguments too, unless that is a conditional type, as those here are.
+ */
+import type { CallOptions } from "../../core/options.ts";
+import type { OutboxStatement } from "../../pico/outbox-statement.ts";
+import type { QueueMessage } from "../core/message.ts";
+import type { PicoJob, ResultOptions } from "../job.ts";
+import type { PicoQueue } from "../queue.ts";
+import type { OutboxSourceOptions } from "../sending/outbox-jobs.ts";
+import type { QueueSchedule } from "../sending/schedules.ts";
+import type { QueueHandler, WorkOptions } from "../working/work-options.ts";
+import type { TypedChildOptions, TypedOutboxOptions, TypedScheduleOptions, TypedSendOptions } from "./options.ts";
+import type { InputOf, OutputOf, Schema } from "./schema.ts";
+
+/** What a queue's jobs carry. With `result` or `progress`, they are sent with `output` by default. */
+export interface QueueSchemas {
+  /** What is sent. Senders and workers both check it. */
+  readonly body: Schema;
+  /** What the handler returns. Only its readers check it, so a wrong result never repeats finished work. */
+  readonly result?: Schema;
+  /** What the handler reports. Its readers skip a wrong report, with a warning. */
+  readonly progress?: Schema;
+  /** The value of each signal, by its name. The signal `approval:2` has the schema of `approval`. */
+  readonly signals?: Readonly<Record<string, Schema>>;
+}
+
+type QueueOrSchemas = QueueSchemas | { readonly schemas: QueueSchemas };
+
+type SignalsOf<S extends QueueSchemas> = "signals" extends keyof S ? NonNullable<S["signals"]> : unknown;
+type SentSignals<Signals> = Signals extends object ? { [Name in keyof Signals]: InputOf<Signals[Name]> } : unknown;
+type ParsedSignals<Signals> = Signals extends object ? { [Name in keyof Signals]: OutputOf<Signals[Name]> } : unknown;
+
+type WithSuffixes<Name> = Name extends `${string}:${string}` ? Name : Name extends string ? Name | `${Name}:${string}` : never;
+
+/** Without signals it is a sentence, because an error would otherwise say only `never`. */
+type SignalName<Signals> = [keyof Signals] extends [never] ? "a name from signals, but this queue has none" : WithSuffixes<keyof Signals>;
+
+type WithoutSuffix<Name> = Name extends `${infer Declared}:${string}` ? Declared : never;
+
+/** It has no condition on `Signals`, so that a function that needs only some of a queue's signals accepts its messages and jobs. */
+type SignalValue<Signals, Name> = Signals[(Name | WithoutSuffix<Name>) & keyof Signals];
+
+/** The type of what a queue's handler gets, as in `MessageOf<typeof orders>`. It takes a defined queue, or its schemas. */
+export type MessageOf<Queue extends QueueOrSchemas> = Queue extends QueueSchemas
+  ? TypedMessage<OutputOf<Queue["body"]>, InputOf<Queue["progress"]>, ParsedSignals<SignalsOf<Queue>>>
+  : Queue extends { readonly schemas: infer S extends QueueSchemas }
+    ? MessageOf<S>
+    : never;
+
+/** The type of a queue's `job(ref)`, as in `JobOf<typeof orders>`. It takes a defined queue, or its schemas. */
+export type JobOf<Queue extends QueueOrSchemas> = Queue extends QueueSchemas
+  ? TypedJob<OutputOf<Queue["result"]>, OutputOf<Queue["progress"]>, SentSignals<SignalsOf<Queue>>>
+  : Queue extends { readonly schemas: infer S extends QueueSchemas }
+    ? JobOf<S>
+    : never;
+
+/** The type of a queue's handler, as in `TypedHandler<typeof orders>`. It takes a defined queue, or its schemas. */
+export type TypedHandler<Queue extends QueueOrSchemas> = Queue extends QueueSchemas
+  ? (job: MessageOf<Queue>) => InputOf<Queue["result"]> | Promise<InputOf<Queue["result"]>>
+  : Queue extends { readonly schemas: infer S extends QueueSchemas }
+    ? TypedHandler<S>
+    : never;
+
+/** A queue's name with its handler. `TypedQueue.handler` returns it, for `route`. */
+export interface QueueRoute {
+  /** The queue's name. */
+  readonly queue: string;
+  /** Parses a message's body, and calls the handler. */
+  readonly handle: QueueHandler;
+}
+
+/** A delivery whose body has passed its schema. It has every member of `QueueMessage`. `MessageOf` gives its type for one queue. */
+export interface TypedMessage<Data = unknown, Progress = unknown, Signals = unknown>
+  extends Omit<QueueMessage, "report" | "waitFor" | "call" | "callEach"> {
+  /** The body, as its schema has parsed it in this delivery. `json()` returns what was sent. */
+  readonly data: Data;
+
+  /** Appends a value to the job's output, as `QueueMessage.report` does. Only its readers check it. */
+  report(value: Progress, options?: CallOptions): Promise<void>;
+
+  /**
+   * Sleeps until the signal of this name comes, and returns its parsed value, or undefined after `timeoutMs`. See `QueueMessage.waitFor`.
+   *
+   * Throws `bad_request` if the queue has no such signal. Rejects in every delivery if an untyped sender has stored a wrong value.
+   */
+  waitFor<Name extends SignalName<Signals>>(name: Name, timeoutMs: number): Promise<SignalValue<Signals, Name> | undefined>;
+
+  /**
+   * Sends a child job to a defined queue, sleeps until it has ended, and returns its parsed result. See `QueueMessage.call`.
+   *
+   * Throws `bad_request` for an invalid value. Rejects for an invalid result, and the child does not run again.
+   */
+  call<Child extends QueueSchemas>(
+    name: string,
+    queue: TypedQueue<Child>,
+    value: InputOf<Child["body"]>,
+    options?: TypedChildOptions,
+  ): Promise<OutputOf<Child["result"]>>;
+
+  /**
+   * Like `call`, for up to 10,000 children. See `QueueMessage.callEach`. One invalid value keeps all from being sent, and one invalid result
+   * rejects the whole call.
+   */
+  callEach<Child extends QueueSchemas>(
+    name: string,
+    queue: TypedQueue<Child>,
+    jobs: readonly TypedChildJob<InputOf<Child["body"]>>[],
+  ): Promise<PromiseSettledResult<OutputOf<Child["result"]>>[]>;
+}
+
+/** One child of `TypedMessage.callEach`. */
+export interface TypedChildJob<Body = unknown> extends TypedChildOptions {
+  /** The child's body. */
+  readonly value: Body;
+}
+
+/** One job of `TypedQueue.outboxBatchStatement`. */
+export interface TypedOutboxJob<Body = unknown> extends TypedOutboxOptions {
+  /** The job's body. */
+  readonly value: Body;
+}
+
+/** The options of `TypedJob.result`. */
+export interface TypedResultOptions<Progress = unknown> extends Omit<ResultOptions, "onProgress"> {
+  /** Gets every valid report from the first on, including those of attempts that have failed. */
+  readonly onProgress?: (value: Progress) => unknown;
+}
+
+/** A handle to one job of a defined queue. It has every method of `PicoJob`. `JobOf` gives its type for one queue. */
+export interface TypedJob<Result = unknown, Progress = unknown, Signals = unknown> extends Omit<PicoJob, "result" | "signal"> {
+  /** Waits for what the handler returns, and parses it. Rejects with `JobError` if there is no result, and with `Error` if it is invalid. */
+  result(options?: TypedResultOptions<Progress>): Promise<Result>;
+
+  /**
+   * Ends the job's `waitFor` of this name, now or when the job gets there. Returns false if it is too late. See `PicoJob.signal`.
+   *
+   * Errors: `bad_request` for an invalid value, or if the queue has no such signal.
+   */
+  signal<Name extends SignalName<Signals>>(name: Name, value: SignalValue<Signals, Name>, options?: CallOptions): Promise<boolean>;
+}
+
+/**
+ * A handle to a queue with schemas, returned by `defineQueue`. It has every method of `PicoQueue`. The bodies in `jobs`, `deadLetters` and
+ * `receive` are `unknown`, because those also show the jobs that fail the schema.
+ */
+export interface TypedQueue<S extends QueueSchemas>
+  extends Omit<PicoQueue, "send" | "schedule" | "outboxStatement" | "outboxBatchStatement" | "job" | "work"> {
+  /** The schemas that `defineQueue` was given. */
+  readonly schemas: S;
+
+  /**
+   * Sends one job as JSON, and returns its reference once it is durable. See `PicoQueue.send`.
+   *
+   * Errors: `bad_request` if the schema rejects that JSON.
+   */
+  send(value: InputOf<S["body"]>, options?: TypedSendOptions): Promise<string>;
+
+  /** Creates or replaces a schedule, by which the server sends `value` at each tick. It checks the value as `send` does. */
+  schedule(name: string, value: InputOf<S["body"]>, options?: TypedScheduleOptions): Promise<QueueSchedule>;
+
+  /** Returns the SQL that sends one job if your own Postgres transaction commits. It checks the value as `send` does. */
+  outboxStatement(value: InputOf<S["body"]>, options?: TypedOutboxOptions & OutboxSourceOptions): OutboxStatement;
+
+  /** Like `outboxStatement`, for any number of jobs, each with its own options. They keep their order. */
+  outboxBatchStatement(jobs: readonly TypedOutboxJob<InputOf<S["body"]>>[], options?: OutboxSourceOptions): OutboxStatement;
+
+  /** Returns the handle of one job without sending a request. Throws `bad_request` if the reference is malformed. */
+  job(ref: string): JobOf<S>;
+
+  /**
+   * Calls `handler` for each job, until `signal` aborts. See `PicoQueue.work`. An invalid body fails the attempt before the handler is
+   * called. It is retried, because a worker with a newer schema may accept it.
+   */
+  work(handler: TypedHandler<S>, options?: WorkOptions): Promise<void>;
+
+  /** Pairs this queue with a handler, so that one worker can run several queues. See `route`. */
+  handler(handler: TypedHandler<S>): QueueRoute;
+}

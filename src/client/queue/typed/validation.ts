@@ -1,0 +1,79 @@
+/**
+ * Applies a schema to a value, for its sender or its reader.
+ *
+ * Invariants:
+ * - The schema's input is stored, as JSON, and each reader parses that. So a transform never gets its own output.
+ * - A sender checks exactly what a reader will parse: the value after a round trip through JSON.
+ * - Nothing here waits. That would reorder concurrent sends, and could give a workflow's race another winner in each delivery.
+ */
+import { utf8Decoder } from "../../../lib/bytes.ts";
+import { binaryOf, invalidInput } from "../../core/arguments/input.ts";
+import { encodeJson } from "../../core/arguments/json-input.ts";
+import { errorText, errorWithoutStack } from "../core/error-text.ts";
+import { type Schema, type SchemaIssue, UNCHECKED } from "./schema.ts";
+
+const ISSUES_MAX = 3;
+/** Some libraries quote the value in an issue, and it may be large. */
+const ISSUE_CHARACTERS_MAX = 200;
+
+type ToError = (message: string) => Error;
+type Parsed = { readonly value: unknown; readonly problem?: undefined } | { readonly problem: string };
+
+/** Returns the schema's output for a stored value. `subject` names the value in an error, as in `body in queue mail`. */
+export function parseStored(schema: Schema | undefined, value: unknown, subject: string, toError: ToError = errorWithoutStack): unknown {
+  const parsed = parse(schema ?? UNCHECKED, value, subject);
+  if (parsed.problem !== undefined) throw toError(parsed.problem);
+  return parsed.value;
+}
+
+/** Like `parseStored`. A handler that returns nothing has the result null, so a schema that accepts only undefined gets that instead. */
+export function parseResult(schema: Schema | undefined, value: unknown, subject: string, toError?: ToError): unknown {
+  if (value === null && schema !== undefined && parse(schema, null, subject).problem !== undefined) {
+    const ofNothing = parse(schema, undefined, subject);
+    if (ofNothing.problem === undefined) return ofNothing.value;
+  }
+  return parseStored(schema, value, subject, toError);
+}
+
+/** Throws `bad_request` if a reader would reject the value. */
+export function checkBeforeSending(schema: Schema, value: unknown, subject: string): void {
+  // The untyped methods would send bytes as they are, even those of a `Buffer`, which has a JSON form.
+  if (binaryOf(value, `the ${subject}`) !== null) {
+    throw invalidInput(`the ${subject} is bytes, but a defined queue takes only JSON; pass their base64, or use client.queue(name)`);
+  }
+  if (schema === UNCHECKED) return;
+  const { problem } = parse(schema, JSON.parse(utf8Decoder.decode(encodeJson(value))), subject);
+  if (problem === undefined) return;
+  const isChangedByJson = parse(schema, value, subject).problem === undefined;
+  const remedy = "; the value is sent as JSON, so its schema must accept that form, such as a string for a Date";
+  throw invalidInput(isChangedByJson ? problem + remedy : problem);
+}
+
+function parse(schema: Schema, value: unknown, subject: string): Parsed {
+  let validation: ReturnType<Schema["~standard"]["validate"]>;
+  try {
+    validation = schema["~standard"].validate(value);
+  } catch (error) {
+    return { problem: `cannot check the ${subject}: its schema has thrown: ${errorText(error)}` };
+  }
+  if ("then" in validation) {
+    // zod also returns a promise, a rejected one, if a transform throws.
+    Promise.resolve(validation).catch(() => {});
+    return { problem: `cannot check the ${subject}: its schema is asynchronous or has thrown; move such checks into the handler` };
+  }
+  if (validation.issues === undefined) return { value: validation.value };
+  return { problem: `invalid ${subject}: ${describeIssues(validation.issues)}` };
+}
+
+function describeIssues(issues: readonly SchemaIssue[]): string {
+  // The lists of arktype are subclasses of `Array`, whose `slice` and `map` would call their constructors.
+  const texts = Array.from(issues).slice(0, ISSUES_MAX).map(describeIssue);
+  if (issues.length > ISSUES_MAX) texts.push(`and ${issues.length - ISSUES_MAX} more`);
+  return texts.join("; ");
+}
+
+function describeIssue({ message, path = [] }: SchemaIssue): string {
+  const member = Array.from(path, (part) => String(typeof part === "object" ? part.key : part)).join(".");
+  const text = member === "" ? message : `${member}: ${message}`;
+  return text.length <= ISSUE_CHARACTERS_MAX ? text : `${text.slice(0, ISSUE_CHARACTERS_MAX).toWellFormed()}...`;
+}
