@@ -34,6 +34,7 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
       ...defineCallFlag("--then", "QUEUE", "also take jobs from this queue, at a lower priority; may be repeated", null),
       isRepeatable: true,
     },
+    defineCallFlag("--fair", null, "share the commands evenly among the queues, instead of preferring the earlier ones", null),
     defineCallFlag("--timeout", "DURATION", "end a command after this long, and retry its message", "no limit"),
     defineCallFlag("--snooze", "DURATION", `deliver a message again this long after exit code ${EXIT_CODE_SNOOZE}, up to 30d`, null),
     defineCallFlag("--lease", "DURATION", "how long messages wait if this worker dies", "the queue's lease"),
@@ -75,6 +76,7 @@ async function work(call: CommandCall): Promise<number> {
   const options = {
     concurrency,
     untilEmpty: values.isOn("--until-empty"),
+    fair: values.isOn("--fair"),
     signal: stopping.signal,
     onError,
     ...(timeoutMs === undefined ? {} : { timeoutMs }),

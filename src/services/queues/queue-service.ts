@@ -7,6 +7,8 @@
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { subcode } from "../../wire/error-subcodes.ts";
 import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState, StepMarks } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
@@ -18,6 +20,10 @@ import type { StoredPart } from "../topics/topic-service.ts";
 import type { Timing } from "./schedule-timing.ts";
 
 const STREAM_PREFIX = "queue ";
+
+export function noSuchQueue(queue: string): PicoError {
+  return new PicoError("not_found", `there is no queue ${JSON.stringify(queue)}; create it first`, subcode("no_queue"));
+}
 
 /** Returns the name of the queue's hidden stream. It has no leading slash, so no client's stream can have the same name. */
 export function queueStreamName(queue: string): string {
@@ -162,6 +168,32 @@ export interface ReceiveRequest {
   readonly receiverId?: string;
   /** Applied first, and stored in the same write as the new leases unless the call has to wait. */
   readonly settle?: Settlement;
+  /** @default `QUEUE_RECEIVE_BYTES`, which the last message may exceed */
+  readonly sizeLimit?: SizeLimit;
+}
+
+/** The size at which a receive leases no more messages. */
+export interface SizeLimit {
+  readonly bytes: number;
+  /** No message may take it beyond that size, not even the first. */
+  readonly isStrict: boolean;
+}
+
+/** A receive from many queues. With a `max` of 0, it only settles. */
+export interface SharedReceiveRequest extends Pick<ReceiveRequest, "max" | "waitMs" | "leaseMs" | "receiverId" | "settle"> {
+  /** The worker's running jobs of each queue. If it is given, the queues share the worker's slots evenly instead of by their order. */
+  readonly running?: readonly number[];
+}
+
+/** Asks how many jobs a receive of `max` would get, and leases none. */
+export interface CountRequest {
+  readonly max: number;
+  /** How long to wait while there is none. */
+  readonly waitMs: number;
+  /** How long ago a worker last asked the caller for jobs of this queue. */
+  readonly askedAgoMs: number;
+  /** The leases that the receive will end first. Each may let a job through that waits for its key or for a limit. @default 0 */
+  readonly endingCount?: number;
 }
 
 export interface SentMessage {
@@ -197,6 +229,17 @@ export interface Received {
   readonly messages: readonly Message[];
   /** The receipts of `settle` that had no effect. */
   readonly stale: readonly string[];
+}
+
+export interface MessageOfQueue extends Message {
+  /** The position of its queue in the request's list. */
+  readonly queueAt: number;
+}
+
+export interface ReceivedFromMany extends Received {
+  readonly messages: readonly MessageOfQueue[];
+  /** The receipts of `settle` whose queues have failed. They may or may not have had their effect. */
+  readonly failed: readonly string[];
 }
 
 interface FailedAttempt {
@@ -431,6 +474,8 @@ export interface QueueService {
   send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
   /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */
   receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received>;
+  /** Like `receive`, for a list of distinct queues. It may briefly miss a message that was sent a moment ago. */
+  receiveFromMany(queues: readonly string[], request: SharedReceiveRequest, signal: AbortSignal): Promise<ReceivedFromMany>;
   /** Returns the receipts that had no effect. Throws `bad_request`, and does nothing, if one is malformed or of another existing queue. */
   settle(queue: string, settlement: Settlement): Promise<readonly string[]>;
   jobs(queue: string): JobService;

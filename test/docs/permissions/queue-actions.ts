@@ -182,6 +182,10 @@ export const QUEUE_ACTIONS: Actions = {
         const { messages } = await caller.http("POST", `/_sys/queues/${scene.name}/receive`);
         await request("POST", "/settle", { reject: [{ receipt: messages[0].receipt }] })(caller, scene);
       },
+      async "HTTP for many queues"(caller, { name }) {
+        const { messages } = await caller.http("POST", "/_sys/receive", { queues: [name] });
+        await caller.http("POST", "/_sys/receive", { queues: [name], max: 0, ack: [messages[0].receipt] });
+      },
       client: (caller, scene) => queueOf(caller, scene).work(() => {}, UNTIL_EMPTY),
       pico: command("work", "--until-empty", "--", "true"),
       async SQS(caller, { name }) {

@@ -117,6 +117,7 @@ const NEEDS: readonly (readonly ["pico" | "durableStreams" | "admin", string, Ca
   ["durableStreams", "/s", {}, ["view"]],
   ["pico", "/_sys/queues/q/receive", post({}), ["read"]],
   ["pico", "/_sys/queues/q/settle", post({}), ["read"]],
+  ["pico", "/_sys/receive", { method: "POST", body: { queues: ["q"] } }, ["read"]],
   ["pico", "/_groups/g/members", post({}), ["read"]],
   ["pico", "/_groups/g/offsets", { method: "PUT" }, ["read"]],
   ["pico", "/_groups/g", { method: "DELETE" }, ["read"]],

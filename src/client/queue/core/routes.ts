@@ -5,7 +5,13 @@ import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { elementsOf, membersOf } from "../../../lib/encoding/json-text.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { type JobStep, QUEUE_PARAMETER, RESULT_BATCH_WAIT_MS, type StepMarks } from "../../../wire/jobs.ts";
-import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import {
+  QUEUE_NAME_BYTES_MAX,
+  QUEUE_WAIT_MS_MAX,
+  type QueueSettings,
+  type QueueSettingsInput,
+  SHARED_RECEIVE_PATH,
+} from "../../../wire/queue-settings.ts";
 import { isStreamError, malformed, StreamError } from "../../core/errors/stream-error.ts";
 import { normalizeName, pathOf, queryOf } from "../../core/stream/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../../core/values.ts";
@@ -144,6 +150,18 @@ export interface ReceiveRequest extends SettleRequest {
 export interface Received {
   readonly messages: readonly QueueMessage[];
   readonly stale: readonly string[];
+  /** Only in a receive from many queues: the receipts whose queues could not be reached. */
+  readonly failed?: readonly string[];
+}
+
+export interface SharedReceiveRequest extends ReceiveRequest {
+  readonly queues: readonly string[];
+  readonly running?: readonly number[];
+}
+
+export interface SharedReceived extends Received {
+  /** The queue of each message. */
+  readonly queues: readonly string[];
 }
 
 export interface StepPage {
@@ -205,6 +223,17 @@ export class QueueRoutes {
         readReceived(document, this.queue),
       ),
     );
+  }
+
+  /** `POST /_sys/receive`, which is about the queues that the request names. */
+  async receiveFromMany(request: SharedReceiveRequest, signal?: Signal): Promise<SharedReceived> {
+    const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
+    const post = { ...this.#request("POST", "", signal, request), path: SHARED_RECEIVE_PATH, timeoutMs, isUrgent: true };
+    return this.#call(post, (document) => ({
+      ...readReceived(document),
+      failed: readReceipts(document, "failed"),
+      queues: readObjects(document, "messages").map((item) => readText(item, "queue")),
+    }));
   }
 
   /** Returns the stale receipts. */
@@ -468,9 +497,14 @@ function readDeadLetter(item: JsonObject): DeadLetter {
   return typeof item.failedStep === "string" ? Object.assign(letter, { failedStep: item.failedStep }) : letter;
 }
 
-function readStale({ stale = [] }: JsonObject): readonly string[] {
-  if (Array.isArray(stale) && stale.every((receipt) => typeof receipt === "string")) return stale;
-  throw malformed("stale is not an array of strings");
+function readStale(document: JsonObject): readonly string[] {
+  return readReceipts(document, "stale");
+}
+
+function readReceipts(document: JsonObject, name: string): readonly string[] {
+  const { [name]: receipts = [] } = document;
+  if (Array.isArray(receipts) && receipts.every((receipt) => typeof receipt === "string")) return receipts;
+  throw malformed(`${name} is not an array of strings`);
 }
 
 function readText(item: JsonObject, name: string): string {

@@ -9,6 +9,7 @@ import type { ClientTimer } from "../../core/environment.ts";
 import { Delivery, type DeliveryDeps } from "../core/delivery.ts";
 import type { QueueMessage } from "../core/message.ts";
 import type { QueueSettlement } from "../core/routes.ts";
+import { endedReceipts } from "../core/settlements.ts";
 import { WORK_CONCURRENCY_MAX } from "./work-options.ts";
 
 const CHECKS_PER_LEASE = 10;
@@ -79,9 +80,8 @@ export class Leases {
   }
 
   /** Forgets the deliveries that these outcomes end. Call it once their request has succeeded or been given up. */
-  remove({ ack = [], release = [], retry = [], reject = [], snooze = [] }: QueueSettlement): void {
-    for (const receipt of [...ack, ...release]) this.#byReceipt.delete(receipt);
-    for (const { receipt } of [...retry, ...reject, ...snooze]) this.#byReceipt.delete(receipt);
+  remove(outcomes: QueueSettlement): void {
+    for (const receipt of endedReceipts(outcomes)) this.#byReceipt.delete(receipt);
   }
 
   close(): void {

@@ -45,6 +45,15 @@ export interface WorkOptions<Value = unknown> {
   readonly retry?: RetryOptions;
 }
 
+/** The options of `PicoClient.work`. */
+export interface ManyQueueWorkOptions<Value = unknown> extends WorkOptions<Value> {
+  /**
+   * Gives each free slot to the queue with the fewest jobs running in this worker, and lets equal queues take turns. Without it, a queue
+   * is served only while those before it in the list are empty. @default false
+   */
+  readonly fair?: boolean;
+}
+
 const OPTION_NAMES = [
   "concurrency",
   "signal",
@@ -58,9 +67,14 @@ const OPTION_NAMES = [
 
 export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency" | "untilEmpty" | "sleepAfterMs" | "onError" | "retry">>;
 
-/** Checks the options and fills in their defaults. Throws `bad_request`. */
-export function toWorkSettings(queue: string, options: WorkOptions, clientRetry: RetryOptions): WorkSettings {
-  checkOptionNames("work", options, OPTION_NAMES);
+/** Checks the options and fills in their defaults. Throws `bad_request`. The caller checks those in `otherNames`. */
+export function toWorkSettings(
+  queue: string,
+  options: WorkOptions,
+  clientRetry: RetryOptions,
+  otherNames: readonly string[] = [],
+): WorkSettings {
+  checkOptionNames("work", options, [...OPTION_NAMES, ...otherNames]);
   checkSignal(options);
   const {
     concurrency = 1,

@@ -22,8 +22,10 @@ import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { QueueMessage } from "../core/message.ts";
 import { Outages, type OutagesDeps } from "../core/outages.ts";
-import type { QueueRoutes, Received, SettleRequest } from "../core/routes.ts";
+import type { QueueRoutes, QueueSettlement, Received, SettleRequest } from "../core/routes.ts";
+import { partOf } from "../core/settlements.ts";
 import { AttemptTracer, type Tracing } from "../core/tracing.ts";
+import type { ManyQueueRoutes } from "../many-queues/many-queue-routes.ts";
 import { StepRequests } from "../steps/step-requests.ts";
 import { StepValues } from "../steps/step-values.ts";
 import { Attempt, type AttemptDeps } from "./attempt.ts";
@@ -32,7 +34,6 @@ import { createReportBatches } from "./job-output.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Leases } from "./leases.ts";
 import { Outcomes } from "./outcomes.ts";
-import type { PriorityRoutes } from "./priority-routes.ts";
 import { Snoozes } from "./snoozes.ts";
 import { WaitingResults } from "./waiting-results.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
@@ -67,7 +68,7 @@ interface Poll {
 export class QueueWorker implements WorkerLoop {
   readonly #transport: Transport;
   readonly #clock: ClientClock;
-  readonly #routes: QueueRoutes | PriorityRoutes;
+  readonly #routes: QueueRoutes | ManyQueueRoutes;
   readonly #settings: WorkSettings;
   readonly #leases: Leases;
   readonly #leaseChecks: LeaseChecks;
@@ -84,6 +85,7 @@ export class QueueWorker implements WorkerLoop {
   /** The slots that have no handler, and that no request in flight may fill. */
   #freeSlots: number;
   #exchangeCount = 0;
+  #resendCount = 0;
   #isExtending = false;
   #poll: Poll | null = null;
   /** True while an exchange interrupts the poll. The next poll starts after it, so that it can include the slots left unfilled. */
@@ -94,7 +96,13 @@ export class QueueWorker implements WorkerLoop {
   #failure: { readonly reason: unknown } | null = null;
   #finish: () => void = () => {};
 
-  constructor(transport: Transport, routes: QueueRoutes | PriorityRoutes, handler: QueueHandler, settings: WorkSettings, tracing: Tracing) {
+  constructor(
+    transport: Transport,
+    routes: QueueRoutes | ManyQueueRoutes,
+    handler: QueueHandler,
+    settings: WorkSettings,
+    tracing: Tracing,
+  ) {
     const { clock } = transport.seams;
     this.#transport = transport;
     this.#clock = clock;
@@ -186,7 +194,8 @@ export class QueueWorker implements WorkerLoop {
   }
 
   get #isIdle(): boolean {
-    return this.#leases.count === 0 && this.#exchangeCount === 0 && !this.#isExtending && this.#outcomes.isEmpty;
+    const hasRequests = this.#exchangeCount > 0 || this.#resendCount > 0 || this.#isExtending;
+    return this.#leases.count === 0 && !hasRequests && this.#outcomes.isEmpty;
   }
 
   get #wantedSlots(): number {
@@ -233,16 +242,19 @@ export class QueueWorker implements WorkerLoop {
   /** Reports the outcomes, and starts up to `slots` new messages. */
   async #send(outcomes: SettleRequest, slots: number): Promise<void> {
     const hasOutcomes = Object.keys(outcomes).some((name) => name !== "interrupt");
+    let delivered: QueueSettlement = outcomes;
     let attempts = 0;
     const attempt = async (): Promise<Received> => {
       const sentAtMs = this.#clock.monotonicMs();
       const isRepeat = ++attempts > 1;
       // A retry only reports the outcomes. The first request may have failed in receiving, which must not hold up the outcomes.
-      const result =
-        slots > 0 && this.#stoppedAtMs === null && !isRepeat
-          ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
-          : { messages: [], stale: await this.#routes.settle(outcomes) };
-      this.#leases.confirm(outcomes, new Set(result.stale), sentAtMs, isRepeat);
+      const result = await this.#request(outcomes, this.#stoppedAtMs === null && !isRepeat ? slots : 0);
+      if (result.failed !== undefined && result.failed.length > 0) {
+        const failed = new Set(result.failed);
+        delivered = partOf(outcomes, (receipt) => !failed.has(receipt));
+        void this.#resend(partOf(outcomes, (receipt) => failed.has(receipt)));
+      }
+      this.#leases.confirm(delivered, new Set(result.stale), sentAtMs, isRepeat);
       return result;
     };
     try {
@@ -251,7 +263,29 @@ export class QueueWorker implements WorkerLoop {
     } catch (error) {
       this.fail(error);
     }
+    this.#leases.remove(delivered);
+  }
+
+  async #request(outcomes: SettleRequest, max: number): Promise<Received> {
+    const routes = this.#routes;
+    if (max === 0 && !("routesOf" in routes)) return { messages: [], stale: await routes.settle(outcomes) };
+    return routes.receive({ ...outcomes, max, waitMs: 0, leaseMs: this.#settings.leaseMs });
+  }
+
+  /** Sends outcomes again whose queue could not be reached. This may last as long as a failover, so it does not count as an exchange. */
+  async #resend(outcomes: QueueSettlement): Promise<void> {
+    this.#resendCount += 1;
+    try {
+      await this.#outages.repeat(async () => {
+        const sentAtMs = this.#clock.monotonicMs();
+        this.#leases.confirm(outcomes, new Set(await this.#routes.settle(outcomes)), sentAtMs, true);
+      });
+    } catch (error) {
+      this.fail(error);
+    }
     this.#leases.remove(outcomes);
+    this.#resendCount -= 1;
+    this.schedulePump();
   }
 
   async #runPoll(): Promise<void> {

@@ -1,4 +1,4 @@
-/** The receives that wait for messages, longest waiting first. */
+/** The receives that wait for messages, longest waiting first, and the watches of nodes that only want to know when there are any. */
 import type { Clock } from "../../../lib/clock.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
@@ -15,6 +15,8 @@ interface Waiter {
 
 export class Receivers {
   readonly #waiters = new Set<Waiter>();
+  /** The function that ends each watch. */
+  readonly #watches = new Set<() => void>();
   readonly #interrupted = new LruMap<string, true>(INTERRUPTS_MAX);
   readonly #startedAtMs: number;
   #lastReceiveAtMs: number | null = null;
@@ -26,17 +28,22 @@ export class Receivers {
     this.#startedAtMs = clock.nowMs();
   }
 
-  /** When a worker last asked for jobs. It is not stored, because an empty receive would then cost a write. */
+  /**
+   * When a worker last asked for jobs. It is not stored, because an empty receive would then cost a write. A watch outlasts its workers, so
+   * it does not count as one that waits.
+   */
   get activity(): { readonly lastReceiveAtMs: number | null; readonly coordinatedSinceMs: number } {
-    return { lastReceiveAtMs: this.size > 0 ? this.clock.nowMs() : this.#lastReceiveAtMs, coordinatedSinceMs: this.#startedAtMs };
+    const lastReceiveAtMs = this.#waiters.size > 0 ? this.clock.nowMs() : this.#lastReceiveAtMs;
+    return { lastReceiveAtMs, coordinatedSinceMs: this.#startedAtMs };
   }
 
-  noteReceive(): void {
-    this.#lastReceiveAtMs = this.clock.nowMs();
+  noteReceive(agoMs = 0): void {
+    const atMs = Math.floor(this.clock.nowMs() - agoMs);
+    this.#lastReceiveAtMs = agoMs === 0 ? atMs : Math.max(atMs, this.#lastReceiveAtMs ?? 0);
   }
 
   get size(): number {
-    return this.#waiters.size;
+    return this.#waiters.size + this.#watches.size;
   }
 
   isInterrupted({ receiverId }: ReceiveRequest): boolean {
@@ -63,6 +70,21 @@ export class Receivers {
     });
   }
 
+  /** Resolves once a worker could get a message, or after `timeoutMs` or an abort. It reserves nothing. */
+  watch(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const finish = (): void => {
+        this.#watches.delete(finish);
+        timer.cancel();
+        signal.removeEventListener("abort", finish);
+        resolve();
+      };
+      const timer = this.clock.schedule(timeoutMs, finish);
+      signal.addEventListener("abort", finish, { once: true });
+      this.#watches.add(finish);
+    });
+  }
+
   /** Shares the ready entries out evenly, so that one worker does not get a whole batch while the others stay idle. */
   distribute(): void {
     const { entries } = this;
@@ -71,6 +93,7 @@ export class Receivers {
       const share = Math.ceil(entries.availableTo(request) / this.#waiters.size);
       if (share > 0) finish(entries.reserve(request.keyRuns === true ? request : { ...request, max: Math.min(request.max, share) }));
     }
+    if (this.#watches.size > 0 && entries.availableTo({ max: 1, isolatesSuspects: true }) > 0) this.#endWatches();
   }
 
   interrupt(receiverId: string): void {
@@ -80,5 +103,10 @@ export class Receivers {
 
   endAll(): void {
     for (const { finish } of this.#waiters) finish([]);
+    this.#endWatches();
+  }
+
+  #endWatches(): void {
+    for (const finish of this.#watches) finish();
   }
 }

@@ -1,0 +1,164 @@
+/** The routes that lease messages: the receive of one queue, and `POST /_sys/receive` for a worker of many. */
+import type { Static } from "@sinclair/typebox";
+import { invalidBody } from "../../../../lib/errors.ts";
+import { requireConsume } from "../../../../services/auth/grant.ts";
+import type { Message, MessageOfQueue, ReceiveRequest, Settlement } from "../../../../services/queues/queue-service.ts";
+import { refPrefixOf } from "../../../../wire/jobs.ts";
+import { SHARED_RECEIVE_PATH } from "../../../../wire/queue-settings.ts";
+import { quoteInput } from "../../../../wire/quote-input.ts";
+import { Receive, Received, SharedReceive, SharedReceived } from "../../../../wire/schemas/queues.ts";
+import { allowedWaitMs } from "../../live/brief-wait.ts";
+import { readmitRequest, withdrawRequest } from "../../server/metering.ts";
+import { failure } from "../framework/operation-spec.ts";
+import { type Route, type RouteFamily, routeOf } from "../framework/route.ts";
+import {
+  type AnyCall,
+  encodeMessage,
+  FAMILY,
+  messagesResponse,
+  queuesOf,
+  RECORD,
+  respondWithItems,
+  settlementOf,
+  WITH_BODY,
+} from "./queues.ts";
+
+const SHARED_FAMILY = { listeners: FAMILY.listeners, tag: FAMILY.tag, bodyBytesMax: FAMILY.bodyBytesMax, parameters: {} } as const;
+const MESSAGE = { receipt: "12-11-0-1", attempt: 1, attemptsMax: 5, leaseMs: 30_000, ...RECORD };
+
+const RECEIVING = {
+  method: "POST",
+  audit: "none",
+  permission: requireConsume,
+  isDestructive: true,
+  // Only the body shows whether it settles anything.
+  traffic: "settle",
+  isPoll: true,
+} as const;
+
+function deliveryMembers(message: Message): string {
+  const { receipt, attempt, attemptsMax, leaseMs, isRedelivered, isAlone, isOrdered, holdsKey, holdsSlot, steps } = message;
+  let members = `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}`;
+  if (attemptsMax !== undefined) members += `,"attemptsMax":${attemptsMax}`;
+  if (isRedelivered) members += ',"redelivered":true';
+  if (steps !== undefined) members += `,"steps":{"steps":[${steps.texts.join(",")}],"nowMs":${steps.nowMs}}`;
+  if (isAlone) members += ',"alone":true';
+  if (isOrdered) members += ',"ordered":true';
+  if (holdsKey) members += ',"holdsKey":true';
+  if (holdsSlot) members += ',"holdsSlot":true';
+  return members;
+}
+
+/**
+ * Counts the request as a read, and returns whether the limits of the node and the token allow one. If they do not, a request with
+ * outcomes must still settle them. The worker's next receive has nothing to settle, and gets the error.
+ */
+function admitRead({ context, exchange }: AnyCall, settle: Settlement | null): boolean {
+  try {
+    context.liveReads.checkCapacity(exchange.grant);
+    readmitRequest(exchange, "read");
+    return true;
+  } catch (error) {
+    if (settle !== null && Object.values(settle).some(({ length }) => length > 0)) return false;
+    withdrawRequest(exchange);
+    throw error;
+  }
+}
+
+function toReceiveRequest({ exchange }: AnyCall, body: Static<typeof Receive>, settle: Settlement | null): ReceiveRequest {
+  const { receiverId } = body;
+  const limits = { max: body.max ?? 1, waitMs: allowedWaitMs(exchange, body.waitMs ?? 0), leaseMs: body.leaseMs ?? null };
+  return { ...limits, isolatesSuspects: true, ...(receiverId && { receiverId }), ...(settle && { settle }) };
+}
+
+/** For a response that the node has no memory for now. That must not cost the messages an attempt, even if the client has gone. */
+async function release({ context, exchange }: AnyCall, queue: string, messages: readonly Message[]): Promise<void> {
+  await context.queues.authorizedBy(exchange.grant).settle(queue, { release: messages.map(({ receipt }) => receipt) });
+}
+
+export const RECEIVE_ROUTE: Route = routeOf(FAMILY)({
+  ...RECEIVING,
+  path: "/_sys/queues/{queue}/receive",
+  summary: "Receive messages",
+  description: "Leases messages that are ready. It can first settle earlier ones, which saves a request and a write.",
+  body: { description: "How many messages, and how long to wait.", schema: Receive, example: { max: 10, waitMs: 0 } },
+  responses: {
+    ...WITH_BODY,
+    200: {
+      description: "The leases are durable. `stale` is present if the request settled anything",
+      schema: Received,
+      example: { messages: [MESSAGE] },
+    },
+  },
+  async handle(call) {
+    const { queue } = call.params;
+    const body = await call.body();
+    const settle = settlementOf(body);
+    if (!admitRead(call, settle)) return { messages: [], stale: await queuesOf(call).settle(queue, settle ?? {}) };
+    const request = toReceiveRequest(call, body, settle);
+    // Each receive is woken by jobs of its own, so it does not wait in a line with the queue's other workers.
+    const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(queue, request, signal), null);
+    try {
+      return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
+    } catch (error) {
+      await release(call, queue, messages);
+      throw error;
+    }
+  },
+});
+
+/** Returns the stored names of the request's queues. */
+function resolveQueues({ exchange: { grant } }: AnyCall, { queues, running }: Static<typeof SharedReceive>): readonly string[] {
+  const names = grant === null ? queues : queues.map((queue) => grant.resolve(queue));
+  if (new Set(names).size < names.length) {
+    const repeated = queues[names.findIndex((name, at) => names.indexOf(name) < at)] ?? "";
+    throw invalidBody(`queues has ${quoteInput(repeated)} twice; list each queue once`);
+  }
+  if (running && running.length !== queues.length) {
+    throw invalidBody(`running has ${running.length} counts for ${queues.length} queues; send one for each`);
+  }
+  return names;
+}
+
+const receiveFromMany = routeOf(SHARED_FAMILY)({
+  ...RECEIVING,
+  path: SHARED_RECEIVE_PATH,
+  summary: "Receive messages from many queues",
+  description:
+    "Settles messages of any of the queues, and leases those of the queues that are next. Any node serves it. It may briefly pass over " +
+    "a message that was sent a moment ago.",
+  body: { description: "The queues, how many messages, and how long to wait.", schema: SharedReceive, example: { queues: ["emails"] } },
+  responses: {
+    ...WITH_BODY,
+    200: {
+      description: "The leases are durable, and so are the settlements that are not in `failed`",
+      schema: SharedReceived,
+      example: { messages: [{ queue: "emails", ...MESSAGE }], stale: [], failed: [] },
+    },
+    409: failure("A node runs an older version; receive from each queue instead", "conflict", "node 2 runs an older version"),
+  },
+  async handle(call) {
+    const body = await call.body();
+    const queues = resolveQueues(call, body);
+    const settle = settlementOf(body);
+    const request = { ...toReceiveRequest(call, body, settle), ...(body.running && { running: body.running }) };
+    const { messages, ...receipts } =
+      request.max > 0 && admitRead(call, settle)
+        ? await call.holdOpen((signal) => queuesOf(call).receiveFromMany(queues, request, signal), null)
+        : await queuesOf(call).receiveFromMany(queues, { ...request, max: 0 }, call.exchange.request.signal);
+    const byQueue = Map.groupBy(messages, ({ queueAt }: MessageOfQueue) => queueAt);
+    try {
+      const items = [...byQueue].flatMap(([queueAt, own]) => {
+        const prefix = refPrefixOf(queues[queueAt] ?? "");
+        const member = `"queue":${JSON.stringify(body.queues[queueAt])}`;
+        return own.map((message) => encodeMessage(prefix, message, `${member},${deliveryMembers(message)}`));
+      });
+      return respondWithItems(call, items, receipts);
+    } catch (error) {
+      await Promise.all(Array.from(byQueue, ([queueAt, own]) => release(call, queues[queueAt] ?? "", own)));
+      throw error;
+    }
+  },
+});
+
+export const SHARED_RECEIVE_ROUTES: RouteFamily = { ...SHARED_FAMILY, routes: [receiveFromMany] };

@@ -1,0 +1,23 @@
+/** Takes a worker's settlements apart. Pure. */
+import type { QueueSettlement } from "./routes.ts";
+
+type Item = string | { readonly receipt: string };
+
+export function receiptOf(item: Item): string {
+  return typeof item === "string" ? item : item.receipt;
+}
+
+/** Returns the receipts whose leases the settlement ends. */
+export function endedReceipts({ ack = [], release = [], retry = [], reject = [], snooze = [] }: QueueSettlement): string[] {
+  return [...ack, ...release, ...retry, ...reject, ...snooze].map(receiptOf);
+}
+
+/** Returns the part of the settlement that has the wanted receipts. It has no empty lists, and no `interrupt`. */
+export function partOf(settlement: QueueSettlement, isWanted: (receipt: string) => boolean): QueueSettlement {
+  const part: Record<string, Item[]> = {};
+  for (const [name, items] of Object.entries(settlement)) {
+    const wanted = Array.isArray(items) ? items.filter((item: Item) => isWanted(receiptOf(item))) : [];
+    if (wanted.length > 0) part[name] = wanted;
+  }
+  return part;
+}

@@ -1,0 +1,59 @@
+/** Knows from which queue each job of a worker has come, and so whose turn it is. Pure. */
+import type { QueueMessage } from "../core/message.ts";
+import type { QueueRoutes, QueueSettlement } from "../core/routes.ts";
+import { endedReceipts } from "../core/settlements.ts";
+
+interface HeldJob {
+  readonly queue: QueueRoutes;
+  isRunning: boolean;
+}
+
+export class HeldJobs {
+  /** The jobs whose outcomes the server has not confirmed yet. */
+  readonly #byReceipt = new Map<string, HeldJob>();
+  /** An error about a message may be reported after that. */
+  readonly #byMessage = new WeakMap<QueueMessage, QueueRoutes>();
+  readonly #runningCounts: Map<QueueRoutes, number>;
+
+  constructor(queues: readonly QueueRoutes[]) {
+    this.#runningCounts = new Map(queues.map((queue) => [queue, 0]));
+  }
+
+  /** The number of running jobs of each queue. The queue that was served longest ago comes first. */
+  get runningCounts(): ReadonlyMap<QueueRoutes, number> {
+    return this.#runningCounts;
+  }
+
+  queueOfMessage(message: QueueMessage): QueueRoutes | undefined {
+    return this.#byMessage.get(message);
+  }
+
+  queueOfReceipt(receipt: string): QueueRoutes | undefined {
+    return this.#byReceipt.get(receipt)?.queue;
+  }
+
+  add(message: QueueMessage, queue: QueueRoutes): void {
+    this.#byMessage.set(message, queue);
+    this.#byReceipt.set(message.receipt, { queue, isRunning: true });
+    const runningCount = this.#runningCounts.get(queue) ?? 0;
+    // Deleting it first moves the queue to the end of the order.
+    this.#runningCounts.delete(queue);
+    this.#runningCounts.set(queue, runningCount + 1);
+  }
+
+  /** Call it before outcomes are sent, because the same request may ask for jobs in their place. */
+  noteEnds(outcomes: QueueSettlement): void {
+    for (const receipt of endedReceipts(outcomes)) {
+      const job = this.#byReceipt.get(receipt);
+      if (job?.isRunning !== true) continue;
+      job.isRunning = false;
+      this.#runningCounts.set(job.queue, (this.#runningCounts.get(job.queue) ?? 0) - 1);
+    }
+  }
+
+  /** Call it once the server has confirmed the outcomes. */
+  remove(outcomes: QueueSettlement): void {
+    this.noteEnds(outcomes);
+    for (const receipt of endedReceipts(outcomes)) this.#byReceipt.delete(receipt);
+  }
+}

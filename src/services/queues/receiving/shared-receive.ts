@@ -1,0 +1,230 @@
+/**
+ * One receive from many queues. It settles each receipt in its own queue, and leases jobs from the queues that are next.
+ *
+ * It works in rounds. Each counts the jobs of the queues that may have any, divides the worker's free slots among them, and then leases
+ * from all of those in parallel, so that they share a write. If no queue has a job, the receive waits in `EmptyQueues`.
+ *
+ * Invariants:
+ * - No more jobs are leased than the worker has slots for. A surplus would have to be released, which uses up a queue's rate.
+ * - A queue that fails does not keep the request from settling and leasing in the others, and no call waits for a failover.
+ */
+import type { Clock } from "../../../lib/clock.ts";
+import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { QUEUE_RECEIVE_BYTES, QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
+import type { OwnerCall } from "../../cluster/owner-calls.ts";
+import type {
+  CountRequest,
+  MessageOfQueue,
+  Received,
+  ReceivedFromMany,
+  ReceiveRequest,
+  Settlement,
+  SharedReceiveRequest,
+  SizeLimit,
+} from "../queue-service.ts";
+import type { EmptyQueues } from "./empty-queues.ts";
+import type { Interrupts } from "./interrupts.ts";
+import { divideEvenly, divideInOrder, type Offer, type Shares } from "./slot-shares.ts";
+import { countOutcomes, receiptsIn } from "./split-settlement.ts";
+
+/** The queues share the size of a response, so more of them would leave each too little. The worker's next request fills its other slots. */
+const QUEUES_PER_RESPONSE_MAX = 64;
+
+export interface SharedReceiveDeps {
+  readonly clock: Clock;
+  readonly empty: EmptyQueues;
+  readonly interrupts: Interrupts;
+  readonly countReady: OwnerCall<[CountRequest], number>;
+  readonly receive: OwnerCall<[ReceiveRequest], Received>;
+  readonly settle: OwnerCall<[Settlement], readonly string[]>;
+}
+
+/** The queues of a request, and the part of its settlement for each. */
+export interface ListedQueues {
+  /** In the order of the worker's list. */
+  readonly queueIds: readonly number[];
+  /** By position in that list. */
+  readonly settlements: ReadonlyMap<number, Settlement>;
+  /** The receipts of queues that have been deleted. */
+  readonly stale: readonly string[];
+}
+
+export class SharedReceive {
+  readonly #queueIds: readonly number[];
+  /** The settlements that have not been sent yet. The first round sends them all. */
+  readonly #unsent: Map<number, Settlement>;
+  readonly #messages: MessageOfQueue[] = [];
+  readonly #stale: string[];
+  readonly #failed: string[] = [];
+  /** A queue has been deleted meanwhile. The request ends, and the worker's next one finds a new queue of that name, or gets the error. */
+  #isOutdated = false;
+
+  /** `signal` aborts if the client leaves or the node stops. */
+  constructor(
+    private readonly deps: SharedReceiveDeps,
+    { queueIds, settlements, stale }: ListedQueues,
+    private readonly request: SharedReceiveRequest,
+    private readonly signal: AbortSignal,
+  ) {
+    this.#queueIds = queueIds;
+    this.#unsent = new Map(settlements);
+    this.#stale = [...stale];
+  }
+
+  async run(): Promise<ReceivedFromMany> {
+    const { empty, interrupts } = this.deps;
+    const { receiverId, settle, max } = this.request;
+    const { signal } = this;
+    if (settle?.interrupt !== undefined) interrupts.interrupt(settle.interrupt);
+    try {
+      if (receiverId === undefined) await this.#runRounds(signal);
+      else await interrupts.during(receiverId, (interrupted) => this.#runRounds(AbortSignal.any([signal, interrupted])));
+    } finally {
+      empty.passOn(this.#queueIds);
+    }
+    // One queue may have responded before the abort, while the request still waited for another.
+    if (signal.aborted) await this.#releaseMessages();
+    else if (this.#messages.length === 0 && settle === undefined && max > 0) this.#throwIfQueueFails();
+    // A worker runs a job alone only if it has started no other.
+    const messages = this.#messages.sort((left, right) => Number(right.isAlone) - Number(left.isAlone) || left.queueAt - right.queueAt);
+    return { messages, stale: this.#stale, failed: this.#failed };
+  }
+
+  async #runRounds(ended: AbortSignal): Promise<void> {
+    const { clock, empty } = this.deps;
+    const { max, waitMs } = this.request;
+    const untilMs = clock.monotonicMs() + Math.min(waitMs, QUEUE_WAIT_MS_MAX);
+    let slots = max;
+    for (let roundCount = 1; ; roundCount++) {
+      await this.#exchangeAll(ended.aborted ? new Map() : await this.#divide(slots, roundCount === 1));
+      const hasNews = this.#messages.length > 0 || this.#failed.length > 0 || this.#isOutdated;
+      if (hasNews || max === 0 || ended.aborted) return;
+      const leftMs = untilMs - clock.monotonicMs();
+      if (this.#queueIds.every((queueId) => empty.has(queueId))) {
+        slots = leftMs < 1 ? 0 : await empty.wait(this.#queueIds, max, leftMs, ended);
+        if (slots === 0) return;
+      } else if (leftMs < 1 && roundCount > this.#queueIds.length) {
+        // Each round has found a queue empty, but other workers keep taking the jobs that arrive.
+        return;
+      }
+    }
+  }
+
+  async #divide(slots: number, isFirstRound: boolean): Promise<Shares> {
+    const { running } = this.request;
+    if (slots === 0) return new Map();
+    const candidates = this.#candidates();
+    const [first] = candidates;
+    if (first === undefined) return new Map();
+    // With nothing to divide, the receive itself shows whether the queue has a job. If it has none, the next round counts all the others.
+    if (candidates.length === 1 || (slots === 1 && isFirstRound)) return new Map([[first, slots]]);
+    // In a backlog the first queues fill every slot, so the others are counted only if those have too few jobs.
+    const firstCount = running === undefined ? 1 : slots;
+    const offers = await this.#countAll(candidates.slice(0, firstCount), slots);
+    const isEnough = offers.every(({ readyCount }) => readyCount >= (running === undefined ? slots : 1));
+    if (!isEnough) offers.push(...(await this.#countAll(candidates.slice(firstCount), slots)));
+    if (running === undefined) return divideInOrder(offers, slots);
+    return divideEvenly(
+      offers.sort((left, right) => left.queueAt - right.queueAt),
+      slots,
+      running,
+    );
+  }
+
+  /**
+   * Returns the positions of the queues that may have a job, with the one that should get the next slot first. A queue that counts as empty
+   * is among them if the request settles in it, because that may free a key or a slot of its limit.
+   */
+  #candidates(): number[] {
+    const { running } = this.request;
+    const candidates: number[] = [];
+    for (const [queueAt, queueId] of this.#queueIds.entries()) {
+      if (this.#unsent.has(queueAt) || !this.deps.empty.has(queueId)) candidates.push(queueAt);
+    }
+    return running === undefined ? candidates : candidates.sort((left, right) => (running[left] ?? 0) - (running[right] ?? 0));
+  }
+
+  #countAll(positions: readonly number[], max: number): Promise<Offer[]> {
+    return Promise.all(positions.map(async (queueAt) => ({ queueAt, readyCount: await this.#count(queueAt, max) })));
+  }
+
+  async #count(queueAt: number, max: number): Promise<number> {
+    const endingCount = countOutcomes(this.#unsent.get(queueAt) ?? {});
+    const request = { max, waitMs: 0, askedAgoMs: 0, endingCount };
+    try {
+      const done = await this.deps.countReady(this.#idOf(queueAt), [request]);
+      if (done === null) this.#isOutdated = true;
+      else if (done.result === 0) this.deps.empty.add(this.#idOf(queueAt), null);
+      return done?.result ?? 0;
+    } catch (error) {
+      this.#noteFailure(queueAt, error);
+      return 0;
+    }
+  }
+
+  /** The response has at most twice the size of one from a single queue: the first queue may use that size, and the others share as much. */
+  async #exchangeAll(shares: Shares): Promise<void> {
+    const leasing = [...shares].slice(0, QUEUES_PER_RESPONSE_MAX);
+    const sharedLimit = { bytes: Math.floor(QUEUE_RECEIVE_BYTES / Math.max(1, leasing.length - 1)), isStrict: true };
+    const exchanges = leasing.map(([queueAt, max], at) => this.#exchange(queueAt, max, at === 0 ? undefined : sharedLimit));
+    const settlements = [...this.#unsent.keys()].map((queueAt) => this.#exchange(queueAt, 0, undefined));
+    await Promise.all([...exchanges, ...settlements]);
+  }
+
+  /** Sends the queue its settlement, and leases up to `max` jobs in the same write. */
+  async #exchange(queueAt: number, max: number, sizeLimit: SizeLimit | undefined): Promise<void> {
+    const queueId = this.#idOf(queueAt);
+    const settle = this.#unsent.get(queueAt);
+    this.#unsent.delete(queueAt);
+    try {
+      const received = max === 0 ? await this.#settle(queueId, settle ?? {}) : await this.#receive(queueId, max, sizeLimit, settle);
+      if (received === null) this.#isOutdated = true;
+      else if (max > 0 && received.messages.length === 0) this.deps.empty.add(queueId, null);
+      for (const message of received?.messages ?? []) this.#messages.push(Object.assign(message, { queueAt }));
+      for (const receipt of received?.stale ?? receiptsIn(settle ?? {})) this.#stale.push(receipt);
+    } catch (error) {
+      this.#noteFailure(queueAt, error);
+      for (const receipt of receiptsIn(settle ?? {})) this.#failed.push(receipt);
+    }
+  }
+
+  /** This and `#settle` return null if the queue has been deleted. */
+  async #receive(queueId: number, max: number, sizeLimit: SizeLimit | undefined, settle: Settlement | undefined): Promise<Received | null> {
+    const { leaseMs } = this.request;
+    const request = { max, waitMs: 0, leaseMs, isolatesSuspects: true, ...(sizeLimit && { sizeLimit }), ...(settle && { settle }) };
+    // The call does not wait, so it is not interrupted either. Its response would be lost, with the leases in it.
+    return (await this.deps.receive(queueId, [request]))?.result ?? null;
+  }
+
+  async #settle(queueId: number, settlement: Settlement): Promise<Received | null> {
+    const done = await this.deps.settle(queueId, [settlement]);
+    return done === null ? null : { messages: [], stale: done.result };
+  }
+
+  /** If a release fails, its job is delivered again once its lease expires. */
+  async #releaseMessages(): Promise<void> {
+    const byQueue = Map.groupBy(this.#messages.splice(0), ({ queueAt }) => queueAt);
+    const releases = Array.from(byQueue, ([queueAt, messages]) =>
+      this.#settle(this.#idOf(queueAt), { release: messages.map(({ receipt }) => receipt) }).catch((error: unknown) =>
+        this.#noteFailure(queueAt, error),
+      ),
+    );
+    await Promise.all(releases);
+  }
+
+  #noteFailure(queueAt: number, error: unknown): void {
+    if (!isPicoError(error)) throw error;
+    this.deps.empty.add(this.#idOf(queueAt), error);
+  }
+
+  /** A worker is served from its other queues while one fails, but an empty response would hide that failure. */
+  #throwIfQueueFails(): void {
+    const failures = this.#queueIds.map((queueId) => this.deps.empty.failureOf(queueId));
+    const failure = failures.find((each): each is PicoError => each !== null);
+    if (failure !== undefined) throw failure;
+  }
+
+  #idOf(queueAt: number): number {
+    return this.#queueIds[queueAt] ?? 0;
+  }
+}

@@ -1,0 +1,44 @@
+/** The request and the response of `POST /_sys/receive`. */
+import { expect, test } from "bun:test";
+import { PayloadCluster } from "../../payloads/payload-cluster.ts";
+import { QueueRequests } from "../queue-requests.ts";
+
+async function start(cluster: PayloadCluster) {
+  const jobs = await QueueRequests.create(cluster);
+  const mail = new QueueRequests(cluster, jobs.node, "mail");
+  await mail.call("PUT", "");
+  const post = async (body: object) => {
+    const response = await fetch(`${jobs.node.url}/_sys/receive`, { method: "POST", body: JSON.stringify(body) });
+    return { status: response.status, ...(await response.json()) };
+  };
+  return { jobs, mail, post };
+}
+
+test("each message names its queue, and has the reference by which that queue finds it", async () => {
+  await using cluster = new PayloadCluster();
+  const { jobs, mail, post } = await start(cluster);
+  await jobs.send("first");
+  await mail.send("second");
+  const { messages, ...others } = await post({ queues: ["mail", "jobs"], max: 5 });
+  expect(others).toEqual({ status: 200, stale: [], failed: [] });
+  expect(messages).toMatchObject([
+    { queue: "mail", body: "second", attempt: 1 },
+    { queue: "jobs", body: "first", attempt: 1 },
+  ]);
+  expect(await jobs.call("GET", `/messages/${messages[1].ref}`)).toMatchObject({ state: "leased", body: "first" });
+});
+
+test.each([
+  [{ queues: [] }, 400, "a list of 1 to 1000 queue names"],
+  [{ queues: Array.from({ length: 1001 }, (_, at) => `q${at}`) }, 400, "a list of 1 to 1000 queue names"],
+  [{ queues: ["jobs", "mail", "jobs"] }, 400, 'queues has "jobs" twice'],
+  [{ queues: ["jobs", "mail"], running: [1] }, 400, "running has 1 counts for 2 queues"],
+  [{ queues: ["jobs"], fair: true }, 400, "fair"],
+  [{ queues: ["jobs", "absent"] }, 404, 'there is no queue "absent"'],
+])("an invalid request leases nothing: %#", async (body, status, text) => {
+  await using cluster = new PayloadCluster();
+  const { jobs, post } = await start(cluster);
+  await jobs.send("first");
+  expect(await post(body)).toMatchObject({ status, message: expect.stringContaining(text) });
+  expect(await jobs.describe()).toMatchObject({ ready: 1, leased: 0 });
+});
