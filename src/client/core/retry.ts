@@ -24,7 +24,10 @@ export interface RetryOptions {
   readonly pauseMsMin?: number;
   /** Maximum delay between attempts, in milliseconds, unless `Retry-After` requests a longer one. @default 5000 */
   readonly pauseMsMax?: number;
-  /** Called before each retry delay, for example to report an outage. If it throws, the call fails with that error. */
+  /**
+   * Called before each retry delay, for example to report an outage. If it throws, the call fails with that error. In the client's
+   * options, it replaces the warning that a client prints if it has never reached its server.
+   */
   readonly onPause?: (pause: RetryPause) => void;
   /**
    * How long one request may wait for a limit of its token, in milliseconds. Such a request did nothing, so any request is sent again,
@@ -49,6 +52,8 @@ export interface RetryDeps {
   readonly seams: { readonly clock: ClientClock; readonly random: ClientRandom };
   /** Returns `error`, after explaining it if it is the reason of `signal`. */
   explainAbort(error: unknown, signal: AbortSignal | undefined, isOutcomeUnknown: boolean): unknown;
+  /** Called before each pause. */
+  noteRetry(error: StreamError): void;
 }
 
 export function allowsRetries({ attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS }: RetryOptions): boolean {
@@ -109,6 +114,7 @@ export class RetryBudget {
     const isExhausted = this.#steps >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
     if (!error.isRetryable || isExhausted) throw this.#final(error);
     this.#options.onPause?.({ error, failures: this.#failures, pauseMs });
+    this.#deps.noteRetry(error);
     await pause(clock, pauseMs, signal);
   }
 

@@ -1,6 +1,7 @@
 /** The options of a group's consumer, and their defaults. */
 
 import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../domain/limits.ts";
+import { invalidNumber } from "../core/arguments/numbers.ts";
 import { checkSignal } from "../core/arguments/option-names.ts";
 import { IS_BROWSER, printWarning } from "../core/environment.ts";
 import { StreamError } from "../core/errors/stream-error.ts";
@@ -90,5 +91,5 @@ export function checkGroupStart(option: string, start: GroupStart): void {
 export function checkInteger(option: string, value: number, min: number, max = Number.POSITIVE_INFINITY): void {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return;
   const range = Number.isFinite(max) ? `from ${min} to ${max}` : `of at least ${min}`;
-  throw new StreamError("bad_request", `invalid ${option} ${value}: expected an integer ${range}`);
+  throw invalidNumber(option, value, `an integer ${range}`);
 }

@@ -3,6 +3,7 @@
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue, typeOfValue } from "../../wire/setting.ts";
 import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
+import { invalidNumber } from "../core/arguments/numbers.ts";
 import { malformed, StreamError } from "../core/errors/stream-error.ts";
 import type { FilesSettings, FilesStatus } from "../core/stream/files.ts";
 import { readInteger } from "../core/values.ts";
@@ -18,7 +19,7 @@ export function checkSetting(name: string, value: unknown): string | undefined {
   const type = SETTINGS.find((setting) => setting.name === name)?.type;
   if (type === undefined || isNumberType(type)) {
     if (isValid({ kind: "number" }, value)) return String(value);
-    throw new StreamError("bad_request", `invalid ${name} ${value}: expected an integer from 0 to 2^53 - 1`);
+    throw invalidNumber(name, value, "an integer from 0 to 2^53 - 1");
   }
   if (isValid(type, value)) return String(value);
   throw new StreamError("bad_request", `invalid ${name} ${JSON.stringify(String(value))}: expected ${describeType(type)}`);

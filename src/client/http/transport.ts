@@ -13,6 +13,7 @@ import { redactUrl } from "../../lib/plain-text.ts";
 import { KIB, MIB } from "../../lib/units.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
 import { describeValue, invalidInput } from "../core/arguments/input.ts";
+import { checkTimeout } from "../core/arguments/numbers.ts";
 import { Deadline, TimedOut } from "../core/async/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
 import { explainReason } from "../core/errors/abort.ts";
@@ -21,6 +22,7 @@ import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_SILENCE_WITHOUT_RE
 import type { ClientOptions } from "../core/options.ts";
 import { allowsRetries, RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { describeFailure, isNeverSent } from "./fetch-failure.ts";
+import { FirstContact } from "./first-contact.ts";
 import { waitingForLimits } from "./limit-wait.ts";
 import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
@@ -144,7 +146,12 @@ export class Transport {
   /** Why the latest attempt found the server unusable, or null if it did not. */
   #lastFailure: string | null = null;
 
-  constructor(options: ClientOptions, toError: (response: ErrorResponse) => StreamError) {
+  constructor(
+    options: ClientOptions,
+    toError: (response: ErrorResponse) => StreamError,
+    /** All transports of a client share it. */
+    readonly firstContact: FirstContact = new FirstContact(),
+  ) {
     const url = parseAddress(options?.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
     this.origin = url.origin;
@@ -154,6 +161,8 @@ export class Transport {
     this.#fetch = this.seams.fetch;
     const token = options.token ?? null;
     this.#tokens = token === null ? null : new TokenSource(token);
+    checkTimeout("timeoutMs", options.timeoutMs);
+    checkTimeout("silenceMs", options.silenceMs);
     this.timeoutMs = options.timeoutMs ?? CLIENT_TIMEOUT_MS;
     const mayRetry = allowsRetries(this.retry);
     this.#silenceMs = options.silenceMs ?? (mayRetry ? CLIENT_SILENCE_MS : CLIENT_SILENCE_WITHOUT_RETRIES_MS);
@@ -189,6 +198,11 @@ export class Transport {
 
   budget(options: RetryOptions = {}): RetryBudget {
     return new RetryBudget({ ...this.retry, ...options }, this);
+  }
+
+  /** A program that has its own `onPause` reports outages itself. */
+  noteRetry(error: StreamError): void {
+    if (this.retry.onPause === undefined) this.firstContact.noteRetry(error);
   }
 
   /** Returns the reason of a signal that has aborted, with the address, the last failure and the outcome added to it. */
@@ -318,6 +332,7 @@ export class Transport {
       signal.throwIfAborted();
       const response = await this.#sendTo(url, request, signal, token, trail);
       this.#isConnected = true;
+      this.firstContact.noteResponse();
       this.#lastFailure = response.status >= 500 ? `status ${response.status}` : null;
       trail.isSent = response.status !== 401 && !REDIRECTS.includes(response.status);
       const next = this.#nextHop(response, url, hops, request.mayLeaveCluster === true);

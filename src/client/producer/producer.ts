@@ -11,7 +11,7 @@
  * - In a Cloudflare Worker, the requests that wait for the producer send its batches in turns (see `turns.ts`).
  */
 
-import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { acceptingSignal, acceptSignals } from "../core/arguments/signal-arguments.ts";
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import {
@@ -69,7 +69,9 @@ interface FlushWaiter {
  */
 export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   static {
-    acceptSignals(Producer, { write: 1, append: 1, flush: 0, close: 0 });
+    acceptSignals(Producer, { append: 1, flush: 0, close: 0 });
+    // A write makes no request of its own, so recording its caller's stack would be most of its cost.
+    Producer.prototype.write = acceptingSignal(1, Producer.prototype.write);
   }
 
   /** The `id` from the producer's options. */

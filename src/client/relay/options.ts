@@ -1,6 +1,8 @@
 /** The options of a relay and of its calls, and their checks. */
+
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { describeValue, invalidInput } from "../core/arguments/input.ts";
+import { showNumber } from "../core/arguments/numbers.ts";
 import { checkOptionNames } from "../core/arguments/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { featuresOfVersion, type SdkFeatures } from "./ai-sdk.ts";
@@ -88,5 +90,5 @@ function isIntegerBetween(value: number, min: number, max = Number.POSITIVE_INFI
 }
 
 function invalidOption(name: string, value: unknown, expected: string): Error {
-  return invalidInput(`option ${name} is ${typeof value === "number" ? value : describeValue(value)}; pass ${expected}`);
+  return invalidInput(`option ${name} is ${showNumber(value)}; pass ${expected}`);
 }

@@ -1,5 +1,4 @@
 /** A relay's requests have limits of their own, because a run that is silent for 12 s counts as dead. The client's options override them. */
-import type { Fetch } from "../core/environment.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { Transport } from "../http/transport.ts";
 import { picoError } from "../pico/errors.ts";
@@ -8,8 +7,9 @@ import { picoError } from "../pico/errors.ts";
 const RELAY_TIMEOUT_MS = 5000;
 const PAUSE_MS_MAX = 2000;
 
-/** `fetch` is that of the client's own transport. */
-export function relayTransport(options: ClientOptions, fetch: Fetch): Transport {
+/** `main` is the client's own transport. */
+export function relayTransport(options: ClientOptions, main: Transport): Transport {
+  const { fetch } = main.seams;
   const relayOptions: ClientOptions = {
     ...options,
     timeoutMs: options.timeoutMs ?? RELAY_TIMEOUT_MS,
@@ -18,5 +18,5 @@ export function relayTransport(options: ClientOptions, fetch: Fetch): Transport 
     // Under Bun, 256 open responses would otherwise hold up every other `fetch` of the process, and 256 calls of a model every run.
     seams: { ...options.seams, fetch: (url, init) => fetch(url, { ...init, priority: "high" }) },
   };
-  return new Transport(relayOptions, picoError);
+  return new Transport(relayOptions, picoError, main.firstContact);
 }

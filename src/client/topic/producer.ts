@@ -12,7 +12,7 @@ import { hashKey } from "../../domain/key-hash.ts";
 import { PRODUCER_ID_BYTES_MAX } from "../../domain/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
-import { acceptSignals } from "../core/arguments/signal-arguments.ts";
+import { acceptingSignal, acceptSignals } from "../core/arguments/signal-arguments.ts";
 import { afterMicrotasks } from "../core/async/after-microtasks.ts";
 import { type ClientTimer, HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { eitherSignal } from "../core/errors/abort.ts";
@@ -83,7 +83,9 @@ interface FlushWaiter {
  */
 export class TopicProducer<Input, Fields = unknown> {
   static {
-    acceptSignals(TopicProducer, { write: 1, append: 1, flush: 0, close: 0 });
+    acceptSignals(TopicProducer, { append: 1, flush: 0, close: 0 });
+    // A write makes no request of its own, so recording its caller's stack would be most of its cost.
+    TopicProducer.prototype.write = acceptingSignal(1, TopicProducer.prototype.write);
   }
 
   /** The `id` from the producer's options, without the suffix of a lane. */

@@ -322,7 +322,7 @@ describe("a snooze", () => {
   });
 
   test("needs a number", () => {
-    expect(() => new SnoozeError("later" as never)).toThrow("call new SnoozeError(milliseconds)");
+    expect(() => new SnoozeError("later" as never)).toThrow('the delay of a snooze is "later"; pass a number of milliseconds');
   });
 
   test.each([503, 400])("that gets %d holds up no acknowledgement, and is sent later with the rest of its delay", async (status) => {

@@ -75,6 +75,7 @@ export function isPlainObject(value: object): boolean {
 /** Names the kind of a value for an error message. It never shows the content, which may be large or private. */
 export function describeValue(value: unknown): string {
   if (value === null || value === undefined || (typeof value === "number" && !Number.isFinite(value))) return String(value);
+  if (value === "") return "an empty string";
   if (typeof value !== "object") return `a ${typeof value}`;
   if (Array.isArray(value)) return "an array";
   return isPlainObject(value) ? "an object" : `an instance of ${value.constructor?.name || tagOf(value)}`;

@@ -3,18 +3,22 @@
  * Nothing checks the arguments of a JavaScript program, and a signal that is ignored shows only when the server is down.
  */
 import { eitherSignal } from "../errors/abort.ts";
+import { withCallerFrames } from "../errors/caller-frames.ts";
 import { isPlainObject } from "./input.ts";
 
 type Call = (...given: never[]) => unknown;
 
-/** Call it in the static block of a public class. `positions` has the index of each method's options among its parameters. */
+/**
+ * Call it in the static block of a public class. `positions` has the index of each method's options among its parameters. The errors of
+ * these methods also get the frames of their callers.
+ */
 export function acceptSignals<Handle extends object>(
   handleClass: { readonly prototype: Handle },
   positions: { readonly [Method in keyof Handle]?: number },
 ): void {
   const { prototype } = handleClass;
   for (const [method, position] of Object.entries(positions) as [string, number][]) {
-    Reflect.set(prototype, method, acceptingSignal(position, Reflect.get(prototype, method) as Call));
+    Reflect.set(prototype, method, withCallerFrames(acceptingSignal(position, Reflect.get(prototype, method) as Call)));
   }
 }
 

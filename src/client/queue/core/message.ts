@@ -3,7 +3,8 @@
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { firstRefOf, isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../../wire/queue-settings.ts";
-import { describeValue, invalidInput } from "../../core/arguments/input.ts";
+import { invalidInput } from "../../core/arguments/input.ts";
+import { notMilliseconds } from "../../core/arguments/numbers.ts";
 import { brandErrorClass } from "../../core/errors/error-brand.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { PicoRecord } from "../../pico/records.ts";
@@ -302,7 +303,7 @@ export class SnoozeError extends Error {
   /** Throws `bad_request` unless `delayMs` is a number. One that is out of range, such as the time until a past date, is clamped. */
   constructor(delayMs: number) {
     if (typeof delayMs !== "number" || Number.isNaN(delayMs)) {
-      throw invalidInput(`the delay of a snooze is ${describeValue(delayMs)}; call new SnoozeError(milliseconds)`);
+      throw invalidInput(notMilliseconds("the delay of a snooze", delayMs));
     }
     const clampedMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
     super(`the job is snoozed for up to ${clampedMs} ms, and its handler will run again; nothing has failed, so rethrow this error`);

@@ -6,6 +6,7 @@ import { JOB_HEADERS } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
 import { binaryOf, invalidInput } from "../../core/arguments/input.ts";
 import { encodeJson } from "../../core/arguments/json-input.ts";
+import { invalidNumber } from "../../core/arguments/numbers.ts";
 import { checkOptionNames } from "../../core/arguments/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { checkInteger } from "../../group/options.ts";
@@ -64,7 +65,7 @@ export function steeringHeaders(options: SendOptions, nowMs: number): PicoHeader
   if (delayMs !== undefined && deliverAt !== undefined) throw invalidInput("delayMs cannot be combined with deliverAt; use one of them");
   if (delayMs !== undefined) {
     if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= QUEUE_DELAY_MS_MAX)) {
-      throw invalidInput(`invalid delayMs ${delayMs}: expected a number from 0 to ${QUEUE_DELAY_MS_MAX} (30 days)`);
+      throw invalidNumber("delayMs", delayMs, `a number from 0 to ${QUEUE_DELAY_MS_MAX} (30 days)`);
     }
     // Send no delay as the time 0. The current time would delay the job if this machine's clock is ahead of the server's.
     headers.push({ name: MESSAGE_HEADERS.deliverAt, value: delayMs === 0 ? "0" : String(Math.ceil(nowMs + delayMs)) });

@@ -1,6 +1,8 @@
 /** The mistakes in a handler's use of steps. Each is a `PermanentError`, because a retry would repeat the effects and fail in the same way. */
+
 import { STEP_NAME_CHARACTERS_MAX, STEP_RECORDS_MAX, STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
 import { describeValue } from "../../core/arguments/input.ts";
+import { notMilliseconds } from "../../core/arguments/numbers.ts";
 import { isStreamError, type StreamErrorCode } from "../../core/errors/stream-error.ts";
 import { PermanentError } from "../core/message.ts";
 
@@ -9,7 +11,8 @@ const REFUSALS: readonly StreamErrorCode[] = ["bad_request", "conflict", "payloa
 
 export function checkName(name: string, usedNames: ReadonlySet<string>): void {
   if (typeof name !== "string" || name === "" || name.length > STEP_NAME_CHARACTERS_MAX) {
-    throw new PermanentError(`the name of a step is ${describeValue(name)}; pass 1 to ${STEP_NAME_CHARACTERS_MAX} characters`);
+    const problem = typeof name === "string" ? `has ${name.length} characters` : `is ${describeValue(name)}`;
+    throw new PermanentError(`the name of a step ${problem}; pass 1 to ${STEP_NAME_CHARACTERS_MAX} characters`);
   }
   if (usedNames.has(name)) throw mistake(name, "is used twice; in a loop, add the item's id to the name");
 }
@@ -25,7 +28,9 @@ export function noRoomFor(name: string): PermanentError {
 
 /** A duration that is out of range, such as the time until a past date or `Infinity`, is clamped. */
 export function toWaitMs(name: string, ms: number): number {
-  if (typeof ms !== "number" || Number.isNaN(ms)) throw mistake(name, `lasts ${describeValue(ms)}; pass a number of milliseconds`);
+  if (typeof ms !== "number" || Number.isNaN(ms)) {
+    throw new PermanentError(notMilliseconds(`the duration of the step ${JSON.stringify(name)}`, ms));
+  }
   return Math.min(Math.max(0, Math.ceil(ms)), STEP_WAIT_MS_MAX);
 }
 

@@ -12,6 +12,7 @@
  * - Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
  */
 
+import { notMilliseconds } from "../../core/arguments/numbers.ts";
 import { acceptingSignal } from "../../core/arguments/signal-arguments.ts";
 import { endsWithin } from "../../core/async/ends-within.ts";
 import type { Delivery } from "../core/delivery.ts";
@@ -261,6 +262,11 @@ export class Attempt {
     const isPermanent = error instanceof PermanentError && !this.delivery.isLeaseRefused;
     QueueMessage.noteFailure(this.#message, isPermanent ? "permanent" : "ordinary");
     this.deps.worker.report(error, this.#message);
+    // NaN passes in silence, because that is what `Number` makes of a `Retry-After` with a date.
+    const delayMs: unknown = error instanceof RetryLaterError ? error.delayMs : undefined;
+    if (typeof delayMs === "string" && Number.isNaN(Number(delayMs))) {
+      this.delivery.warn(`the queue's backoff applies, because ${notMilliseconds("the delay of RetryLaterError", delayMs)}`);
+    }
   }
 
   /**

@@ -45,8 +45,13 @@ def backoff(failures: int) -> float:
 class Retries:
     """The retries of one client. They share one warning a minute, however many calls an outage holds up."""
 
-    def __init__(self) -> None:
+    def __init__(self, url: str) -> None:
+        self._url = url
         self._warned_at: float | None = None
+        self._has_had_response = False
+
+    def note_response(self) -> None:
+        self._has_had_response = True
 
     def repeat(self, attempt: Callable[[], T], rule: RetryRule) -> T:
         """Returns what `attempt` returns. Raises its last error once the rule says so, with the outcome of all attempts."""
@@ -67,13 +72,20 @@ class Retries:
                 if not rule(error, now - first_failure_at, next_pause):
                     error.outcome_unknown = may_have_taken_effect
                     raise
-                if now + next_pause - first_failure_at >= QUIET_SECONDS:
-                    self._warn(error, now)
+                is_first_contact = error.code == "transport" and not self._has_had_response
+                if is_first_contact or now + next_pause - first_failure_at >= QUIET_SECONDS:
+                    self._warn(error, now, is_first_contact=is_first_contact)
             pause(next_pause)
 
-    def _warn(self, error: PicoError, now: float) -> None:
-        if self._warned_at is None or now - self._warned_at >= WARNING_INTERVAL_SECONDS:
-            self._warned_at = now
+    def _warn(self, error: PicoError, now: float, *, is_first_contact: bool) -> None:
+        """If the client has never had a response, the cause is usually a node that was not started, or a wrong URL."""
+        if self._warned_at is not None and now - self._warned_at < WARNING_INTERVAL_SECONDS:
+            return
+        self._warned_at = now
+        if is_first_contact:
+            remedy = 'start a node with "pico serve", or check the URL'
+            log.warning("waiting for PicoMQ at %s, and retrying after a failed request: %s; %s", self._url, error.args[0], remedy)
+        else:
             log.warning("retrying after a failed request: %s", error.args[0])
 
 

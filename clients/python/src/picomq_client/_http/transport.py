@@ -52,7 +52,7 @@ class Transport:
         self._token = token if token is None or callable(token) else _checked_token(token)
         self._tls = TlsOptions(ssl_context, ca_file)
         self._connections = PerProcess(functools.partial(Connections, self._tls, proxy))
-        self._retries = Retries()
+        self._retries = Retries(self.url)
 
     def close(self) -> None:
         self._connections.get().close()
@@ -112,6 +112,7 @@ class Transport:
                 response = self._connections.get().send(request.method, url, headers, request.body, timeout)
         except ConnectionFailure as failure:
             raise _error_of_failure(request, url, failure, self._tls) from None
+        self._retries.note_response()
         response_headers = {name.lower(): value for name, value in response.headers.items()}
         return Response(request, _without_query(url), response.status, response_headers, response.data)
 

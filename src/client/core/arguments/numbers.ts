@@ -1,0 +1,25 @@
+/** The errors for an argument that must be a number. A string such as `"5m"`, or `"5000"` from the environment, is the usual mistake. */
+import { describeValue, invalidInput } from "./input.ts";
+
+const SHOWN_CHARACTERS_MAX = 20;
+
+/** Shows a number as it is and a short string in quotes. Of any other value, it names only the kind. */
+export function showNumber(value: unknown): string {
+  if (typeof value === "number") return String(value);
+  return typeof value === "string" && value.length <= SHOWN_CHARACTERS_MAX ? JSON.stringify(value) : describeValue(value);
+}
+
+export function notMilliseconds(subject: string, value: unknown): string {
+  return `${subject} is ${showNumber(value)}; pass a number of milliseconds, such as 300000 for 5 minutes`;
+}
+
+/** Returns the error for an option. `expected` describes the valid numbers. The name of a duration ends in `Ms`. */
+export function invalidNumber(option: string, value: unknown, expected: string): Error {
+  const isDuration = option.endsWith("Ms") && typeof value !== "number";
+  return invalidInput(isDuration ? notMilliseconds(option, value) : `invalid ${option} ${showNumber(value)}: expected ${expected}`);
+}
+
+/** For a timeout that has always accepted digits in a string. With any other string, its timer would fire immediately. */
+export function checkTimeout(option: string, value: unknown): void {
+  if (value !== undefined && Number.isNaN(Number(value))) throw invalidInput(notMilliseconds(option, value));
+}

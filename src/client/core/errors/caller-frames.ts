@@ -1,0 +1,67 @@
+/**
+ * Gives the errors of a public method the frames of its caller. They are created when a response arrives, often for a batch of calls, so
+ * their own stacks show only the client.
+ */
+import { programFramesOf } from "./stack-frames.ts";
+
+/**
+ * A stack costs microseconds, which matters only in a burst of calls. So only this many unfinished calls of a method record theirs. The
+ * others get the functions that await them, if the runtime knows those.
+ */
+const RECORDED_CALLS_MAX = 16;
+/** Other errors, such as the reason of a signal, belong to the program. */
+const CLIENT_ERRORS: readonly unknown[] = ["StreamError", "JobError"];
+
+const hasCallerFrames = new WeakSet<Error>();
+
+type Method = (...given: never[]) => unknown;
+
+/** Returns a method like `method`. It covers a promise that rejects, and the first item of an async iterator. */
+export function withCallerFrames<Wrapped extends Method>(method: Wrapped): Wrapped {
+  let recordedCalls = 0;
+  return function (this: unknown, ...given: unknown[]): unknown {
+    const result: unknown = Reflect.apply(method, this, given);
+    if (isAsyncIterator(result)) return explainFirstItem(result, new Error());
+    if (!(result instanceof Promise)) return result;
+    if (recordedCalls >= RECORDED_CALLS_MAX) return explainRejection(result, null);
+    recordedCalls += 1;
+    return explainRejection(result, new Error(), () => {
+      recordedCalls -= 1;
+    });
+  } as Method as Wrapped;
+}
+
+async function explainRejection<Result>(promise: Promise<Result>, call: Error | null, onEnd?: () => void): Promise<Result> {
+  try {
+    return await promise;
+  } catch (error) {
+    addFrames(error, call ?? new Error());
+    throw error;
+  } finally {
+    onEnd?.();
+  }
+}
+
+function explainFirstItem(iterator: AsyncIterator<unknown>, call: Error): AsyncIterator<unknown> {
+  const next = iterator.next.bind(iterator);
+  let isFirst = true;
+  const value = (): Promise<IteratorResult<unknown>> => {
+    if (!isFirst) return next();
+    isFirst = false;
+    return explainRejection(next(), call);
+  };
+  return Object.defineProperty(iterator, "next", { value, configurable: true, writable: true });
+}
+
+/** An error gets frames only once, so one that several calls share or pass on leads to the first of them. */
+function addFrames(error: unknown, call: Error): void {
+  if (!(error instanceof Error) || !CLIENT_ERRORS.includes(error.name) || hasCallerFrames.has(error)) return;
+  const frames = programFramesOf(call);
+  if (frames.length === 0) return;
+  hasCallerFrames.add(error);
+  Reflect.set(error, "stack", [`${error.name}: ${error.message}`, ...frames].join("\n"));
+}
+
+function isAsyncIterator(value: unknown): value is AsyncIterator<unknown> {
+  return typeof value === "object" && value !== null && Symbol.asyncIterator in value && "next" in value;
+}
