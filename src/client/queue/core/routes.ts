@@ -51,6 +51,8 @@ export interface QueueStatus extends QueueSettings {
   readonly ready: number;
   /** Those of `ready` that wait for their key. */
   readonly blocked: number;
+  /** Only in a fair queue: those of `ready` that it has no room to read yet. Their priorities and keys do not count until it has. */
+  readonly outOfView?: number;
   /** Messages that workers have. */
   readonly leased: number;
   /** Messages that wait for their delay or backoff. */
@@ -159,11 +161,6 @@ export interface SharedReceiveRequest extends ReceiveRequest {
   readonly running?: readonly number[];
 }
 
-export interface SharedReceived extends Received {
-  /** The queue of each message. */
-  readonly queues: readonly string[];
-}
-
 export interface StepPage {
   readonly steps: readonly (JobStep | JobCallStep)[];
   readonly next: number;
@@ -226,13 +223,13 @@ export class QueueRoutes {
   }
 
   /** `POST /_sys/receive`, which is about the queues that the request names. */
-  async receiveFromMany(request: SharedReceiveRequest, signal?: Signal): Promise<SharedReceived> {
+  async receiveFromMany(request: SharedReceiveRequest, signal?: Signal): Promise<Received> {
     const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
     const post = { ...this.#request("POST", "", signal, request), path: SHARED_RECEIVE_PATH, timeoutMs, isUrgent: true };
     return this.#call(post, (document) => ({
-      ...readReceived(document),
+      messages: readObjects(document, "messages").map(withRef((item) => readMessage(item, readText(item, "queue")))),
+      stale: readStale(document),
       failed: readReceipts(document, "failed"),
-      queues: readObjects(document, "messages").map((item) => readText(item, "queue")),
     }));
   }
 

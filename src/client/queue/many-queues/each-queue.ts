@@ -47,7 +47,7 @@ export class EachQueue {
     const failures: unknown[] = [];
     const receiveFrom = async (queue: QueueRoutes, changes: Partial<ReceiveRequest>): Promise<readonly QueueMessage[]> => {
       const received = await queue.receive({ max, leaseMs, waitMs: 0, ...changes }, signal).catch((error) => void failures.push(error));
-      for (const message of received?.messages ?? []) this.held.add(message, queue);
+      for (const message of received?.messages ?? []) this.held.add(message.receipt, queue);
       return received?.messages ?? [];
     };
     const queues = this.#inOrder();

@@ -1,5 +1,4 @@
 /** Knows from which queue each job of a worker has come, and so whose turn it is. Pure. */
-import type { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes, QueueSettlement } from "../core/routes.ts";
 import { endedReceipts } from "../core/settlements.ts";
 
@@ -11,8 +10,6 @@ interface HeldJob {
 export class HeldJobs {
   /** The jobs whose outcomes the server has not confirmed yet. */
   readonly #byReceipt = new Map<string, HeldJob>();
-  /** An error about a message may be reported after that. */
-  readonly #byMessage = new WeakMap<QueueMessage, QueueRoutes>();
   readonly #runningCounts: Map<QueueRoutes, number>;
 
   constructor(queues: readonly QueueRoutes[]) {
@@ -24,17 +21,12 @@ export class HeldJobs {
     return this.#runningCounts;
   }
 
-  queueOfMessage(message: QueueMessage): QueueRoutes | undefined {
-    return this.#byMessage.get(message);
-  }
-
   queueOfReceipt(receipt: string): QueueRoutes | undefined {
     return this.#byReceipt.get(receipt)?.queue;
   }
 
-  add(message: QueueMessage, queue: QueueRoutes): void {
-    this.#byMessage.set(message, queue);
-    this.#byReceipt.set(message.receipt, { queue, isRunning: true });
+  add(receipt: string, queue: QueueRoutes): void {
+    this.#byReceipt.set(receipt, { queue, isRunning: true });
     const runningCount = this.#runningCounts.get(queue) ?? 0;
     // Deleting it first moves the queue to the end of the order.
     this.#runningCounts.delete(queue);

@@ -4,7 +4,7 @@
  */
 import { SHARED_RECEIVE_QUEUES_MAX } from "../../../wire/queue-settings.ts";
 import type { ClientClock } from "../../core/environment.ts";
-import { isStreamError, malformed, type StreamError } from "../../core/errors/stream-error.ts";
+import { isStreamError, type StreamError } from "../../core/errors/stream-error.ts";
 import type { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes, QueueSettlement, QueueStatus, Received, ReceiveRequest } from "../core/routes.ts";
 import { partOf } from "../core/settlements.ts";
@@ -38,8 +38,8 @@ export class ManyQueueRoutes {
     this.#sharedFromMs = queues.length > SHARED_RECEIVE_QUEUES_MAX ? Number.POSITIVE_INFINITY : Number.NEGATIVE_INFINITY;
   }
 
-  routesOf(message: QueueMessage): QueueRoutes {
-    return this.#held.queueOfMessage(message) ?? this.queues[0];
+  routesOf({ queue }: QueueMessage): QueueRoutes {
+    return this.#byName.get(queue) ?? this.queues[0];
   }
 
   /** Returns the status of a queue that is not empty, if there is one. */
@@ -72,13 +72,8 @@ export class ManyQueueRoutes {
   }
 
   async #receiveShared(request: ReceiveRequest, signal: AbortSignal | undefined): Promise<Received> {
-    const { queues, ...received } = await this.queues[0].receiveFromMany({ ...this.#order(), ...request }, signal);
-    const sources = queues.map((name) => this.#byName.get(name));
-    for (const [at, message] of received.messages.entries()) {
-      const source = sources[at];
-      if (source === undefined) throw malformed("a message is from a queue that the worker has not asked for");
-      this.#held.add(message, source);
-    }
+    const received = await this.queues[0].receiveFromMany({ ...this.#order(), ...request }, signal);
+    for (const message of received.messages) this.#held.add(message.receipt, this.routesOf(message));
     this.#hasSharedWorked = true;
     const failed = new Set(received.failed);
     this.#held.remove(failed.size === 0 ? request : partOf(request, (receipt) => !failed.has(receipt)));
