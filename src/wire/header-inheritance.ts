@@ -34,6 +34,7 @@ function createTable(): Map<string, Inheritance> {
     [FIRST_UNIQUE_HEADER, { child: "drop", deadLetter: "essential", redrive: "keep" }],
     [JOB_HEADERS.attemptsMax, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [JOB_HEADERS.output, { child: "keep", deadLetter: "essential", redrive: "keep" }],
+    [JOB_HEADERS.priority, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [TICK_HEADERS.name, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [TICK_HEADERS.time, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [FILE_NAME_HEADER, { child: "keep", deadLetter: "essential", redrive: "keep" }],

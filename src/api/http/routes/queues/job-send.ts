@@ -8,7 +8,7 @@ import { stampSubject } from "../../../../services/auth/subject.ts";
 import { textHeader } from "../../../../services/queues/message-format.ts";
 import type { QueueService } from "../../../../services/queues/queue-service.ts";
 import { PICO_HEADERS } from "../../../../wire/header-names.ts";
-import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../../wire/jobs.ts";
+import { formatRef, JOB_HEADERS, JOB_PRIORITY_MAX, refPrefixOf } from "../../../../wire/jobs.ts";
 import { invalidMember } from "../../../../wire/json-object.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
 import { Nullable } from "../../../../wire/schemas/parts.ts";
@@ -34,6 +34,9 @@ const NewJob = t.Object(
     id: Text("The job is a duplicate if one with this id was sent less than `deduplicationMs` before it"),
     unique: Text("The job is a duplicate if one with this name still waits for its first delivery"),
     attemptsMax: Omissible(t.Integer({ minimum: 1, maximum: QUEUE_SETTINGS.attemptsMax.type.max, description: "Replaces the queue's" })),
+    priority: Omissible(
+      t.Integer({ minimum: -JOB_PRIORITY_MAX, maximum: JOB_PRIORITY_MAX, description: "Higher goes first, if the queue is `fair`" }),
+    ),
     output: Omissible(t.Boolean({ description: "Stores the job's progress and result" })),
   },
   { $id: "NewJob", additionalProperties: false },
@@ -64,12 +67,13 @@ function encodeName(member: "id" | "unique", text: string | null): Uint8Array | 
 
 function headersOf(
   queues: QueueService,
-  { delayMs = null, id = null, unique = null, attemptsMax = null, output }: Static<typeof NewJob>,
+  { delayMs = null, id = null, unique = null, attemptsMax = null, priority = null, output }: Static<typeof NewJob>,
 ): RecordHeader[] {
   const headers = queues.messageHeaders(delayMs, encodeName("id", id));
   const uniqueName = encodeName("unique", unique);
   if (uniqueName !== null) headers.push({ name: JOB_HEADERS.unique, value: uniqueName });
   if (attemptsMax !== null) headers.push(textHeader(JOB_HEADERS.attemptsMax, attemptsMax));
+  if (priority !== null && priority !== 0) headers.push(textHeader(JOB_HEADERS.priority, priority));
   if (output === true) headers.push(textHeader(JOB_HEADERS.output, "true"));
   return headers;
 }
