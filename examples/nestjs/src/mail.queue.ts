@@ -1,26 +1,29 @@
 import { Injectable, Logger, type OnModuleDestroy, type OnModuleInit } from "@nestjs/common";
-import { PermanentError, PicoClient, type PicoQueue, type SendOptions } from "picomq-client";
+import { defineQueue, PermanentError, PicoClient, type TypedQueue, type TypedSendOptions } from "picomq-client";
+import { z } from "zod";
 import { type Mail, Mailer, UnknownRecipientError } from "./mailer";
+
+export const mailSchemas = { body: z.object({ to: z.string(), subject: z.string() }) };
 
 /** Sends mail jobs, and works on them for as long as the application runs. */
 @Injectable()
 export class MailQueue implements OnModuleInit, OnModuleDestroy {
   private readonly logger = new Logger(MailQueue.name);
   private readonly stopping = new AbortController();
-  private readonly queue: PicoQueue<Mail>;
+  private readonly queue: TypedQueue<typeof mailSchemas>;
   private working: Promise<void> | undefined;
 
   constructor(
     client: PicoClient,
     private readonly mailer: Mailer,
   ) {
-    this.queue = client.queue("mail");
+    this.queue = defineQueue(client, "mail", mailSchemas);
   }
 
   async onModuleInit(): Promise<void> {
     await this.queue.ensure({ attemptsMax: 5, backoffMs: 60_000 });
     // The worker outlasts outages. It rejects only if it cannot go on, as without permission, and that ends the process.
-    this.working = this.queue.work((message) => this.deliver(message.json()), {
+    this.working = this.queue.work((message) => this.deliver(message.data), {
       concurrency: 8,
       signal: this.stopping.signal,
       onError: (error) => this.logger.warn(error),
@@ -34,7 +37,7 @@ export class MailQueue implements OnModuleInit, OnModuleDestroy {
   }
 
   /** Returns the job's reference, once the job is durable. */
-  send(mail: Mail, options: SendOptions = {}): Promise<string> {
+  send(mail: Mail, options: TypedSendOptions = {}): Promise<string> {
     return this.queue.send(mail, options);
   }
 

@@ -2,19 +2,20 @@ import { setTimeout } from "node:timers/promises";
 import type { INestApplication } from "@nestjs/common";
 import { Test } from "@nestjs/testing";
 import { startPico, type TestPico } from "picomq/testing";
-import { type JobState, type JobStatus, PicoClient, type PicoQueue } from "picomq-client";
+import { defineQueue, type JobState, type JobStatus, PicoClient, type TypedQueue } from "picomq-client";
 import { AppModule } from "./app.module";
+import { mailSchemas } from "./mail.queue";
 import { type Mail, Mailer } from "./mailer";
 import type { SignupJobs } from "./signups.controller";
 
 let pico: TestPico;
 let app: INestApplication;
-let queue: PicoQueue<Mail>;
+let queue: TypedQueue<typeof mailSchemas>;
 let deliver: jest.SpyInstance<Promise<void>, [Mail]>;
 
 beforeEach(async () => {
   pico = await startPico();
-  queue = pico.client.queue("mail");
+  queue = defineQueue(pico.client, "mail", mailSchemas);
   const module = await Test.createTestingModule({ imports: [AppModule] })
     .overrideProvider(PicoClient)
     .useValue(pico.client)
@@ -37,7 +38,7 @@ async function signUp(email: string): Promise<SignupJobs> {
   return (await response.json()) as SignupJobs;
 }
 
-async function waitForState(ref: string, state: JobState): Promise<JobStatus<Mail>> {
+async function waitForState(ref: string, state: JobState): Promise<JobStatus> {
   for (;;) {
     const status = await queue.job(ref).describe();
     if (status.state === state) return status;

@@ -23,19 +23,20 @@ describeInBrowser("the documented upload", () => {
       const flags = ["--auth", "required", "--auth-bootstrap-token-file", pathOf("token")];
       let node = await serveNode(pathOf("data"), flags);
       await using _ = { [Symbol.asyncDispose]: async () => void (await node.stop()) };
+      const client = join(import.meta.dir, "../../../src/client/index.ts");
+      writeFileSync(pathOf("uploads.js"), example("js", 0).replace("http://127.0.0.1:4437", node.picoUrl).replace("picomq/client", client));
       const run = (name: string, code: string) => {
-        const client = join(import.meta.dir, "../../../src/client/index.ts");
-        writeFileSync(pathOf(name), code.replace("http://127.0.0.1:4437", node.picoUrl).replace("picomq/client", client));
+        writeFileSync(pathOf(name), code);
         return Bun.spawn([process.execPath, name], { cwd: folder.path, env: { PICO_TOKEN: ROOT }, stdout: "pipe", stderr: "ignore" });
       };
       await using server = run(
         "server.js",
-        `${example("js", 0).replace("3000", "0").replace("Bun.serve", "const site = $&")}console.log(site.url.href);`,
+        `${example("js", 1).replace("3000", "0").replace("Bun.serve", "const site = $&")}console.log(site.url.href);`,
       );
       // The worker stops halfway, until the test lets it go on.
       await using _worker = run(
         "worker.js",
-        example("js", 1).replace("await Bun.sleep", 'while (index === 2 && !(await Bun.file("go").exists())) $&'),
+        example("js", 2).replace("await Bun.sleep", 'while (index === 2 && !(await Bun.file("go").exists())) $&'),
       );
       await using browser = await launchChromium();
       if (browser === null) throw new Error("Chromium is not installed");

@@ -1,7 +1,7 @@
 /** The model runs in a worker, as a job, so its answer outlives any process. These routes follow the job's reports. */
 import { createUIMessageStream, createUIMessageStreamResponse, type UIMessageStreamWriter } from "ai";
-import { isStreamError, JobError, type PicoJob } from "picomq-client";
-import { type AgentReport, agentJobs } from "../agent-jobs";
+import { isStreamError, JobError } from "picomq-client";
+import { type AgentJob, type AgentReport, agentJobs } from "../agent-jobs";
 import { saveQuestions } from "../history";
 import { appendOnce, pico } from "../pico";
 import { checkAccess, readQuestions } from "./checks";
@@ -20,7 +20,7 @@ export async function startAgent(request: Request, chatId: string): Promise<Resp
   await (await findLatestJob(chatId))?.cancel();
   const answerId = await saveQuestions(chatId, questions);
   await agentJobs.create();
-  const ref = await agentJobs.send({ chatId, answerId }, { output: true });
+  const ref = await agentJobs.send({ chatId, answerId });
   await appendOnce(jobsStreamOf(chatId), [ref]);
   return respondWithJob(agentJobs.job(ref), request.signal);
 }
@@ -41,7 +41,7 @@ export async function stopAgent(request: Request, chatId: string): Promise<Respo
   return Response.json({ stopped: job !== null && (await job.cancel()) });
 }
 
-async function findLatestJob(chatId: string): Promise<PicoJob | null> {
+async function findLatestJob(chatId: string): Promise<AgentJob | null> {
   try {
     const [record] = (await pico.stream(jobsStreamOf(chatId)).read({ from: { last: 1 } })).records;
     return record === undefined ? null : agentJobs.job(record.json() as string);
@@ -51,12 +51,12 @@ async function findLatestJob(chatId: string): Promise<PicoJob | null> {
   }
 }
 
-async function hasEndedLongAgo(job: PicoJob): Promise<boolean> {
+async function hasEndedLongAgo(job: AgentJob): Promise<boolean> {
   const { state, endedAtMs = 0 } = await job.describe();
   return state === "done" && Date.now() - endedAtMs > REPLAY_MS;
 }
 
-function respondWithJob(job: PicoJob, signal: AbortSignal): Response {
+function respondWithJob(job: AgentJob, signal: AbortSignal): Response {
   const stream = createUIMessageStream({
     execute: ({ writer }) => followJob(job, writer, signal),
     onError(error) {
@@ -67,10 +67,9 @@ function respondWithJob(job: PicoJob, signal: AbortSignal): Response {
   return createUIMessageStreamResponse({ stream, keepAliveMs: KEEP_ALIVE_MS });
 }
 
-async function followJob(job: PicoJob, writer: UIMessageStreamWriter, signal: AbortSignal): Promise<void> {
+async function followJob(job: AgentJob, writer: UIMessageStreamWriter, signal: AbortSignal): Promise<void> {
   let startedTurn = -1;
-  function onProgress(report: unknown): void {
-    const { turn, chunk } = report as AgentReport;
+  function onProgress({ turn, chunk }: AgentReport): void {
     // If a turn starts again, the page must drop what it has shown of it.
     const isRepeated = chunk.type === "start-step" && turn === startedTurn;
     writer.write(isRepeated ? { type: "reset-step" } : chunk);

@@ -22,11 +22,11 @@ import type { QueueRoute, QueueSchemas, TypedHandler, TypedOutboxJob, TypedQueue
  * import { z } from "zod";
  *
  * const client = new PicoClient({ url: "http://127.0.0.1:4437" });
- * const receipts = defineQueue(client, "receipts", { body: z.object({ order: z.number() }), result: unchecked<{ url: string }>() });
- * await receipts.create();
- * const ref = await receipts.send({ order: 7 });
- * await receipts.work((job) => ({ url: `/${job.data.order}.pdf` }), { untilEmpty: true });
- * console.log((await receipts.job(ref).result()).url);
+ * const vouchers = defineQueue(client, "vouchers", { body: z.object({ order: z.number() }), result: unchecked<{ url: string }>() });
+ * await vouchers.create();
+ * const ref = await vouchers.send({ order: 7 });
+ * await vouchers.work((message) => ({ url: `/${message.data.order}.pdf` }), { untilEmpty: true });
+ * console.log((await vouchers.job(ref).result()).url);
  * ```
  */
 export function defineQueue<S extends QueueSchemas>(

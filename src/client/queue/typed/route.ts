@@ -20,8 +20,8 @@ const FORM = "route(urgent.handler(handle), bulk.handler(handle))";
  * const letters = defineQueue(client, "letters", { body: unchecked<{ street: string }>() });
  * await Promise.all([codes.create(), letters.create()]);
  * await client.work(...route(
- *   codes.handler((job) => console.log(job.data.phone)),
- *   letters.handler((job) => console.log(job.data.street)),
+ *   codes.handler((message) => console.log(message.data.phone)),
+ *   letters.handler((message) => console.log(message.data.street)),
  * ), { concurrency: 8, untilEmpty: true });
  * ```
  */

@@ -60,7 +60,7 @@ export type JobOf<Queue extends QueueOrSchemas> = Queue extends QueueSchemas
 
 /** The type of a queue's handler, as in `TypedHandler<typeof orders>`. It takes a defined queue, or its schemas. */
 export type TypedHandler<Queue extends QueueOrSchemas> = Queue extends QueueSchemas
-  ? (job: MessageOf<Queue>) => InputOf<Queue["result"]> | Promise<InputOf<Queue["result"]>>
+  ? (message: MessageOf<Queue>) => InputOf<Queue["result"]> | Promise<InputOf<Queue["result"]>>
   : Queue extends { readonly schemas: infer S extends QueueSchemas }
     ? TypedHandler<S>
     : never;
