@@ -100,6 +100,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/endings",
   "services/queues/storage",
   "services/queues/messages",
+  "services/queues/fair",
   "services/queues/letters",
   "services/queues/finished",
   "services/queues/jobs",

@@ -15,6 +15,11 @@ export class IndexedHeap<Item extends HeapItem> {
     return this.#items.length;
   }
 
+  /** In no particular order. */
+  get items(): readonly Item[] {
+    return this.#items;
+  }
+
   /** Returns the item with the lowest key. */
   peek(): Item | undefined {
     return this.#items[0];

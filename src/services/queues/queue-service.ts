@@ -54,6 +54,8 @@ export interface ChangedQueue extends QueueInfo {
 export interface QueueCounts {
   readonly ready: number;
   readonly blocked: number;
+  /** Only in a fair queue. */
+  readonly outOfView?: number;
   readonly leased: number;
   readonly delayed: number;
   readonly dead: number;

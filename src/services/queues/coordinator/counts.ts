@@ -41,6 +41,7 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
     ...deduplication,
     ...state.attempts,
     ready: ingested.ready + unread,
+    ...(state.isFair && { outOfView: unread }),
     blocked,
     sleepers,
     sleepersMax: state.sleepersMax,

@@ -6,6 +6,7 @@
 import { POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
 import type { Watchers } from "../children/watchers.ts";
 import { advance } from "../endings/settlement.ts";
+import type { FairReading } from "../fair/fair-reading.ts";
 import type { FinishedAppender } from "../finished/appender.ts";
 import type { Outputs } from "../jobs/outputs.ts";
 import type { LetterAppender } from "../letters/appender.ts";
@@ -22,6 +23,7 @@ const RETRY_MS = 1000;
 
 interface DriverDeps {
   readonly intake: Intake;
+  readonly fairReading: FairReading;
   readonly limiter: Limiter;
   readonly receivers: Receivers;
   readonly appender: LetterAppender;
@@ -68,10 +70,11 @@ export class Driver {
     let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
     dueInMs = Math.min(dueInMs, this.deps.finished.poll());
     if (receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
-    if (receivers.size > 0 && !limiter.isReached) {
+    this.deps.fairReading.noteUse();
+    if (this.#wantsJobs) {
       const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
       if (intake.hasDueBlocks && !this.#isFilling) this.#fillInBackground();
-      intake.startLongPolls(() => this.#fillForWaiters());
+      intake.startLongPolls(() => this.#fill());
       dueInMs = Math.min(dueInMs, isBlockDue ? RETRY_MS : state.blocks.nextDueAtMs - nowMs);
     }
     const nextUpkeepAtMs = this.context.clock.monotonicMs() + UPKEEP_MS;
@@ -81,7 +84,7 @@ export class Driver {
 
   /** Call it after background work has failed. A receive that waits may depend on that work, and no other event may repeat it. */
   retrySoon(): void {
-    if (this.deps.receivers.size > 0) this.#wakeWithin(RETRY_MS);
+    if (this.deps.receivers.size > 0 || this.deps.fairReading.wantsJobs) this.#wakeWithin(RETRY_MS);
   }
 
   stop(): void {
@@ -99,14 +102,19 @@ export class Driver {
     this.#timer = clock.schedule(Math.max(1, atMs - monotonicMs), () => this.#onTimer(), atMs === this.#upkeepAtMs ? "poll" : undefined);
   }
 
-  async #fillForWaiters(): Promise<void> {
-    const { intake, limiter, receivers } = this.deps;
-    if (receivers.size > 0) await intake.fill(() => receivers.size === 0 || limiter.isReached);
+  get #wantsJobs(): boolean {
+    const { fairReading, limiter, receivers } = this.deps;
+    return (receivers.size > 0 && !limiter.isReached) || fairReading.wantsJobs;
+  }
+
+  async #fill(): Promise<void> {
+    const { intake, fairReading, receivers } = this.deps;
+    if (receivers.size > 0 || fairReading.wantsJobs) await intake.fill(() => !this.#wantsJobs);
   }
 
   #fillInBackground(): void {
     this.#isFilling = true;
-    const filled = this.#fillForWaiters().finally(() => {
+    const filled = this.#fill().finally(() => {
       this.#isFilling = false;
     });
     this.context.inBackground(filled);

@@ -4,10 +4,7 @@
  * The rate is a sliding window. It is stored with the leases that it counts, so a new coordinator allows no burst, and need not wait
  * out a period that may be a day long.
  */
-import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/units.ts";
 import type { QueueContext } from "../messages/context.ts";
-import { keyHashOf } from "../state/entries/key-slots.ts";
 import type { RateBucket } from "../state/format/record.ts";
 
 const BUCKETS_PER_PERIOD = 25;
@@ -16,7 +13,6 @@ const BUCKETS_PER_PERIOD = 25;
  * varying times to reach their handlers, which could otherwise see more than the rate.
  */
 const MARGIN_MS_MAX = 250;
-const PAGE_ENTRIES = 1000;
 
 export class Limiter {
   constructor(private readonly context: QueueContext) {
@@ -59,24 +55,6 @@ export class Limiter {
   noteStored(leasedAtMs: number): void {
     const bucket = this.context.state.totals.rate?.findLast(({ firstMs }) => firstMs <= leasedAtMs);
     if (bucket !== undefined) bucket.lastMs = this.context.nowMs();
-  }
-
-  /** Reads the keys of the messages that the queue has already ingested. Call it before the queue gets a limit for each key. */
-  async learnKeys(): Promise<void> {
-    const { state, records, store } = this.context;
-    state.entries.slots.startTracking();
-    const unknown = [...state.entries.all()].filter(({ slotKey }) => slotKey === 0);
-    while (unknown.length > 0) {
-      const page = unknown.splice(-PAGE_ENTRIES);
-      const found = await records.load(page, 4 * MIB);
-      for (const entry of page) {
-        const record = found.get(entry);
-        if (record instanceof PicoError) throw record;
-        if (record === undefined) unknown.push(entry);
-        else if (record !== "missing") state.entries.assignSlotKey(entry, keyHashOf(record.key));
-      }
-      await store();
-    }
   }
 
   #allowance(): number {

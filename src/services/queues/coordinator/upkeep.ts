@@ -2,6 +2,7 @@
 
 import type { Parents } from "../children/parents.ts";
 import type { Watchers } from "../children/watchers.ts";
+import type { FairReading } from "../fair/fair-reading.ts";
 import type { FinishedAppender } from "../finished/appender.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import { adviceForMoreRoom, isNearSleepersMax } from "../messages/capacity.ts";
@@ -19,6 +20,7 @@ const SLEEPERS_WARNING_INTERVAL_MS = 3_600_000;
 
 interface UpkeepParts {
   readonly intake: Intake;
+  readonly fairReading: FairReading;
   readonly receivers: Receivers;
   readonly deadLetters: DeadLetters;
   readonly ticks: TickAppender;
@@ -69,7 +71,7 @@ export class Upkeep {
 
   /** Whether the queue has work that keeps its coordinator in memory, even without requests. */
   get #isBusy(): boolean {
-    if (this.parts.finished.mustRun || this.context.jobStreams.isBusy) return true;
+    if (this.parts.finished.mustRun || this.parts.fairReading.mustRun || this.context.jobStreams.isBusy) return true;
     const { entries, schedules } = this.context.state;
     const { receivers, deadLetters, stepCleaner, trimmer } = this.parts;
     const { leased, reserved, dead } = entries.counts;

@@ -20,7 +20,7 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, parentOf, wantsOutput } from "../message-format.ts";
+import { checkRetention, dueTimeOf, invalidOptionOf, messageIdOf, parentOf, wantsOutput } from "../message-format.ts";
 import { digestOf, isWithinWindow, type JobTimes, lateAllowanceMsOf } from "../state/deduplication/message-ids.ts";
 import { OVERRIDES_MAX } from "../state/entries/offset-overrides.ts";
 import { BacklogIndex } from "./backlog-index.ts";
@@ -217,8 +217,7 @@ export class BacklogDuplicates {
     const { state, nowMs } = this.context;
     const delayMs = delaysOf(state, streamId)(record.offset);
     const due = checkRetention(record, dueTimeOf(record, delayMs), state.lookups.retentionMsOf(streamId), nowMs());
-    // Both checks return a string, the reason, if the job is invalid.
-    return typeof due !== "string" && typeof attemptsMaxOf(record) !== "string";
+    return typeof due !== "string" && invalidOptionOf(record, state.isFair) === null;
   }
 
   /** Whether a job in the backlog repeats an ingested job, or one of the candidates before it. */

@@ -11,10 +11,11 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import {
-  attemptsMaxOf,
   checkRetention,
   dueTimeOf,
   hasMoveHeaders,
+  hasOwnPriority,
+  invalidOptionOf,
   isDeadLetterOf,
   previousOriginOf,
   uniqueNameOf,
@@ -22,6 +23,7 @@ import {
 } from "../message-format.ts";
 import { Entry } from "../state/entries/entry.ts";
 import { keyHashOf } from "../state/entries/key-slots.ts";
+import { needsSlotKeys } from "../state/entries/needed-fields.ts";
 import { messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { dropIfDuplicate } from "./duplicates.ts";
@@ -36,19 +38,21 @@ export function ingestSent(context: QueueContext, streamId: number, records: rea
   const settings = view.streamById(streamId)?.settings;
   const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
   const retentionMs = state.lookups.retentionMsOf(streamId);
+  const { isFair } = state;
   const overrides = state.overrides.of(streamId);
   const nowMs = context.nowMs();
   for (const record of records) {
     if (record.headers.length > 0) {
       if (stream.isCompacted && uniqueNameOf(record) !== null) context.warnings.logOnce("uniqueNameIgnored");
+      if (!isFair && hasOwnPriority(record)) context.warnings.logOnce("priorityIgnored");
       if (dropIfDuplicate(state, stream, record, nowMs)) continue;
       endIfMovedHere(context, record, nowMs);
     }
     const isRunNow = overrides?.get(record.offset) === "now";
     const due = isRunNow ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
-    const attemptsMax = attemptsMaxOf(record);
+    const invalidOption = invalidOptionOf(record, isFair);
     if (typeof due === "string") addInvalid(context, streamId, record, due, nowMs);
-    else if (typeof attemptsMax === "string") addInvalid(context, streamId, record, attemptsMax, nowMs);
+    else if (invalidOption !== null) addInvalid(context, streamId, record, invalidOption, nowMs);
     else if (due > nowMs + SOON_MS && !needsEntry(context, record)) state.blocks.add(streamId, record.offset, due);
     else addEntry(context, streamId, record, due, nowMs);
   }
@@ -80,7 +84,7 @@ export function addEntry(context: QueueContext, streamId: number, record: Stored
   const existing = state.entries.find(streamId, record.offset);
   if (existing !== undefined) return existing;
   const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), chainOf(context, record));
-  if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
+  if (state.needs(needsSlotKeys)) entry.slotKey = keyHashOf(record.key);
   noteOrigin(context, entry, record);
   if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
   state.entries.add(entry, "waiting", nowMs);

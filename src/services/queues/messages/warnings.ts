@@ -7,6 +7,7 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 const WARNINGS = {
   uniqueNameIgnored:
     "a queue ignores unique names, because its source is compacted; turn the compaction off, or send these jobs to another queue",
+  priorityIgnored: "a queue ignores the priorities of its jobs, because it is not fair; give it the setting fair",
   keysMoved:
     "an ordered queue's source has gained partitions, so a key's new jobs may overtake those that still wait; " +
     "add partitions only while the queue is empty, or use an elastic topic",

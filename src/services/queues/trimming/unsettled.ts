@@ -59,7 +59,19 @@ function progressOf(state: QueueState, streamId: number, nowMs: number, waitMs: 
   }
   const cursor = state.cursors.get(streamId)?.position ?? 0;
   for (const { from, to } of state.finished.neededRuns(streamId)) unsettledCount += Math.max(0, Math.min(to, cursor) - from);
+  hasSleeper ||= state.isFair && hasStarvedJob(state, streamId, cursor, nowMs - waitMs);
   return { cursor, unsettledCount, hasSleeper };
+}
+
+/** Whether a job has been due since `dueByMs` without a delivery, while later ones have been settled. It keeps a trim waiting like a sleeper. */
+function hasStarvedJob({ entries }: QueueState, streamId: number, cursor: number, dueByMs: number): boolean {
+  let firstOffset = cursor;
+  for (const { offset, firstReceivedAtMs, sinceMs } of entries.of(streamId)) {
+    if (firstReceivedAtMs === 0 && sinceMs <= dueByMs) firstOffset = Math.min(firstOffset, offset);
+  }
+  let unsettledCount = 0;
+  for (const { offset } of entries.of(streamId)) if (offset >= firstOffset) unsettledCount += 1;
+  return unsettledCount < cursor - firstOffset;
 }
 
 function* runsOfEntries(state: QueueState, streamId: number): Generator<Run> {

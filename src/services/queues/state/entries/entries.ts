@@ -19,11 +19,13 @@ import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 import type { ReceiveRequest } from "../../queue-service.ts";
 import type { DeliveryId, JobTraits } from "../format/record.ts";
-import { type Entry, type EntryState, SHOWN_STATES } from "./entry.ts";
+import { type Entry, type EntryState, priorityOf, SHOWN_STATES } from "./entry.ts";
 import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
 import { KeyLocks } from "./key-locks.ts";
 import { KeySlots } from "./key-slots.ts";
+import { KeyTurns } from "./key-turns.ts";
 import { OffsetIndex } from "./offset-index.ts";
+import { ArrivalOrder, type ReadyOrder } from "./ready-order.ts";
 
 /** Once the lease of a running suspect has been extended by this much, the next suspect may start, because the handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
@@ -53,7 +55,7 @@ export class EntryTable {
   #allowance = (): number => Number.POSITIVE_INFINITY;
   #isWithheld = (_entry: Entry): boolean => false;
   #needsSnapshot = false;
-  readonly slots = new KeySlots<Entry>();
+  readonly slots = new KeySlots<Entry>((entry) => this.#order.rankOf(entry));
   readonly keyLocks = new KeyLocks();
   readonly #dead = new Set<Entry>();
   readonly #counts: Record<EntryState, number> = {
@@ -70,9 +72,8 @@ export class EntryTable {
   readonly #byStream = new Map<number, Map<number, Entry>>();
   /** The entries of moved jobs, by their first references. A repeated move can leave several copies. */
   readonly #copies = new Map<string, Set<Entry>>();
-  /** Each ready entry is in one of three heaps: `#fresh` before its first attempt, and afterwards `#retries` or `#suspects`. */
-  readonly #fresh = new IndexedHeap<Entry>((entry) => entry.rank);
-  readonly #retries = new IndexedHeap<Entry>((entry) => entry.rank);
+  /** Each ready entry is either here or in `#suspects`. */
+  #order: ReadyOrder = new ArrivalOrder();
   readonly #suspects = new IndexedHeap<Entry>((entry) => entry.rank);
   /** The running suspect, for which the other suspects wait. It stops counting if its lease goes beyond `#isolatedUntilMs`. */
   #isolated: Entry | null = null;
@@ -82,8 +83,6 @@ export class EntryTable {
    * gets ordinary messages, so that a series of suspects cannot starve them.
    */
   #isOthersTurn = false;
-  /** Retries normally come first. After they have filled a whole receive they come last in the next, so that they cannot starve the others. */
-  #isFreshTurn = false;
   /** The delayed and the leased entries, by the time at which the delay or the lease ends. */
   readonly #timers = new IndexedHeap<Entry>((entry) => entry.dueAtMs);
   readonly #chainTails = new Map<number, Entry>();
@@ -98,6 +97,11 @@ export class EntryTable {
   /** The number of entries that are not delayed. */
   get awakeCount(): number {
     return this.#size - this.#counts.delayed;
+  }
+
+  /** The number of keys that have a ready entry, if the queue is fair, and otherwise 0. */
+  get readyKeyCount(): number {
+    return this.#order instanceof KeyTurns ? this.#order.keyCount : 0;
   }
 
   /** Whether sleepers have changed that `takeChanged` does not return. The coordinator then writes a snapshot. */
@@ -142,13 +146,12 @@ export class EntryTable {
 
   /** Whether a receive of `max` messages should first look for more in the source. */
   isShort(max: number): boolean {
-    const readyCount = this.#isFreshTurn ? this.#fresh.size : this.#fresh.size + this.#retries.size;
-    return readyCount < Math.min(max, this.#allowance());
+    return this.#order.countAtHand < Math.min(max, this.#allowance());
   }
 
   /** The number of ready entries, without the suspects that must wait for their turn. */
   availableTo(demand: Demand): number {
-    return Math.min(this.#allowance(), this.#fresh.size + this.#retries.size + (this.#nextSuspect(demand) === undefined ? 0 : 1));
+    return Math.min(this.#allowance(), this.#order.size + (this.#nextSuspect(demand) === undefined ? 0 : 1));
   }
 
   #nextSuspect({ isolatesSuspects }: Demand): Entry | undefined {
@@ -240,15 +243,12 @@ export class EntryTable {
   reserve(demand: Demand): Entry[] {
     const { keyRuns = false } = demand;
     const max = Math.min(demand.max, this.#allowance());
-    if (this.#fresh.size + this.#retries.size === 0) this.#isOthersTurn = false;
+    if (this.#order.size === 0) this.#isOthersTurn = false;
     const suspect = this.reserveSuspect(demand);
     if (suspect !== null) return suspect;
     if (max > 0) this.#isOthersTurn = false;
     const reserved: Entry[] = [];
-    const first = this.#isFreshTurn ? this.#fresh : this.#retries;
-    const second = this.#isFreshTurn ? this.#retries : this.#fresh;
-    const nextHead = () => first.peek() ?? second.peek();
-    for (let head = nextHead(); head !== undefined && reserved.length < max; head = nextHead()) {
+    for (let head = this.#order.peek(); head !== undefined && reserved.length < max; head = this.#order.peek()) {
       let entry: Entry | null = head;
       do {
         this.#move(entry, "reserved");
@@ -256,7 +256,7 @@ export class EntryTable {
         entry = entry.next;
       } while (keyRuns && entry?.state === "blocked" && !entry.isCrashSuspect && reserved.length < max);
     }
-    if (reserved.length > 0) this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
+    if (reserved.length > 0) this.#order.noteReceive(reserved, max);
     return reserved;
   }
 
@@ -353,14 +353,19 @@ export class EntryTable {
   /** Replaces the entry's traits with a changed copy, because entries may share one object. A member that is undefined is removed. */
   changeTraits(entry: Entry, changes: JobTraits): void {
     const members = Object.entries({ ...entry.traits, ...changes }).filter(([, value]) => value !== undefined);
-    entry.traits = members.length === 0 ? null : Object.fromEntries(members);
+    this.setTraits(entry, members.length === 0 ? null : Object.fromEntries(members));
+  }
+
+  /** The priority must not change while the queue is fair. */
+  setTraits(entry: Entry, traits: JobTraits | null): void {
+    entry.traits = traits;
     this.#indexIfCopy(entry);
     this.#noteChange(entry);
   }
 
   /** Keeps the key of a leased entry busy, if that key limits other jobs. Call it just before anything but its worker ends the entry. */
   lockKey({ state, streamId, offset, leaseId, keyHash, slotKey, dueAtMs }: Entry, nowMs: number): void {
-    const limitsOthers = keyHash !== 0 || (slotKey !== 0 && this.slots.isTracking);
+    const limitsOthers = keyHash !== 0 || (slotKey !== 0 && this.slots.isLimited);
     if (state !== "leased" || !limitsOthers) return;
     this.keyLocks.put({ streamId, offset, leaseId, keyHash, slotKey, untilMs: Math.min(dueAtMs, nowMs + KEY_LOCK_MS_MAX) });
     if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
@@ -455,16 +460,37 @@ export class EntryTable {
     }
   }
 
-  /** Sets the number of slots of each key, and gives those that no worker holds to the oldest entries. */
+  /** Before the queue becomes fair, every entry must have its key and its priority. */
+  setFair(isFair: boolean): void {
+    const wasFair = this.#order instanceof KeyTurns;
+    if (isFair === wasFair) return;
+    this.#order = isFair ? new KeyTurns() : new ArrivalOrder();
+    this.slots.reorder();
+    for (const entry of this.all()) {
+      if (isOut(entry)) this.#order.noteStart(entry);
+      else if (entry.state === "ready" && !entry.isCrashSuspect) {
+        entry.heapIndex = -1;
+        this.#order.add(entry);
+      }
+    }
+    if (this.slots.isLimited) this.#reassignSlots();
+  }
+
+  /** Sets the number of slots of each key. */
   limitKeys(max: number | null): void {
     if (this.slots.max === (max ?? Number.POSITIVE_INFINITY)) return;
-    const due = [...this.all()].filter(({ slotKey, state }) => slotKey !== 0 && (state === "ready" || state === "blocked"));
     this.slots.setLimit(max);
+    this.#reassignSlots();
+  }
+
+  /** Gives the slots that no worker holds to the entries that are first in the current order. */
+  #reassignSlots(): void {
+    const due = [...this.all()].filter(({ slotKey, state }) => slotKey !== 0 && (state === "ready" || state === "blocked"));
     for (const entry of due) if (entry.state === "ready") this.#setState(entry, "blocked", entry.dueAtMs);
     for (const { slotKey } of due) this.#fillSlot(slotKey);
   }
 
-  /** Gives its key to an entry that the queue ingested before it had a `keyConcurrencyMax`. */
+  /** Gives its key to an entry that the queue ingested before it needed keys. */
   assignSlotKey(entry: Entry, slotKey: number): void {
     if (slotKey === 0 || entry.slotKey !== 0 || entry.state === "settled") return;
     const { state, dueAtMs } = entry;
@@ -480,10 +506,25 @@ export class EntryTable {
     if (next !== undefined) this.#setState(next, "ready", next.dueAtMs);
   }
 
-  /** Changes the entry's state. If that frees a slot of its key, the key's oldest blocked entry gets it. */
+  /** Changes the entry's state. If that frees a slot of its key, the key's first blocked entry gets it. */
   #move(entry: Entry, state: EntryState, dueAtMs: number = entry.dueAtMs): void {
     this.#setState(entry, state, dueAtMs);
-    if (entry.slotKey !== 0) this.#fillSlot(entry.slotKey);
+    if (entry.slotKey === 0) return;
+    this.#fillSlot(entry.slotKey);
+    if (this.#order instanceof KeyTurns) this.#passSlotToUrgent(entry, this.#order);
+  }
+
+  /**
+   * A ready entry holds a slot of its key, for which a more urgent one must not wait. That held before `moved` changed its state, so only
+   * that entry can be out of place.
+   */
+  #passSlotToUrgent(moved: Entry, turns: KeyTurns): void {
+    const blocked = this.slots.firstBlockedOf(moved.slotKey);
+    if (blocked === undefined) return;
+    const holder = moved === blocked ? turns.findLeastUrgent(moved.slotKey) : moved;
+    if (holder?.state !== "ready" || priorityOf(holder) >= priorityOf(blocked)) return;
+    this.#setState(holder, "blocked", holder.dueAtMs);
+    this.#fillSlot(moved.slotKey);
   }
 
   /** Moves the entry between the heaps, counts and indexes. It becomes `blocked` instead of `ready` if its key has no free slot. */
@@ -491,11 +532,14 @@ export class EntryTable {
     assert(entry.state !== "dead" || wanted === "dead" || wanted === "settled", "a dead entry can only be removed");
     if (entry.slotKey !== 0) this.slots.leave(entry);
     if (entry.state === "dead") this.#dead.delete(entry);
-    else if (entry.state === "ready") this.#readyHeapOf(entry).remove(entry);
+    else if (entry.state === "ready") (entry.isCrashSuspect ? this.#suspects : this.#order).remove(entry);
     else this.#timers.remove(entry);
     const allowed = (wanted === "ready" || wanted === "blocked") && this.#isWithheld(entry) ? "withheld" : wanted;
     const state = entry.slotKey === 0 ? allowed : this.slots.enter(entry, allowed);
     this.#trackIsolation(entry, state, dueAtMs);
+    const willBeOut = isOut({ state });
+    if (willBeOut && !isOut(entry)) this.#order.noteStart(entry);
+    else if (!willBeOut && isOut(entry)) this.#order.noteEnd(entry);
     assert(this.#counts[entry.state] > 0, "each entry is counted under its state");
     this.#counts[entry.state] -= 1;
     this.#counts[state] += 1;
@@ -506,7 +550,8 @@ export class EntryTable {
     entry.state = state;
     if (state !== "delayed") entry.isSnoozed = false;
     entry.dueAtMs = dueAtMs;
-    if (state === "ready") this.#readyHeapOf(entry).push(entry);
+    if (state === "ready" && entry.isCrashSuspect) this.#suspects.push(entry);
+    else if (state === "ready") this.#order.add(entry);
     else if (state === "delayed" || (state === "leased" && entry.pauseCount === 0)) this.#timers.push(entry);
     else if (state === "dead") this.#dead.add(entry);
   }
@@ -519,17 +564,8 @@ export class EntryTable {
     } else if (entry === this.#isolated && (state !== "leased" || dueAtMs > this.#isolatedUntilMs)) this.#isolated = null;
   }
 
-  #readyHeapOf(entry: Entry): IndexedHeap<Entry> {
-    if (entry.isCrashSuspect) return this.#suspects;
-    return isRetry(entry) ? this.#retries : this.#fresh;
-  }
-
   #noteChange(entry: Entry): void {
     if (!entry.isChanged) this.#changed.push(entry);
     entry.isChanged = true;
   }
-}
-
-function isRetry({ attempts }: Entry): boolean {
-  return attempts > 0;
 }

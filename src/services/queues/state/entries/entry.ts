@@ -50,7 +50,7 @@ export class Entry {
   isSnoozed = false;
   /** How many responses that grant or extend this lease are waiting for a write. The lease cannot expire meanwhile. */
   pauseCount = 0;
-  /** Ready entries are delivered in this order. */
+  /** The order in which the entries were added. */
   rank = 0;
   heapIndex = -1;
   /** Whether the entry is already listed for the queue's next record. */
@@ -58,7 +58,7 @@ export class Entry {
   /** This and `next` link the entries of one key in an ordered queue, oldest first. */
   previous: Entry | null = null;
   next: Entry | null = null;
-  /** The hash of the message's key for `KeySlots`. It is 0 if the message has no key, or the queue has no `keyConcurrencyMax`. */
+  /** The hash of the message's key for `KeySlots` and `KeyTurns`. It is 0 if the message has no key, or the queue does not need it. */
   slotKey = 0;
 
   constructor(
@@ -69,4 +69,8 @@ export class Entry {
     /** The hash of the message's key for its chain. It is 0 if the message has no key, or the queue is not ordered. */
     readonly keyHash: number,
   ) {}
+}
+
+export function priorityOf({ traits }: Entry): number {
+  return traits?.priority ?? 0;
 }

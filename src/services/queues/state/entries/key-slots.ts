@@ -14,29 +14,33 @@ export function keyHashOf(key: Uint8Array | null): number {
   return key === null ? 0 : 1 + hashKey(key) * 2 ** 20 + (Bun.hash.crc32(key) >>> 12);
 }
 
-export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; readonly rank: number; readonly state: string }> {
+export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; readonly state: string }> {
   #max = Number.POSITIVE_INFINITY;
-  #isTracking = false;
   readonly #used = new Map<number, number>();
   readonly #waiting = new Map<number, IndexedHeap<Entry>>();
+
+  /** Of a key's blocked entries, the one with the lowest rank gets the next slot. */
+  constructor(private readonly rankOf: (entry: Entry) => number) {}
 
   get max(): number {
     return this.#max;
   }
 
-  /** Whether new entries need a `slotKey`. A queue without the limit does not hash or store its keys. */
-  get isTracking(): boolean {
-    return this.#isTracking;
-  }
-
-  /** Call it before a limit is set, while the keys of the existing entries are being read. */
-  startTracking(): void {
-    this.#isTracking = true;
+  get isLimited(): boolean {
+    return this.#max !== Number.POSITIVE_INFINITY;
   }
 
   setLimit(max: number | null): void {
-    this.#isTracking = max !== null;
     this.#max = max ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Call it after the ranks have changed. */
+  reorder(): void {
+    for (const [key, { items }] of this.#waiting) {
+      const waiting = new IndexedHeap(this.rankOf);
+      for (const entry of items) waiting.push(entry);
+      this.#waiting.set(key, waiting);
+    }
   }
 
   /** Gives up the entry's slot, or its place among those that wait for one. Call it before the entry's state changes. */
@@ -52,15 +56,19 @@ export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; reado
     const state = wanted === "ready" && this.#isFull(entry.slotKey) ? "blocked" : wanted;
     this.#count(entry.slotKey, state, 1);
     if (state !== "blocked") return state;
-    const waiting = this.#waiting.get(entry.slotKey) ?? new IndexedHeap<Entry>(({ rank }) => rank);
+    const waiting = this.#waiting.get(entry.slotKey) ?? new IndexedHeap(this.rankOf);
     this.#waiting.set(entry.slotKey, waiting);
     waiting.push(entry);
     return state;
   }
 
-  /** Returns the oldest blocked entry of the key, if there is a slot for it. */
+  firstBlockedOf(key: number): Entry | undefined {
+    return this.#waiting.get(key)?.peek();
+  }
+
+  /** Returns the first blocked entry of the key, if there is a slot for it. */
   nextOf(key: number): Entry | undefined {
-    return this.#isFull(key) ? undefined : this.#waiting.get(key)?.peek();
+    return this.#isFull(key) ? undefined : this.firstBlockedOf(key);
   }
 
   #isFull(key: number): boolean {

@@ -37,9 +37,13 @@ import type {
 /** The highest version. Each has only added members and columns, so one decoder reads them all. */
 export const QUEUE_RECORD_VERSION = 6;
 
-/** A record has the members of version 6 only with the feature `inlineRecords`. Any other is written in version 5, which 0.7.0 reads. */
-export function versionOfRecord({ inline, packs }: QueueRecord): number {
-  return inline === undefined && packs === undefined ? 5 : 6;
+/**
+ * A record has the members of version 6 only with the feature `inlineRecords` or the setting `fair`. Any other is written in version 5,
+ * which 0.7.0 reads.
+ */
+export function versionOfRecord({ inline, packs, config, entries = [] }: QueueRecord): number {
+  const isOfFairQueue = config?.settings.fair === true || entries.some(({ traits }) => traits?.priority !== undefined);
+  return inline === undefined && packs === undefined && !isOfFairQueue ? 5 : 6;
 }
 
 interface Codec<Named, Stored> {

@@ -117,6 +117,8 @@ export interface JobTraits {
   readonly isDeathRecorded?: true;
   /** The name of one of the job's open calls. Since version 5. */
   readonly call?: string | undefined;
+  /** Absent if it is 0, or if the queue has not been fair since it ingested the job. Since version 6. */
+  readonly priority?: number;
 }
 
 /** `count` consecutive records of a stream, from `offset` on. */

@@ -1,0 +1,37 @@
+/** Reads the records of a queue's entries again, before a new setting needs more of them than the entries have. */
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/units.ts";
+import type { QueueSettings } from "../../../wire/queue-settings.ts";
+import { priorityOfRecord } from "../message-format.ts";
+import { noteOrigin, type QueueContext, withPriority } from "../messages/context.ts";
+import { keyHashOf } from "../state/entries/key-slots.ts";
+import { needsPriorities, needsSlotKeys } from "../state/entries/needed-fields.ts";
+
+const PAGE_ENTRIES = 1000;
+
+/** The caller must have put `wanted` among the state's pending settings, so that the entries which are added meanwhile lack nothing. */
+export async function completeEntries(context: QueueContext, before: QueueSettings, wanted: QueueSettings): Promise<void> {
+  const { state, records, store } = context;
+  const lacksKeys = needsSlotKeys(wanted) && !needsSlotKeys(before);
+  const lacksPriorities = needsPriorities(wanted) && !needsPriorities(before);
+  if (!lacksKeys && !lacksPriorities) return;
+  const incomplete = [...state.entries.all()].filter(({ slotKey }) => lacksPriorities || slotKey === 0);
+  while (incomplete.length > 0) {
+    const page = incomplete.splice(-PAGE_ENTRIES);
+    const found = await records.load(page, 4 * MIB);
+    for (const entry of page) {
+      const record = found.get(entry);
+      if (record instanceof PicoError) throw record;
+      if (record === undefined) incomplete.push(entry);
+      // If another request has made the queue fair meanwhile, it has completed the entries, and their order must not change.
+      else if (record !== "missing" && entry.state !== "settled" && !state.isFair) {
+        if (lacksKeys) state.entries.assignSlotKey(entry, keyHashOf(record.key));
+        const priority = lacksPriorities ? priorityOfRecord(record) : 0;
+        if (priority === 0) continue;
+        noteOrigin(context, entry, record);
+        state.entries.setTraits(entry, withPriority(entry.traits, priority));
+      }
+    }
+    await store();
+  }
+}

@@ -1,0 +1,68 @@
+/** Divides one node's memory for waiting jobs among its fair queues, each of which would otherwise read its whole backlog. Pure. */
+
+/** The rest of the node's budget for entries stays free for the jobs that wake, and for the rows of finished jobs. */
+const BACKLOG_SHARE = 0.9;
+
+/** A fair queue, which is told when it may be able to read on. */
+export interface BudgetUser {
+  react(): void;
+}
+
+export interface BudgetUse {
+  /** In entries. */
+  readonly size: number;
+  /** Whether the queue knows of jobs that it has not read. */
+  readonly isBehind: boolean;
+}
+
+export class FairBudget {
+  readonly #sizeMax: number;
+  readonly #uses = new Map<BudgetUser, BudgetUse>();
+  #usedSize = 0;
+  #behindCount = 0;
+  #loadCount = 0;
+
+  constructor(entriesMax: number) {
+    this.#sizeMax = entriesMax * BACKLOG_SHARE;
+  }
+
+  setUse(queue: BudgetUser, use: BudgetUse): void {
+    this.#count(this.#uses.get(queue), -1);
+    this.#uses.set(queue, use);
+    this.#count(use, 1);
+  }
+
+  remove(queue: BudgetUser): void {
+    this.#count(this.#uses.get(queue), -1);
+    this.#uses.delete(queue);
+  }
+
+  /**
+   * Whether the queue may read more. One that is alone may use the whole budget. Once others are behind too, it reads on only while it has
+   * less than an equal share, so they get the room that its workers make.
+   */
+  hasRoom(queue: BudgetUser): boolean {
+    const { size = 0, isBehind = false } = this.#uses.get(queue) ?? {};
+    const sharerCount = this.#behindCount + (isBehind ? 0 : 1);
+    return this.#loadCount === 0 && this.#usedSize < this.#sizeMax && size < this.#sizeMax / sharerCount;
+  }
+
+  /**
+   * Gives no room while a queue is loaded that may have a large part of the budget. A queue loads all the jobs that it has read, so the
+   * others must not take its part meanwhile, or each restart would add to the total.
+   */
+  async duringLoad<Result>(load: () => Promise<Result>): Promise<Result> {
+    this.#loadCount += 1;
+    try {
+      return await load();
+    } finally {
+      this.#loadCount -= 1;
+      if (this.#loadCount === 0) for (const queue of this.#uses.keys()) queue.react();
+    }
+  }
+
+  #count(use: BudgetUse | undefined, sign: 1 | -1): void {
+    this.#usedSize += sign * (use?.size ?? 0);
+    if (use?.isBehind === true) this.#behindCount += sign;
+  }
+}

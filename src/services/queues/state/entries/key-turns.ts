@@ -1,0 +1,138 @@
+/**
+ * The order of a fair queue: the highest priority goes first, then the key with the fewest running jobs, and equal keys take turns. Jobs
+ * without a key count as one key. It is a heap of *lanes*, each of which has the ready entries of one key. Pure.
+ *
+ * A key goes to the back of the line whenever one of its jobs starts or ends. A key that had no ready job joins at the back too, so that a
+ * stream of new keys cannot starve the others, but ahead of the key that was served last. The line is not stored.
+ */
+import { assert } from "../../../../lib/assert.ts";
+import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
+import { JOB_PRIORITY_MAX } from "../../../../wire/jobs.ts";
+import { type Entry, priorityOf } from "./entry.ts";
+import { KeyLane, urgencyRankOf } from "./key-lane.ts";
+import { isRetry, type ReadyOrder } from "./ready-order.ts";
+
+/** A lane's priority, running jobs and turn are combined into one number of at most 53 bits. Keys that run more jobs than this are equal. */
+const RUNNING_MAX = 2 ** 14 - 1;
+const TURNS_MAX = 2 ** 31;
+
+/** An entry has at most one of the two hashes. */
+function keyOf({ keyHash, slotKey }: Entry): number {
+  return keyHash || slotKey;
+}
+
+export class KeyTurns implements ReadyOrder {
+  readonly #byKey = new Map<number, KeyLane>();
+  readonly #lanes = new IndexedHeap<KeyLane>((lane) => lane.order);
+  /** The reserved and leased entries of each key that has any. */
+  readonly #runningCounts = new Map<number, number>();
+  #lastServedKey: number | null = null;
+  #nextTurn = 0;
+  #size = 0;
+
+  /** The turns are numbered again from 0 once they reach `turnsMax`, as they do within days in a busy queue. */
+  constructor(private readonly turnsMax = TURNS_MAX) {}
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get countAtHand(): number {
+    return this.#size;
+  }
+
+  /** The number of keys that have a ready entry. */
+  get keyCount(): number {
+    return this.#byKey.size;
+  }
+
+  rankOf(entry: Entry): number {
+    return urgencyRankOf(entry);
+  }
+
+  add(entry: Entry): void {
+    const key = keyOf(entry);
+    const known = this.#byKey.get(key);
+    const lane = known ?? new KeyLane();
+    lane.add(entry);
+    this.#size += 1;
+    if (known !== undefined) {
+      if (lane.peek() === entry) this.#place(key, lane);
+      return;
+    }
+    this.#byKey.set(key, lane);
+    this.#sendToBack(key);
+    if (this.#lastServedKey !== null && this.#lastServedKey !== key) this.#sendToBack(this.#lastServedKey);
+  }
+
+  remove(entry: Entry): void {
+    const key = keyOf(entry);
+    const lane = this.#byKey.get(key);
+    assert(lane !== undefined, "a ready entry is in the lane of its key");
+    lane.remove(entry);
+    this.#size -= 1;
+    this.#place(key, lane);
+  }
+
+  peek(): Entry | undefined {
+    return this.#lanes.peek()?.peek();
+  }
+
+  findLeastUrgent(key: number): Entry | undefined {
+    return this.#byKey.get(key)?.findLeastUrgent();
+  }
+
+  noteStart(entry: Entry): void {
+    const key = keyOf(entry);
+    this.#runningCounts.set(key, (this.#runningCounts.get(key) ?? 0) + 1);
+    this.#lastServedKey = key;
+    const lane = this.#byKey.get(key);
+    if (lane !== undefined) lane.isFreshTurn = isRetry(entry);
+    this.#sendToBack(key);
+  }
+
+  noteEnd(entry: Entry): void {
+    const key = keyOf(entry);
+    const runningCount = this.#runningCounts.get(key);
+    assert(runningCount !== undefined, "a running entry is counted under its key");
+    if (runningCount === 1) this.#runningCounts.delete(key);
+    else this.#runningCounts.set(key, runningCount - 1);
+    this.#sendToBack(key);
+  }
+
+  noteReceive(): void {}
+
+  #sendToBack(key: number): void {
+    const lane = this.#byKey.get(key);
+    if (lane === undefined) return;
+    if (this.#nextTurn >= this.turnsMax) this.#renumberTurns();
+    lane.turn = this.#nextTurn++;
+    this.#place(key, lane);
+  }
+
+  #renumberTurns(): void {
+    const inTurn = [...this.#byKey].sort(([, left], [, right]) => left.turn - right.turn);
+    for (const [turn, [key, lane]] of inTurn.entries()) {
+      lane.turn = turn;
+      this.#place(key, lane);
+    }
+    this.#nextTurn = inTurn.length;
+  }
+
+  /** Call it after the lane's first entry, its running jobs or its turn have changed. It drops a lane that has become empty. */
+  #place(key: number, lane: KeyLane): void {
+    const first = lane.peek();
+    if (first === undefined) {
+      this.#lanes.remove(lane);
+      this.#byKey.delete(key);
+      return;
+    }
+    const runningCount = Math.min(this.#runningCounts.get(key) ?? 0, RUNNING_MAX);
+    const standing = (JOB_PRIORITY_MAX - priorityOf(first)) * (RUNNING_MAX + 1) + runningCount;
+    const order = standing * TURNS_MAX + lane.turn;
+    if (order === lane.order && lane.heapIndex >= 0) return;
+    this.#lanes.remove(lane);
+    lane.order = order;
+    this.#lanes.push(lane);
+  }
+}

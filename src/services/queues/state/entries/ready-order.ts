@@ -1,0 +1,69 @@
+/** Decides which ready entry is delivered next. This file has the order of a queue without `fair`. Pure. */
+import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
+import type { Entry } from "./entry.ts";
+
+/** It holds the ready entries, except those that are suspected of crashing their workers. */
+export interface ReadyOrder {
+  readonly size: number;
+  /** The entries with which the next receive can be filled without passing over a job that the queue has not read yet. */
+  readonly countAtHand: number;
+  /** Of the entries that wait for a slot of one key, the one with the lowest rank gets it. */
+  rankOf(entry: Entry): number;
+  add(entry: Entry): void;
+  remove(entry: Entry): void;
+  peek(): Entry | undefined;
+  /** Call it when an entry is about to be reserved or leased, and was neither. */
+  noteStart(entry: Entry): void;
+  /** Call it when an entry is about to be neither reserved nor leased any longer. */
+  noteEnd(entry: Entry): void;
+  /** Call it after a receive of up to `max` entries has reserved some. */
+  noteReceive(reserved: readonly Entry[], max: number): void;
+}
+
+export function isRetry({ attempts }: Entry): boolean {
+  return attempts > 0;
+}
+
+/** Delivers entries in the order in which they were ingested. */
+export class ArrivalOrder implements ReadyOrder {
+  readonly #fresh = new IndexedHeap<Entry>((entry) => entry.rank);
+  readonly #retries = new IndexedHeap<Entry>((entry) => entry.rank);
+  /** Retries normally come first. After they have filled a whole receive they come last in the next, so that they cannot starve the others. */
+  #isFreshTurn = false;
+
+  get size(): number {
+    return this.#fresh.size + this.#retries.size;
+  }
+
+  get countAtHand(): number {
+    return this.#isFreshTurn ? this.#fresh.size : this.size;
+  }
+
+  rankOf({ rank }: Entry): number {
+    return rank;
+  }
+
+  add(entry: Entry): void {
+    this.#heapOf(entry).push(entry);
+  }
+
+  remove(entry: Entry): void {
+    this.#heapOf(entry).remove(entry);
+  }
+
+  peek(): Entry | undefined {
+    return this.#isFreshTurn ? (this.#fresh.peek() ?? this.#retries.peek()) : (this.#retries.peek() ?? this.#fresh.peek());
+  }
+
+  noteStart(): void {}
+
+  noteEnd(): void {}
+
+  noteReceive(reserved: readonly Entry[], max: number): void {
+    this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
+  }
+
+  #heapOf(entry: Entry): IndexedHeap<Entry> {
+    return isRetry(entry) ? this.#retries : this.#fresh;
+  }
+}

@@ -1,0 +1,67 @@
+/** The fair queues of a node share one budget for the jobs that they have read. */
+import { expect, test } from "bun:test";
+import { mustRun } from "../../../../src/services/queues/directory.ts";
+import { PayloadCluster, type PayloadNode } from "../../payloads/payload-cluster.ts";
+import { bodiesOf, QueueRequests } from "../queue-requests.ts";
+
+const ENTRIES_MAX = 30_000;
+const BUDGET = 0.9 * ENTRIES_MAX;
+const PAGE = 1000;
+
+async function createFlooded(cluster: PayloadCluster, node: PayloadNode, name: string, count: number, keyOf = (_at) => "flood") {
+  const queue = new QueueRequests(cluster, node, name);
+  await queue.call("PUT", "", { fair: true });
+  for (let sent = 0; sent < count; sent += PAGE) {
+    await queue.sendAll(Array.from({ length: PAGE }, (_, at) => ({ key: keyOf(sent + at), body: "flood" })));
+  }
+  return queue;
+}
+
+async function inView(queue: QueueRequests): Promise<number> {
+  await queue.cluster.clock.advance(1000);
+  const { ready, outOfView } = await queue.cluster.during(queue.describe());
+  return ready - outOfView;
+}
+
+function start(cluster: PayloadCluster): Promise<PayloadNode> {
+  cluster.budgets = { ...cluster.budgets, queueEntries: ENTRIES_MAX };
+  return cluster.start();
+}
+
+function expectAbout(count: number, expected: number): void {
+  expect(count).toBeGreaterThanOrEqual(expected - 1);
+  expect(count).toBeLessThanOrEqual(expected + 2 * PAGE);
+}
+
+test("a second flood sees 10,000 jobs, also after the first has been idle, and after a restart", async () => {
+  await using cluster = new PayloadCluster();
+  const node = await start(cluster);
+  const first = await createFlooded(cluster, node, "first", 32_000);
+  expectAbout(await inView(first), BUDGET);
+  await cluster.clock.advance(600_000);
+  expect(mustRun(node.core.metadata.view.streamByName("queue first"))).toBe(true);
+  const second = await createFlooded(cluster, node, "second", 25_000);
+  expectAbout(await inView(second), 10_000);
+  const restarted = await second.restart();
+  await cluster.clock.advance(2000);
+  expectAbout(await inView(restarted), 10_000);
+
+  await new QueueRequests(cluster, restarted.node, "first").call("POST", "/purge");
+  expect(await inView(restarted)).toBe(25_000);
+  await cluster.clock.advance(30_000);
+  expect(mustRun(restarted.node.core.metadata.view.streamByName("queue first"))).toBe(false);
+});
+
+test("each key counts like a job, and an urgent job that is out of view goes first once workers have made room", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await createFlooded(cluster, await start(cluster), "jobs", 17_000, String);
+  await queue.call("POST", "/messages", { body: "urgent", priority: 1 });
+  expectAbout(await inView(queue), BUDGET / 2);
+  let batches = 0;
+  for (let bodies = []; !bodies.includes("urgent"); batches++) {
+    const messages = await cluster.during(queue.receive({ max: PAGE }));
+    await queue.settle({ ack: messages.map(({ receipt }) => receipt) });
+    bodies = bodiesOf(messages);
+  }
+  expect(batches).toBeLessThan(8);
+});
