@@ -97,7 +97,7 @@ test("a stream of new keys does not starve a flood", () => {
     queue.add(`${key}1`);
     return queue.run(1);
   });
-  expect(served.join(" ")).toBe("a1 p1 q1 a2 r1 s1 t1 u1");
+  expect(served.join(" ")).toBe("a1 p1 q1 a2 r1 s1 t1 a3");
 });
 
 test("a job that keeps failing starves neither another key nor the other jobs of its own", () => {

@@ -6,8 +6,11 @@ import { isRetry } from "./ready-order.ts";
 /** No queue ingests this many jobs between two loads, so a higher priority outweighs any rank. */
 const RANKS_PER_PRIORITY = 2 ** 44;
 
-/** Each job of a flood may have a key of its own, and a heap takes more memory than an entry. So a single entry gets none. */
-type Entries = IndexedHeap<Entry> | Entry | null;
+/**
+ * A lane's retries, or its first attempts. Each job of a flood may have a key of its own, and a heap takes more memory than an entry. So a
+ * single entry gets none.
+ */
+type Part = IndexedHeap<Entry> | Entry | null;
 
 /** Of one key's entries, the one with the lowest goes first. */
 export function urgencyRankOf(entry: Entry): number {
@@ -22,8 +25,8 @@ export class KeyLane {
   turn = 0;
   /** Retries and first attempts of the same priority alternate, so that neither can starve the others. */
   isFreshTurn = false;
-  #fresh: Entries = null;
-  #retries: Entries = null;
+  #fresh: Part = null;
+  #retries: Part = null;
 
   add(entry: Entry): void {
     if (isRetry(entry)) this.#retries = withEntry(this.#retries, entry);
@@ -53,25 +56,25 @@ export class KeyLane {
   }
 }
 
-function withEntry(entries: Entries, entry: Entry): Entries {
-  if (entries === null) return entry;
-  const heap = entries instanceof IndexedHeap ? entries : new IndexedHeap(urgencyRankOf);
-  if (!(entries instanceof IndexedHeap)) heap.push(entries);
+function withEntry(part: Part, entry: Entry): Part {
+  if (part === null) return entry;
+  const heap = part instanceof IndexedHeap ? part : new IndexedHeap(urgencyRankOf);
+  if (!(part instanceof IndexedHeap)) heap.push(part);
   heap.push(entry);
   return heap;
 }
 
-function withoutEntry(entries: Entries, entry: Entry): Entries {
-  if (!(entries instanceof IndexedHeap)) return null;
-  entries.remove(entry);
-  return entries.size === 0 ? null : entries;
+function withoutEntry(part: Part, entry: Entry): Part {
+  if (!(part instanceof IndexedHeap)) return null;
+  part.remove(entry);
+  return part.size === 0 ? null : entries;
 }
 
-function firstOf(entries: Entries): Entry | undefined {
-  return entries instanceof IndexedHeap ? entries.peek() : (entries ?? undefined);
+function firstOf(part: Part): Entry | undefined {
+  return part instanceof IndexedHeap ? part.peek() : (part ?? undefined);
 }
 
-function listOf(entries: Entries): readonly Entry[] {
-  if (entries instanceof IndexedHeap) return entries.items;
-  return entries === null ? [] : [entries];
+function listOf(part: Part): readonly Entry[] {
+  if (part instanceof IndexedHeap) return part.items;
+  return part === null ? [] : [entries];
 }
