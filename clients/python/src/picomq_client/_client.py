@@ -101,19 +101,21 @@ class Client:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""
         return Stream(self._transport, self._appender, name)
 
-    def work(self, handlers: Mapping[str, Handler], **options: Unpack[WorkOptions]) -> None:
+    def work(self, handlers: Mapping[str, Handler], *, fair: bool = False, **options: Unpack[WorkOptions]) -> None:
         """Like `Queue.work`, for several queues in order of priority: a free slot goes to the first that has a job ready.
 
         Args:
             handlers: The name of each queue with its handler, the most urgent first, as in `{"urgent": send, "bulk": send}`.
+            fair: Gives each free slot to the queue with the fewest jobs running in this worker instead, so that no queue starves.
+                Equals take turns.
             options: Those of `Queue.work`: `concurrency`, `until_empty`, `timeout`, `cancel_coroutines`, `lease`, `sleep_after`, `around`,
                 `on_error`, `stop` and `handle_signals`. The queues share the slots, and one stop ends the work on all of them.
         """
-        run_worker(self._transport, handlers, options)
+        run_worker(self._transport, handlers, options, fair=fair)
 
-    async def work_async(self, handlers: Mapping[str, Handler], **options: Unpack[WorkOptions]) -> None:
+    async def work_async(self, handlers: Mapping[str, Handler], *, fair: bool = False, **options: Unpack[WorkOptions]) -> None:
         """Like `work`, but runs on the caller's event loop, as `Queue.work_async` does."""
-        await run_worker_async(self._transport, handlers, options)
+        await run_worker_async(self._transport, handlers, options, fair=fair)
 
     def close(self) -> None:
         """Closes the idle connections. The client opens new ones if it is used again."""

@@ -132,10 +132,10 @@ class Leases:
             if lease.phase == "running" and lease.has_passed(1):
                 self._lose(lease)
 
-    def due_for_extension(self, queue: str) -> list[Lease]:
+    def due_for_extension(self) -> list[Lease]:
         """Also checks each lease. One that has run out is still extended, because a node that takes the queue over restarts its leases."""
         with self._lock:
-            due = [lease for lease in self._held if lease.queue == queue and not lease.is_refused and lease.has_passed(EXTEND_SHARE)]
+            due = [lease for lease in self._held if not lease.is_refused and lease.has_passed(EXTEND_SHARE)]
         for lease in due:
             self.check(lease)
         return due

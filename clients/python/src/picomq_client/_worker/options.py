@@ -38,15 +38,18 @@ class WorkOptions(TypedDict, total=False):
 
 
 class WorkSettings:
-    def __init__(self, handlers: Mapping[str, Handler], options: WorkOptions) -> None:
+    def __init__(self, handlers: Mapping[str, Handler], options: WorkOptions, fair: bool) -> None:
         """Raises `TypeError` or `ValueError`."""
         _check_handlers(handlers)
+        if "fair" in options:
+            raise TypeError("fair divides a worker between several queues; pass it to Client.work")
         for name in options:
             if name not in WorkOptions.__annotations__:
                 raise TypeError(f"work has no option {name!r}; its options are {', '.join(WorkOptions.__annotations__)}")
 
-        #: By the names of their queues, in order of priority.
+        #: By the names of their queues, in order of priority unless the worker is fair.
         self.handlers = dict(handlers)
+        self.fair = fair
         self.concurrency = options.get("concurrency", 1)
         self.until_empty = options.get("until_empty", False)
         self.timeout = _optional_seconds("timeout", options.get("timeout"), TIMEOUT_SECONDS_MIN)
@@ -60,6 +63,8 @@ class WorkSettings:
 
         if type(self.concurrency) is not int or not 1 <= self.concurrency <= CONCURRENCY_MAX:
             raise ValueError(f"concurrency is {self.concurrency!r}; pass an int from 1 to {CONCURRENCY_MAX}")
+        if type(fair) is not bool:
+            raise TypeError(f"fair is {fair!r}; pass True or False")
         if self.around is not None:
             check_hook(self.around)
         if self.on_error is not None:

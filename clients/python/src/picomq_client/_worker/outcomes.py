@@ -45,6 +45,13 @@ def take_batch(waiting: deque[Outcome]) -> list[Outcome]:
     return batch
 
 
+def group_by_queue(outcomes: list[Outcome]) -> dict[str, list[Outcome]]:
+    groups: dict[str, list[Outcome]] = {}
+    for outcome in outcomes:
+        groups.setdefault(outcome.lease.queue, []).append(outcome)
+    return groups
+
+
 def to_settlement(outcomes: list[Outcome]) -> Document:
     lists: Document = {}
     for outcome in outcomes:

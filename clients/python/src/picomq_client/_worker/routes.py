@@ -56,10 +56,13 @@ class Routes:
         return self._post(route, encode_json(plain), required, wait)
 
     def _post(self, route: str, body: bytes, required: str, wait: float = 0) -> Document:
-        timeout = RESPONSE_SECONDS_MAX + len(body) / SLOW_UPLOAD_BYTES_PER_SECOND
-        document = self.transport.attempt(Request("POST", self._path + route, body, JSON_HEADERS, wait, timeout)).document(required)
+        document = self.transport.attempt(worker_request(self._path + route, body, wait)).document(required)
         self.retries.note_response()
         return document
+
+
+def worker_request(path: str, body: bytes, wait: float) -> Request:
+    return Request("POST", path, body, JSON_HEADERS, wait, timeout=RESPONSE_SECONDS_MAX + len(body) / SLOW_UPLOAD_BYTES_PER_SECOND)
 
 
 def _without_failed_steps(request: Document) -> Document:

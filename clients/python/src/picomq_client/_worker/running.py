@@ -15,18 +15,18 @@ from .signals import stopping_on_signals
 from .worker import Worker
 
 
-def run_worker(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions) -> None:
-    settings = WorkSettings(handlers, options)
+def run_worker(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions, *, fair: bool = False) -> None:
+    settings = WorkSettings(handlers, options, fair)
     worker = Worker(transport, settings, loop=None)
     with stopping_on_signals(worker.request_stop, settings.handle_signals):
         worker.run()
 
 
-async def run_worker_async(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions) -> None:
+async def run_worker_async(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions, *, fair: bool = False) -> None:
     """It logs what it raises, because it usually runs as a background task, which nothing awaits until the program shuts down."""
     loop = asyncio.get_running_loop()
     try:
-        settings = WorkSettings(handlers, options)
+        settings = WorkSettings(handlers, options, fair)
         worker = Worker(transport, settings, loop)
     except Exception as error:
         log.exception("the worker cannot start: %s", error)

@@ -19,7 +19,7 @@ import secrets
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from .._concurrency.loops import LOOP_CLOSED
@@ -36,9 +36,11 @@ from .isolation import Isolation
 from .keeper import Keeper
 from .leases import Leases
 from .options import WorkSettings
-from .outcomes import Outcome, take_batch
+from .outcomes import Outcome, group_by_queue, take_batch, to_settlement
 from .overruns import Overruns
-from .priorities import Priorities, Received
+from .queues.queue_set import QueueSet
+from .queues.replies import ReceivedJob, Reply
+from .queues.shared_route import SharedRoute
 from .reporter import Reporter
 from .retry_rules import RetryRules
 from .routes import Routes
@@ -77,11 +79,13 @@ class Worker:
         self._retries = RetryRules(transport, self._reporter.report_outage)
         self._leases = Leases()
         self._slots = Slots(uses_calling_thread=loop is None and settings.concurrency == 1 and settings.timeout is None)
-        queues = [Routes(transport, name, self._retries) for name in settings.handlers]
-        self._queues = Priorities(queues)
-        self._keepers = {routes.queue: Keeper(routes, self._leases, self._fail) for routes in queues}
+        self._routes = {name: Routes(transport, name, self._retries) for name in settings.handlers}
+        shared_route = SharedRoute(transport, self._retries, list(self._routes))
+        self._queues = QueueSet(self._routes, shared_route, is_fair=settings.fair)
+        self._keeper = Keeper(self._routes, shared_route, self._retries, self._leases, self._fail)
         self._attempt_deps = {
-            routes.queue: AttemptDeps(routes, self._leases, self._reporter, settings, self._loop, self._fail) for routes in queues
+            name: AttemptDeps(routes, self._leases, self._reporter, settings, self._loop, self._fail)
+            for name, routes in self._routes.items()
         }
         self._is_stop_requested = False
         self._has_ended = threading.Event()
@@ -183,9 +187,7 @@ class Worker:
         # A loop that has stopped may never run again. Its jobs then go to other workers when their leases run out.
         if not self._loop.is_running() and any(attempt.handling.uses_loop() for attempt in attempts):
             return
-        watched = [attempt.lease for attempt in attempts if attempt.is_watched()]
-        for queue, keeper in self._keepers.items():
-            keeper.tick([lease for lease in watched if lease.queue == queue])
+        self._keeper.tick([attempt.lease for attempt in attempts if attempt.is_watched()])
 
     def _is_stopping(self) -> bool:
         stop = self._settings.stop
@@ -246,42 +248,58 @@ class Worker:
                 interrupt = poll.id
             self._advance()
 
-        received = self._receiving(lambda: self._send_outcomes(outcomes, interrupt, slots)) if outcomes or interrupt else None
+        reply = self._receiving(lambda: self._send_outcomes(outcomes, interrupt, slots)) if outcomes or interrupt else Reply()
 
-        self._leases.remove(outcome.lease for outcome in outcomes)
+        self._leases.remove(outcome.lease for outcome in outcomes if outcome.lease.receipt not in reply.failed)
+        for queue, failed in group_by_queue([outcome for outcome in outcomes if outcome.lease.receipt in reply.failed]).items():
+            self._start_task(functools.partial(self._settle_again, self._routes[queue], failed))
         with self._lock:
-            self._free_slots += slots if received is None else self._start_jobs(received, slots)
+            self._free_slots += self._start_jobs(reply.jobs, slots)
             self._exchange_count -= 1
             if interrupt is not None:
                 self._is_interrupting = False
             self._advance()
 
-    def _send_outcomes(self, outcomes: list[Outcome], interrupt: str | None, slots: int) -> Received | None:
+    def _send_outcomes(self, outcomes: list[Outcome], interrupt: str | None, slots: int) -> Reply | None:
         is_repeat = False
 
-        def attempt() -> Received | None:
+        def attempt() -> Reply:
             nonlocal is_repeat
             was_repeat = is_repeat
             is_repeat = True
             # A repeat only settles, because the receiving half may be what has failed.
             receive = self._receive_options(slots, wait_ms=0) if slots > 0 and not was_repeat else None
-            received, stale = self._queues.exchange(outcomes, interrupt, receive)
-            acknowledged = (outcome.lease for outcome in outcomes if outcome.kind == "ack")
-            self._leases.confirm_acks(acknowledged, stale, was_repeat)
-            return received
+            reply = self._queues.exchange(outcomes, interrupt, receive)
+            settled = [outcome for outcome in outcomes if outcome.lease.receipt not in reply.failed]
+            self._confirm(settled, reply.stale, is_repeat=was_repeat or reply.is_repeat)
+            return reply
 
         return self._retries.repeat(attempt) if outcomes else self._retries.repeat_until_stop(attempt)
+
+    def _settle_again(self, routes: Routes, outcomes: list[Outcome]) -> None:
+        """Repeats outcomes that the shared route could not deliver. They hold no exchange and no slot, but a stop waits for them."""
+
+        def attempt() -> None:
+            self._confirm(outcomes, set(routes.settle(to_settlement(outcomes))["stale"]), is_repeat=True)
+
+        self._receiving(lambda: self._retries.repeat(attempt))
+        self._leases.remove(outcome.lease for outcome in outcomes)
+        with self._lock:
+            self._advance()
+
+    def _confirm(self, outcomes: list[Outcome], stale: Collection[str], *, is_repeat: bool) -> None:
+        self._leases.confirm_acks((outcome.lease for outcome in outcomes if outcome.kind == "ack"), stale, is_repeat)
 
     def _run_poll(self, poll: _Poll) -> None:
         wait_ms = self._empty_poll_ms if self._settings.until_empty else POLL_MS
         request = {**self._receive_options(poll.slots, wait_ms), "receiverId": poll.id}
 
-        def start_jobs(received: Received) -> None:
+        def start_jobs(jobs: Sequence[ReceivedJob]) -> None:
             with self._ending_on_error(), self._lock:
                 poll.has_received = True
                 # The poll is about to end.
                 poll.is_interrupted = True
-                poll.slots = self._start_jobs(received, poll.slots)
+                poll.slots = self._start_jobs(jobs, poll.slots)
 
         def attempt() -> None:
             if self._retries.stopped_at is None:
@@ -318,24 +336,25 @@ class Worker:
             options["leaseMs"] = to_milliseconds(self._settings.lease)
         return options
 
-    def _receiving(self, request: Callable[[], Received | None]) -> Received | None:
-        """Returns the jobs in the request's response. If it fails, the worker stops, and raises the error after its handlers have ended."""
+    def _receiving(self, request: Callable[[], Reply | None]) -> Reply:
+        """If the request fails, the reply is empty. The worker then stops, and raises the error after its handlers have ended."""
         try:
-            return request()
+            return request() or Reply()
         except Aborted:
-            return None
+            return Reply()
         except Exception as error:
             self._fail(error)
-            return None
+            return Reply()
 
-    def _start_jobs(self, received: Received, slots: int) -> int:
+    def _start_jobs(self, jobs: Sequence[ReceivedJob], slots: int) -> int:
         """Returns how many of the slots are left."""
-        for message in received.messages:
-            lease = self._leases.add(received.queue, message)
+        self._queues.note_received(jobs)
+        for job in jobs:
+            lease = self._leases.add(job.queue, job.message)
             if self._leases.has_succeeded(lease):
                 self._add_outcome(Outcome("ack", lease))
-            elif slots > 0 and self._takes_jobs() and self._isolation.enter(lease, message.get("alone", False)):
-                attempt = Attempt(self._attempt_deps[received.queue], message, lease)
+            elif slots > 0 and self._takes_jobs() and self._isolation.enter(lease, job.message.get("alone", False)):
+                attempt = Attempt(self._attempt_deps[job.queue], job.message, lease)
                 slots -= 1
                 self._attempts.add(attempt)
                 self._busy_thread_count += 1
@@ -383,4 +402,5 @@ class Worker:
 
     def _add_outcome(self, outcome: Outcome) -> None:
         self._leases.finish(outcome.lease, is_success=outcome.kind == "ack")
+        self._queues.note_finished(outcome.lease.queue)
         self._outcomes.append(outcome)

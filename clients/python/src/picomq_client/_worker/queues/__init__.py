@@ -1,0 +1,1 @@
+"""How a worker reaches its queues, and which of them it serves next."""

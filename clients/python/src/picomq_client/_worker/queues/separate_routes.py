@@ -1,0 +1,121 @@
+"""Polls and exchanges through each queue's own routes: for a worker of one queue, and as the fallback of the shared route.
+
+A receive takes jobs from the first queue that has any. If none has, a poll waits at all of them, and the first response ends the other
+waits. With a single queue, each call is one request.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+
+from ..._concurrency.loops import Ending
+from ..._concurrency.scope import Scope, current_scope, entered
+from ..._concurrency.threads import start_in_thread
+from ..._errors import PicoError
+from ..._json import Document
+from ..outcomes import Outcome, group_by_queue, to_settlement
+from ..retry_rules import is_rejection
+from ..routes import Routes
+from .replies import ReceivedJob, Reply
+
+
+def exchange_with_one(routes: Routes, outcomes: list[Outcome], poll_id: str | None, receive: Document | None) -> Reply:
+    request = to_settlement(outcomes)
+    if poll_id is not None:
+        request["interrupt"] = poll_id
+    response = routes.settle(request) if receive is None else routes.receive({**request, **receive})
+    return Reply(_jobs_in(routes, response), stale=set(response.get("stale", ())))
+
+
+def exchange(queues: Sequence[Routes], outcomes: list[Outcome], receive: Document | None) -> Reply:
+    """It settles first, because an outcome may make an urgent job ready, such as the next one of its key."""
+    stale = _settle(queues, outcomes)
+    return Reply([] if receive is None else _receive_from_first(queues, receive), stale=stale)
+
+
+def poll(queues: Sequence[Routes], request: Document, on_received: Callable[[Sequence[ReceivedJob]], None]) -> None:
+    has_several = len(queues) > 1
+    if jobs := _receive_from_first(queues, {**request, "waitMs": 0} if has_several else request):
+        on_received(jobs)
+    elif has_several:
+        _wait_at_all(queues, request, on_received)
+
+
+def interrupt(queues: Iterable[Routes], poll_id: str) -> None:
+    """It does not wait, because an unreachable queue must not hold up the others. The poll of such a queue fails by itself."""
+
+    def send(routes: Routes) -> None:
+        with contextlib.suppress(PicoError):
+            routes.settle({"interrupt": poll_id})
+
+    for routes in queues:
+        start_in_thread(partial(send, routes))
+
+
+def _settle(queues: Sequence[Routes], outcomes: list[Outcome]) -> set[str]:
+    by_queue = group_by_queue(outcomes)
+    requests: dict[Routes, Callable[[], Document]] = {
+        routes: partial(routes.settle, to_settlement(by_queue[routes.queue])) for routes in queues if routes.queue in by_queue
+    }
+    # If one queue fails, the worker may end. The others must have their outcomes by then.
+    endings = dict(_as_completed(requests))
+    return {receipt for ending in endings.values() for receipt in ending.unwrap()["stale"]}
+
+
+def _receive_from_first(queues: Sequence[Routes], request: Document) -> list[ReceivedJob]:
+    failure: PicoError | None = None
+    for routes in queues:
+        try:
+            if jobs := _jobs_in(routes, routes.receive(request)):
+                return jobs
+        except PicoError as error:
+            # The other queues are served while one is unavailable, but a wrong name or token must not go unnoticed.
+            if is_rejection(error):
+                raise
+            failure = failure or error
+    if failure is not None:
+        raise failure
+    return []
+
+
+def _wait_at_all(queues: Sequence[Routes], request: Document, on_received: Callable[[Sequence[ReceivedJob]], None]) -> None:
+    failure: BaseException | None = None
+    has_received = False
+    responses = _as_completed({routes: partial(routes.receive, request) for routes in queues})
+    for index, (routes, ending) in enumerate(responses):
+        if index == 0:
+            interrupt((other for other in queues if other is not routes), request["receiverId"])
+        if ending.error is not None:
+            failure = failure or ending.error
+        elif jobs := _jobs_in(routes, ending.value):
+            has_received = True
+            on_received(jobs)
+    if failure is not None and not has_received:
+        raise failure
+
+
+def _jobs_in(routes: Routes, response: Document) -> list[ReceivedJob]:
+    return [ReceivedJob(routes.queue, message) for message in response.get("messages", ())]
+
+
+def _as_completed(requests: dict[Routes, Callable[[], Document]]) -> Iterator[tuple[Routes, Ending[Document]]]:
+    """Makes the requests concurrently. Cancelling the caller's scope aborts them all."""
+    scopes = {routes: Scope() for routes in requests}
+    endings: queue.SimpleQueue[tuple[Routes, Ending[Document]]] = queue.SimpleQueue()
+
+    def send(routes: Routes) -> None:
+        with entered(scopes[routes]):
+            endings.put((routes, Ending.of(requests[routes])))
+
+    def cancel_all() -> None:
+        for scope in scopes.values():
+            scope.cancel()
+
+    with (current_scope() or Scope()).on_cancel(cancel_all):
+        for routes in requests:
+            start_in_thread(partial(send, routes))
+        for _ in requests:
+            yield endings.get()
