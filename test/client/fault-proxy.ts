@@ -3,6 +3,7 @@
  * exactly one request.
  */
 import { connect as connectTo, createServer, type Server, type Socket } from "node:net";
+import { promisify } from "node:util";
 import type { Fault, ProxiedRequest, TestProxy } from "./case-stage.ts";
 
 /** A `FaultRule` that may be asynchronous, because the rule of a browser case runs in the page. */
@@ -42,6 +43,11 @@ export class FaultProxy implements TestProxy {
     const address = this.#server.address();
     if (address === null || typeof address === "string") throw new Error("the proxy has no port");
     return `http://127.0.0.1:${address.port}`;
+  }
+
+  /** Resolves with the number of connections that clients have open. */
+  connectionCount(): Promise<number> {
+    return promisify(this.#server.getConnections).call(this.#server);
   }
 
   async close(): Promise<void> {

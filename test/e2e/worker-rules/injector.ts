@@ -13,6 +13,11 @@ const MEMBERS: Readonly<Record<RequestKind, string>> = {
   result: "result",
 };
 
+export function serverError(status: number, error: string, headers: Record<string, string> = {}): Fault {
+  const body = JSON.stringify({ error, message: `injected ${status}` });
+  return { kind: "answer", status, body, headers: { "content-type": "application/json", "cache-control": "no-store", ...headers } };
+}
+
 export class Injector {
   injectedCount = 0;
   readonly #extended = Promise.withResolvers<Fault>();

@@ -1,11 +1,9 @@
 /**
- * Runs `scenarios.ts` with the worker of each language, against a real node behind a proxy that injects the failures.
+ * Runs `scenarios.ts` and `many-queues/` with the worker of each language, against a real node behind a proxy that injects the failures.
  *
  *   bun test/e2e/worker-rules/run.ts [--language typescript|python] [--only PART_OF_A_NAME] [--timeout SECONDS]
  */
-import { spawn } from "node:child_process";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { JobError, PicoClient, type PicoJob, type PicoQueue } from "../../../src/client/index.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
@@ -14,8 +12,12 @@ import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { SuiteVerdicts } from "../../support/test-report.ts";
 import { pythonWithSources } from "../python/environments.ts";
 import { Injector } from "./injector.ts";
-import type { Assignment, Ending, Language, Scenario, WorkerReport } from "./scenario.ts";
+import { FALLBACK_SCENARIOS } from "./many-queues/fallback-scenarios.ts";
+import { SHARED_ROUTE_SCENARIOS } from "./many-queues/shared-route-scenarios.ts";
+import { runOnStage } from "./many-queues/stage.ts";
+import type { Ending, Language, Scenario, WorkerReport } from "./scenario.ts";
 import { SCENARIOS } from "./scenarios.ts";
+import { WorkerProcess } from "./worker-process.ts";
 
 const CONCURRENT_SCENARIOS = 24;
 /** A worker extends a lease after a quarter of it, and the rest must outlast a stall of the machine. */
@@ -26,35 +28,7 @@ const WAKE_INTERVAL_MS = 250;
 const { values: flags } = parseArgs({
   options: { language: { type: "string" }, only: { type: "string", default: "" }, timeout: { type: "string", default: "180" } },
 });
-
-class WorkerProcess implements Disposable {
-  readonly #child;
-  readonly #waiting = new Map<string, (report: WorkerReport) => void>();
-
-  constructor(
-    readonly language: Language,
-    [file = "", ...words]: readonly string[],
-  ) {
-    this.#child = spawn(file, words, { stdio: ["pipe", "pipe", "inherit"] });
-    createInterface(this.#child.stdout).on("line", (line) => {
-      const report: WorkerReport = JSON.parse(line);
-      this.#waiting.get(report.queue)?.(report);
-    });
-  }
-
-  get hasExited(): boolean {
-    return this.#child.exitCode !== null;
-  }
-
-  work(assignment: Assignment): Promise<WorkerReport> {
-    if (!this.hasExited) this.#child.stdin.write(`${JSON.stringify(assignment)}\n`);
-    return new Promise((resolve) => this.#waiting.set(assignment.queue, resolve));
-  }
-
-  [Symbol.dispose](): void {
-    this.#child.kill("SIGKILL");
-  }
-}
+const TIMEOUT_MS = 1000 * Number(flags.timeout);
 
 /** Returns the problems. */
 async function runScenario(url: string, worker: WorkerProcess, scenario: Scenario): Promise<string[]> {
@@ -75,7 +49,7 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
     const hasTokenFunction = failure?.times === "token";
     const usesProxy = failure !== undefined || expected.hasSavedRead !== undefined;
     const working = worker.work({ url: usesProxy ? proxy.url : url, queue: name, hasTokenFunction, options, handler });
-    const deadlineMs = performance.now() + 1000 * Number(flags.timeout);
+    const deadlineMs = performance.now() + TIMEOUT_MS;
     while (!(await Promise.race([working, Bun.sleep(WAKE_INTERVAL_MS)]))) {
       if (worker.hasExited) return ["the worker's process has exited"];
       if (performance.now() > deadlineMs) return [`the worker has not ended: ${await describeOpenWork(queue)}`];
@@ -139,9 +113,14 @@ async function runLanguage(url: string, language: Language, verdicts: SuiteVerdi
       ? [...(await pythonWithSources("worker-rules")), join(import.meta.dir, "worker.py")]
       : [process.execPath, join(import.meta.dir, "worker.ts")];
   using worker = new WorkerProcess(language, command);
-  const remaining = SCENARIOS.filter(({ name }) => name.includes(flags.only)).values();
+  // These come first, because one of them waits for a minute.
+  const staged = [...FALLBACK_SCENARIOS, ...SHARED_ROUTE_SCENARIOS];
+  const remaining = [...staged, ...SCENARIOS].filter(({ name }) => name.includes(flags.only)).values();
   const runRemaining = async (): Promise<void> => {
-    for (const scenario of remaining) verdicts.judge(`${language}: ${scenario.name}`, await runScenario(url, worker, scenario));
+    for (const scenario of remaining) {
+      const running = "play" in scenario ? runOnStage(url, worker, scenario, TIMEOUT_MS) : runScenario(url, worker, scenario);
+      verdicts.judge(`${language}: ${scenario.name}`, await running);
+    }
   };
   await Promise.all(Array.from({ length: CONCURRENT_SCENARIOS }, runRemaining));
 }

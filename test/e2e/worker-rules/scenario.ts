@@ -34,6 +34,8 @@ export type Action =
   | { readonly do: "set the result"; readonly value: Value }
   /** Waits until the worker has sent the extensions that the scenario expects. */
   | { readonly do: "await extensions" }
+  /** Tells the proxy which job runs, and waits for its response. */
+  | { readonly do: "await the runner" }
   /** Ignores a request to stop. */
   | { readonly do: "pause"; readonly ms: number }
   /** Waits forever, with the job's signal in TypeScript, and in a coroutine in Python. It must be the last action. */
@@ -105,6 +107,8 @@ export interface Ending {
 
 export interface WorkerOptions {
   readonly concurrency?: number;
+  /** Only for a worker of several queues. */
+  readonly fair?: boolean;
   readonly timeoutMs?: number;
   readonly sleepAfterMs?: number;
   /** What `tracing.attempt` or `around` does. */
@@ -140,10 +144,17 @@ export interface Scenario extends Rule {
 export interface Assignment {
   readonly url: string;
   readonly queue: string;
+  /** The worker serves these instead, until it is stopped. `queue` then only names the assignment. */
+  readonly queues?: readonly string[];
   /** The function returns another token at each call. */
   readonly hasTokenFunction: boolean;
   readonly options: WorkerOptions;
   readonly handler: readonly Action[];
+}
+
+/** A line of a worker's input, which stops the assignment with this `queue`. */
+export interface StopRequest {
+  readonly stop: string;
 }
 
 /** A line of a worker's output. */

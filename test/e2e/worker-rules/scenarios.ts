@@ -4,19 +4,14 @@
  *
  * Each scenario has a queue with one job, which has output and two attempts.
  */
-import type { Fault } from "../../client/case-stage.ts";
 import { CALL_SCENARIOS } from "./call-scenarios.ts";
 import { DELIVERED_STEP_SCENARIOS } from "./delivered-step-scenarios.ts";
+import { serverError } from "./injector.ts";
 import { OPTION_SCENARIOS } from "./option-scenarios.ts";
 import type { Action, Failure, RequestKind, Rule, Scenario } from "./scenario.ts";
 
 const MIB = 1024 * 1024;
 const ALWAYS = Number.POSITIVE_INFINITY;
-
-function serverError(status: number, error: string, headers: Record<string, string> = {}): Fault {
-  const body = JSON.stringify({ error, message: `injected ${status}` });
-  return { kind: "answer", status, body, headers: { "content-type": "application/json", "cache-control": "no-store", ...headers } };
-}
 
 const FAILURES = {
   "401 with a token function": { fault: serverError(401, "unauthenticated"), times: "token" },

@@ -54,14 +54,15 @@ class ScenarioWorker:
     def work(self):
         queues = [self.urgent, self.queue] if self.options.get("hasUrgentQueue") else [self.queue]
         self.client.work(
-            {queue.name: self.handle for queue in queues},
+            dict.fromkeys(self.assignment.get("queues", [queue.name for queue in queues]), self.handle),
+            fair=self.options.get("fair", False),
             concurrency=self.options.get("concurrency", 1),
             timeout=to_seconds(self.options.get("timeoutMs")),
             sleep_after=to_seconds(self.options.get("sleepAfterMs")),
             cancel_coroutines=self.options.get("cancelsCoroutines", False),
             around=self.hook if "hook" in self.options else None,
             on_error=self.on_error,
-            until_empty=True,
+            until_empty="queues" not in self.assignment,
             stop=self.stop,
         )
 
@@ -120,6 +121,8 @@ class ScenarioWorker:
                 self.result = build(action["value"])
             case "await extensions":
                 urllib3.request("GET", f"{self.assignment['url']}/extensions", timeout=None)
+            case "await the runner":
+                urllib3.request("GET", f"{self.assignment['url']}/running/{job.ref}", timeout=None)
             case "pause":
                 time.sleep(action["ms"] / 1000)
             case "end with a cancellable call":
@@ -213,5 +216,11 @@ def build(value):
 
 
 logging.disable()
+workers = {}
 for line in sys.stdin.buffer:
-    threading.Thread(target=ScenarioWorker(json.loads(line)).run, daemon=True).start()
+    request = json.loads(line)
+    if "stop" in request:
+        workers[request["stop"]].stop.set()
+    else:
+        workers[request["queue"]] = ScenarioWorker(request)
+        threading.Thread(target=workers[request["queue"]].run, daemon=True).start()

@@ -1,7 +1,7 @@
 /** Runs a TypeScript worker for each `Assignment` on its input, and prints a `WorkerReport` when that has ended. */
 import { setTimeout as delay } from "node:timers/promises";
 import { JobWarning, PicoClient, type PicoQueue, type QueueMessage, SnoozeError, type Tracing } from "../../../src/client/index.ts";
-import type { Action, Assignment, Value, WorkerReport } from "./scenario.ts";
+import type { Action, Assignment, StopRequest, Value, WorkerReport } from "./scenario.ts";
 
 class ScenarioWorker {
   readonly #client: PicoClient;
@@ -36,10 +36,16 @@ class ScenarioWorker {
     };
   }
 
+  stop(): void {
+    this.#stopping.abort();
+  }
+
   #work(): Promise<void> {
     const { hook, onErrorThrows, cancelsCoroutines, hasUrgentQueue, ...shared } = this.assignment.options;
     const options = { ...shared, untilEmpty: true, signal: this.#stopping.signal, onError: this.#onError.bind(this) };
     const handler = this.#handle.bind(this);
+    const { queues } = this.assignment;
+    if (queues !== undefined) return this.#client.work(queues, handler, { ...options, untilEmpty: false });
     return hasUrgentQueue ? this.#client.work([this.#urgent.name, this.#queue.name], handler, options) : this.#queue.work(handler, options);
   }
 
@@ -97,12 +103,14 @@ class ScenarioWorker {
       case "cancel the job":
         return this.#queue.job(job.ref).cancel();
       case "stop the worker":
-        return this.#stopping.abort();
+        return this.stop();
       case "set the result":
         this.#result = build(action.value);
         return;
       case "await extensions":
         return fetch(`${this.assignment.url}/extensions`);
+      case "await the runner":
+        return fetch(`${this.assignment.url}/running/${job.ref}`);
       case "pause":
         return delay(action.ms);
       case "end with a cancellable call":
@@ -176,7 +184,16 @@ function build(value: Value | undefined): unknown {
   }
 }
 
+const workers = new Map<string, ScenarioWorker>();
 for await (const line of console) {
-  if (line !== "") void new ScenarioWorker(JSON.parse(line)).run().then((report) => console.log(JSON.stringify(report)));
+  if (line === "") continue;
+  const request: Assignment | StopRequest = JSON.parse(line);
+  if ("stop" in request) {
+    workers.get(request.stop)?.stop();
+    continue;
+  }
+  const worker = new ScenarioWorker(request);
+  workers.set(request.queue, worker);
+  void worker.run().then((report) => console.log(JSON.stringify(report)));
 }
 process.exit(0);
