@@ -20,6 +20,7 @@ const REFUSALS: Readonly<Record<string, Fault>> = {
 
 const OUTAGES: Readonly<Record<string, Fault>> = {
   "408": { kind: "answer", status: 408 },
+  "499": { kind: "answer", status: 499 },
   "429": serverError(429, "rate_limited", { "retry-after": "0" }),
   "the server's 500": serverError(500, "internal"),
   "the server's 503": serverError(503, "unavailable", { "retry-after": "0" }),
@@ -123,6 +124,17 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
       await stage.fill({ a: 3, b: 2, c: 2 });
       await stage.startWorker({ fair: true });
       assert.equal(queuesOf(await stage.runJobs(7)), "a b c a b c a");
+      await stage.stop();
+    },
+  },
+  {
+    name: "fallback: a fair worker does not give all its free slots to one queue",
+    async play(stage) {
+      failSharedRoute(stage, OLD_SERVER);
+      await stage.createQueues(["a", "b", "c"]);
+      await stage.fill({ a: 6, b: 6, c: 6 });
+      await stage.startWorker({ fair: true, concurrency: 6 });
+      assert.equal(queuesOf(await stage.nextJobs(6)), "a a b b c c");
       await stage.stop();
     },
   },

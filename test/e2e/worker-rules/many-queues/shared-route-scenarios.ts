@@ -13,6 +13,8 @@ import {
 } from "./stage.ts";
 
 const SIXTY_QUEUES = Array.from({ length: 60 }, (_, index) => `q${index + 1}`);
+/** A queue drops a job only if it was sent at least a second before the delivery of the original. */
+const UNIQUE_MARGIN_MS = 1500;
 const HOUR_MS = 3_600_000;
 /** A worker extends a lease after a quarter of it, and the rest must outlast a stall of the machine. */
 const EXTENDED_LEASE_MS = 30_000;
@@ -109,6 +111,7 @@ const FREE_SLOTS: readonly StagedScenario[] = [
       const first = await stage.nextJob();
       await stage.pause();
       const copy = await stage.send(first.queue === "a" ? "b" : "a", { unique: "sync" });
+      await Bun.sleep(UNIQUE_MARGIN_MS);
       first.finish();
       await stage.runJobs(1);
       assert.equal(await stage.outcomeOf(copy), "duplicate");
@@ -190,7 +193,7 @@ const DIVISION: readonly StagedScenario[] = [
     name: "fair: the queue that has got a slot left over is the last to get another",
     async play(stage) {
       await stage.createQueues(["a", "b"]);
-      await stage.fill({ a: 2, b: 2 });
+      await stage.fill({ a: 4, b: 4 });
       await stage.startWorker({ fair: true, concurrency: 3 });
       const jobs = await stage.nextJobs(3);
       assert.equal(queuesOf(jobs), "a a b");

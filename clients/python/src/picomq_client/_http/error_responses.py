@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
 
 from .._errors import PicoError
 from .._json import Document
@@ -48,7 +47,8 @@ def error_of(response: Response) -> PicoError:
     request = response.request
     body = _parse_body(response)
     has_code = ERROR_CODE.fullmatch(str(body.get("error", ""))) is not None
-    is_from_server = has_code or _has_server_directive(response.headers)
+    # Every error of the server has exactly this directive, even one without a body.
+    is_from_server = has_code or response.headers.get("cache-control") == "no-store"
 
     code = body["error"] if has_code and body["error"] != "internal" else CODES_BY_STATUS.get(response.status, "request_failed")
     message = body["message"] if has_code and "message" in body else _describe_foreign_error(response, is_from_server)
@@ -70,16 +70,6 @@ def error_of(response: Response) -> PicoError:
         is_temporary=_is_temporary(response, code, is_from_server),
         response_headers=response.headers,
     )
-
-
-def is_from_gateway(error: PicoError) -> bool:
-    """Whether something other than PicoMQ has responded."""
-    return error.status is not None and not _has_server_directive(error.response_headers)
-
-
-def _has_server_directive(headers: Mapping[str, str]) -> bool:
-    """Every error of the server has exactly this directive, even one without a body."""
-    return headers.get("cache-control") == "no-store"
 
 
 def is_node_stopping(error: PicoError) -> bool:

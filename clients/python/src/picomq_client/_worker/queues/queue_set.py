@@ -72,7 +72,8 @@ class QueueSet:
                 is_repeat = refusal.may_have_taken_effect
         if shared_interrupt:
             start_in_thread(lambda: self._send_interrupt(shared_interrupt))
-        return dataclasses.replace(separate_routes.exchange(self._in_order(), outcomes, receive), is_repeat=is_repeat)
+        reply = separate_routes.exchange(self._in_order(), outcomes, receive, is_fair=self._fairness is not None)
+        return dataclasses.replace(reply, is_repeat=is_repeat)
 
     def poll(self, request: Document, on_received: Callable[[Sequence[ReceivedJob]], None]) -> None:
         """In the fallback, several queues may respond, with more jobs in all than it asks for. It does not raise after it has had jobs."""
@@ -83,7 +84,7 @@ class QueueSet:
                     on_received(jobs)
                 return
         if self._begin_wait(poll_id, "separate"):
-            separate_routes.poll(self._in_order(), request, on_received)
+            separate_routes.poll(self._in_order(), request, on_received, is_fair=self._fairness is not None)
 
     def _preference(self) -> Document:
         """Returns the members by which the server divides a fair worker's slots."""

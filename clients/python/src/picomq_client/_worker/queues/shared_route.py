@@ -9,7 +9,6 @@ import time
 from collections.abc import Sequence
 
 from ..._errors import PicoError
-from ..._http.error_responses import is_from_gateway
 from ..._http.transport import Transport
 from ..._json import Document, encode_json
 from ..._log import log
@@ -21,7 +20,7 @@ PATH = "/_sys/receive"
 QUEUES_MAX = 1000
 PROBE_INTERVAL_SECONDS = 60
 #: These say nothing about the route, and each queue's own would get them too.
-ROUTE_INDEPENDENT_STATUSES = (401, 408, 429)
+ROUTE_INDEPENDENT_STATUSES = (401, 408, 429, 499)
 
 
 class Refused(Exception):
@@ -56,7 +55,7 @@ class SharedRoute:
                 self._refused_at = time.monotonic()
                 raise Refused(error) from error
             # A gateway may respond like this to a path that it does not know, but also while the server is down.
-            if not self._has_succeeded and is_from_gateway(error) and (error.status or 0) >= 500:
+            if not self._has_succeeded and (error.status or 0) >= 500:
                 raise Refused(error) from error
             raise
         self._has_succeeded = True
@@ -75,4 +74,4 @@ class SharedRoute:
 def _is_refusal(error: PicoError) -> bool:
     if error.code == "malformed_answer":
         return True
-    return error.status is not None and 400 <= error.status < 500 and error.status not in ROUTE_INDEPENDENT_STATUSES
+    return error.status is not None and error.status < 500 and error.status not in ROUTE_INDEPENDENT_STATUSES
