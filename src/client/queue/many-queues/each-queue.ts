@@ -47,8 +47,10 @@ export class EachQueue {
     const failures: unknown[] = [];
     const receiveFrom = async (queue: QueueRoutes, changes: Partial<ReceiveRequest>): Promise<readonly QueueMessage[]> => {
       const received = await queue.receive({ max, leaseMs, waitMs: 0, ...changes }, signal).catch((error) => void failures.push(error));
-      for (const message of received?.messages ?? []) this.held.add(message.receipt, queue);
-      return received?.messages ?? [];
+      const messages = received?.messages ?? [];
+      for (const message of messages) this.held.add(message.receipt, queue);
+      if (messages.length > 0) this.held.noteServed(new Set([queue]));
+      return messages;
     };
     const queues = this.#inOrder();
     for (const [at, queue] of queues.entries()) {

@@ -27,10 +27,18 @@ export class HeldJobs {
 
   add(receipt: string, queue: QueueRoutes): void {
     this.#byReceipt.set(receipt, { queue, isRunning: true });
-    const runningCount = this.#runningCounts.get(queue) ?? 0;
-    // Deleting it first moves the queue to the end of the order.
-    this.#runningCounts.delete(queue);
-    this.#runningCounts.set(queue, runningCount + 1);
+    this.#runningCounts.set(queue, (this.#runningCounts.get(queue) ?? 0) + 1);
+  }
+
+  /** Moves the queues of a response to the end of the order. Call it after their messages have been added. */
+  noteServed(queues: ReadonlySet<QueueRoutes>): void {
+    if (queues.size === 0) return;
+    const served = [...this.#runningCounts].filter(([queue]) => queues.has(queue));
+    // The queue with the most jobs has got the last slot. If it kept its place, it would get every slot that is left over.
+    for (const [queue, runningCount] of served.sort(([, left], [, right]) => left - right)) {
+      this.#runningCounts.delete(queue);
+      this.#runningCounts.set(queue, runningCount);
+    }
   }
 
   /** Call it before outcomes are sent, because the same request may ask for jobs in their place. */

@@ -24,6 +24,8 @@ export class ManyQueueRoutes {
   /** The monotonic time from which the shared route is used. */
   #sharedFromMs: number;
   #hasSharedWorked = false;
+  /** The `receiverId` of the poll that waits at the shared route now. */
+  #sharedPollId: string | null = null;
 
   /** The queues must be distinct. */
   constructor(
@@ -58,7 +60,8 @@ export class ManyQueueRoutes {
   async receive(request: ReceiveRequest, signal?: AbortSignal): Promise<Received> {
     this.#held.noteEnds(request);
     if (request.interrupt !== undefined) this.#eachQueue.interrupt(request.interrupt);
-    if (this.clock.monotonicMs() < this.#sharedFromMs) return this.#eachQueue.receive(request, signal);
+    if (this.clock.monotonicMs() < this.#sharedFromMs) return this.#fallBack(request, signal);
+    if (request.receiverId !== undefined) this.#sharedPollId = request.receiverId;
     try {
       return await this.#receiveShared(request, signal);
     } catch (error) {
@@ -67,13 +70,25 @@ export class ManyQueueRoutes {
       if (isRefusal(error)) this.#sharedFromMs = this.clock.monotonicMs() + RETRY_AFTER_REFUSAL_MS;
       // A proxy that has no rule for the path may respond as it does in an outage.
       else if (this.#hasSharedWorked || (error.status ?? 0) < 500) throw error;
-      return this.#eachQueue.receive(request, signal);
+    } finally {
+      if (request.receiverId === this.#sharedPollId) this.#sharedPollId = null;
     }
+    return this.#fallBack(request, signal);
+  }
+
+  #fallBack(request: ReceiveRequest, signal: AbortSignal | undefined): Promise<Received> {
+    const { interrupt } = request;
+    // A poll may still wait at the shared route after another request was refused. If this fails, the poll ends by its timeout.
+    if (interrupt === this.#sharedPollId) {
+      this.queues[0].receiveFromMany({ queues: this.#names, interrupt, max: 0, waitMs: 0, leaseMs: undefined }, undefined).catch(() => {});
+    }
+    return this.#eachQueue.receive(request, signal);
   }
 
   async #receiveShared(request: ReceiveRequest, signal: AbortSignal | undefined): Promise<Received> {
     const received = await this.queues[0].receiveFromMany({ ...this.#order(), ...request }, signal);
     for (const message of received.messages) this.#held.add(message.receipt, this.routesOf(message));
+    this.#held.noteServed(new Set(received.messages.map((message) => this.routesOf(message))));
     this.#hasSharedWorked = true;
     const failed = new Set(received.failed);
     this.#held.remove(failed.size === 0 ? request : partOf(request, (receipt) => !failed.has(receipt)));
