@@ -67,7 +67,7 @@ function withEntry(part: Part, entry: Entry): Part {
 function withoutEntry(part: Part, entry: Entry): Part {
   if (!(part instanceof IndexedHeap)) return null;
   part.remove(entry);
-  return part.size === 0 ? null : entries;
+  return part.size === 0 ? null : part;
 }
 
 function firstOf(part: Part): Entry | undefined {
@@ -76,5 +76,5 @@ function firstOf(part: Part): Entry | undefined {
 
 function listOf(part: Part): readonly Entry[] {
   if (part instanceof IndexedHeap) return part.items;
-  return part === null ? [] : [entries];
+  return part === null ? [] : [part];
 }
