@@ -70,6 +70,8 @@ export interface JobStatus<Value = unknown> {
   readonly children?: { readonly succeeded: number; readonly dead: number; readonly removed: number; readonly open: number };
   /** The `firstRef` of the job that has called this one. */
   readonly parent?: string;
+  /** From -100 to 100, and 0 if the job has none. Absent once the job is done. */
+  readonly priority?: number;
   /** The job's last error, or null if it has none. */
   readonly error: string | null;
   /** The step or call from which that error came, or the step that was running when the handler timed out. */
@@ -222,7 +224,7 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
   const { call, children, parent } = item as unknown as JobStatus;
   const endedAtMs = readOptionalInteger(item, "endedAt");
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
-  return {
+  const status: JobStatus<Value> = {
     ref,
     state,
     ...(outcome !== undefined && { outcome }),
@@ -242,6 +244,10 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     ...(typeof item.failedStep === "string" && { failedStep: item.failedStep }),
     message: message && Object.assign(message, { ref }),
   };
+  if (message === null) return status;
+  // Programs print and compare these objects, so a job without a priority must not gain a visible member.
+  const { priority } = message;
+  return Object.defineProperty(status, "priority", { value: priority, enumerable: priority !== 0, writable: true, configurable: true });
 }
 
 /**

@@ -23,7 +23,7 @@ export interface ChildIdentities {
   readonly contentDigests: readonly string[];
 }
 
-/** Headers and delays never count, because they often differ between deliveries. */
+/** Headers, delays and priorities never count, because they often differ between deliveries. */
 export function digestOf({ key, id, unique, value }: Partial<ChildJob<Uint8Array>>): string {
   const names = [key, id, unique].map(bytesOf);
   const hasher = newSha256();

@@ -1,7 +1,7 @@
 /** Turns the arguments of a call into the records of its children. */
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { CALL_CHILDREN_MAX, PARENT_HEADER } from "../../../wire/jobs.ts";
+import { CALL_CHILDREN_MAX, JOB_HEADERS, PARENT_HEADER, priorityInHeaders } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { binaryOf, describeValue, invalidInput } from "../../core/arguments/input.ts";
 import { encodeJson } from "../../core/arguments/json-input.ts";
@@ -62,12 +62,15 @@ export function toChildRecords(
 ): NewRecord[] {
   const { firstRef } = parent;
   const parentHeader = { name: PARENT_HEADER, value: utf8Encoder.encode(firstRef) };
+  const priority = priorityInHeaders(parent.headers);
+  const inherited = priority === 0 ? [] : [{ name: JOB_HEADERS.priority, value: utf8Encoder.encode(String(priority)) }];
   const defaultIds = defaultChildIds(firstRef, name, digests);
   return mapChildren(name, jobs, (job, index) => {
     const { value, id = defaultIds[index] ?? "", ...options } = job;
     const record = toMessageRecord(value, { ...options, id, output: true }, nowMs, link.tracing);
     if (link.routes.queue === parentQueue) checkIndependent(record, id, parent);
-    return { ...record, headers: [...record.headers, parentHeader] };
+    const hasOwnPriority = options.priority !== undefined || record.headers.some((header) => header.name === JOB_HEADERS.priority);
+    return { ...record, headers: [...record.headers, ...(hasOwnPriority ? [] : inherited), parentHeader] };
   });
 }
 

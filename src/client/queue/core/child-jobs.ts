@@ -10,6 +10,8 @@ export interface ChildOptions extends JobOptions {
    * In later deliveries, `callEach` recognises a child that was given an id by that alone.
    */
   readonly id?: string;
+  /** An integer from -100 to 100. Higher goes first. Any but 0 needs a queue with the setting `fair`. @default the parent's, in any queue */
+  readonly priority?: number;
 }
 
 /** One child of `callEach`. */

@@ -12,4 +12,6 @@ export interface JobOptions extends PicoRecordFields {
   readonly unique?: string;
   /** Replaces the queue's `attemptsMax` for this job. */
   readonly attemptsMax?: number;
+  /** An integer from -100 to 100. Higher goes first. Any but 0 needs a queue with the setting `fair`. @default 0 */
+  readonly priority?: number;
 }

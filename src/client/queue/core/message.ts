@@ -1,7 +1,7 @@
 /** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
 
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { firstRefOf, isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { firstRefOf, isCopyId, JOB_HEADERS, MOVE_HEADERS, priorityInHeaders } from "../../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../../wire/queue-settings.ts";
 import { invalidInput } from "../../core/arguments/input.ts";
 import { notMilliseconds } from "../../core/arguments/numbers.ts";
@@ -37,6 +37,16 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
     const current = headerText(this, MESSAGE_HEADERS.messageId) ?? headerText(this, DEAD_LETTER_HEADERS.messageId);
     const sent = current !== null && isCopyId(current) ? headerText(this, MOVE_HEADERS.firstMessageId) : current;
     return sent === "" ? null : sent;
+  }
+
+  /** From -100 to 100, and 0 if the job has none. A fair queue delivers higher ones first. */
+  get priority(): number {
+    return priorityInHeaders(this.headers);
+  }
+
+  /** Programs from before priorities may store a value of their own under this name. @internal */
+  set priority(value: number) {
+    Object.defineProperty(this, "priority", { value, writable: true, enumerable: true, configurable: true });
   }
 
   /** Its position in the source, such as `17`, or `2:17` in a topic. It is the same in every attempt. */

@@ -46,7 +46,11 @@ export function inheritedHeaders(given: readonly PicoHeaderInput[], job: NewJob)
     // A move sets this time to skip the queue's delay, which is meant only for the moved job.
     return !(isOfMovedJob && header?.name === MESSAGE_HEADERS.deliverAt && textOf(header) === "0");
   });
-  return kept.flatMap((header) => (inheritanceOf(header?.name).child === "derive" ? (ownIdOrName(header, kept, job) ?? []) : [header]));
+  return kept.flatMap((header) => {
+    // This is replaced only now, so that a handler which begins to give the option still derives the same values.
+    if (header?.name === JOB_HEADERS.priority && job.options.priority !== undefined) return [];
+    return inheritanceOf(header?.name).child === "derive" ? (ownIdOrName(header, kept, job) ?? []) : [header];
+  });
 }
 
 /**
@@ -109,13 +113,15 @@ function ownIdOrName(header: PicoHeaderInput, headers: readonly PicoHeaderInput[
 
 /**
  * Returns the key, body and headers that tell a child from its siblings. PicoMQ's own headers count only if the handler has set them,
- * because a redrive adds, removes and reorders those of the parent.
+ * because a redrive adds, removes and reorders those of the parent. That of a priority always counts, since workers up to 0.7.0 take it for
+ * the application's own.
  */
 function contentOf({ body, options, subject }: NewJob, headers: readonly PicoHeaderInput[], parent: Parent): NewRecord {
   const record = toNewRecord({ key: options.key ?? null, headers, body }, subject);
-  const counted = record.headers.filter((header) =>
-    isUserHeader(header.name) ? !TRACE_HEADERS.includes(header.name) : !hasHeader(parent, header),
-  );
+  const counted = record.headers.filter((header) => {
+    if (header.name === JOB_HEADERS.priority) return true;
+    return isUserHeader(header.name) ? !TRACE_HEADERS.includes(header.name) : !hasHeader(parent, header);
+  });
   if (options.id !== undefined) counted.push(textHeader(MESSAGE_HEADERS.messageId, options.id));
   if (options.unique !== undefined) counted.push(textHeader(JOB_HEADERS.unique, options.unique));
   return { ...record, headers: counted.sort(compareNames) };

@@ -56,6 +56,7 @@ const OPTION_NAMES = [
   "headers",
   "unique",
   "attemptsMax",
+  "priority",
   "output",
   "onWarning",
   "signal",

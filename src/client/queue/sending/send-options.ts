@@ -2,7 +2,7 @@
 
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { JOB_HEADERS } from "../../../wire/jobs.ts";
+import { JOB_HEADERS, JOB_PRIORITY_MAX } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
 import { binaryOf, invalidInput } from "../../core/arguments/input.ts";
 import { encodeJson } from "../../core/arguments/json-input.ts";
@@ -30,6 +30,7 @@ export const JOB_OPTION_NAMES = [
   "id",
   "unique",
   "attemptsMax",
+  "priority",
   "output",
 ] satisfies (keyof SendOptions)[];
 const OPTION_NAMES = [...JOB_OPTION_NAMES, "signal"];
@@ -60,7 +61,7 @@ export function toJobHeaders(
 
 /** Returns the headers in which the options travel to the queue. Throws `bad_request` for an invalid option. */
 export function steeringHeaders(options: SendOptions, nowMs: number): PicoHeaderInput[] {
-  const { delayMs, deliverAt, id, unique, attemptsMax, output } = options;
+  const { delayMs, deliverAt, id, unique, attemptsMax, priority, output } = options;
   const headers: PicoHeaderInput[] = [];
   if (delayMs !== undefined && deliverAt !== undefined) throw invalidInput("delayMs cannot be combined with deliverAt; use one of them");
   if (delayMs !== undefined) {
@@ -82,6 +83,10 @@ export function steeringHeaders(options: SendOptions, nowMs: number): PicoHeader
   if (attemptsMax !== undefined) {
     checkInteger("attemptsMax", attemptsMax, 1, QUEUE_SETTINGS.attemptsMax.type.max);
     headers.push({ name: JOB_HEADERS.attemptsMax, value: String(attemptsMax) });
+  }
+  if (priority !== undefined) {
+    checkInteger("priority", priority, -JOB_PRIORITY_MAX, JOB_PRIORITY_MAX);
+    if (priority !== 0) headers.push({ name: JOB_HEADERS.priority, value: String(priority) });
   }
   if (output) headers.push({ name: JOB_HEADERS.output, value: "true" });
   return headers;

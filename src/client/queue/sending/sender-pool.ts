@@ -6,7 +6,7 @@
 import { Burst } from "../../core/async/burst.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { QueueRoutes } from "../core/routes.ts";
-import { type MessageSender, QueueSender, randomProducerNumber } from "./sender.ts";
+import { type MessageNeeds, type MessageSender, QueueSender, randomProducerNumber } from "./sender.ts";
 
 /** A sender whose request was cancelled never becomes idle, so the least recently used ones are forgotten. */
 const SENDERS_MAX = 256;
@@ -30,8 +30,12 @@ export class SenderPool implements MessageSender {
     for (const sender of this.#senders) sender.forgetSource();
   }
 
-  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined): Promise<string> {
-    return this.#burst.join().send(bytes, key, signal);
+  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined, needs?: MessageNeeds): Promise<string> {
+    return this.#burst.join().send(bytes, key, signal, needs);
+  }
+
+  requireFair(signal: AbortSignal | undefined): Promise<void> {
+    return this.#burst.join().requireFair(signal);
   }
 
   #take(): QueueSender {

@@ -7,6 +7,7 @@
  *   server has forgotten the stamp, and a queue prefers a duplicate to a loss.
  * - Each request names the queue, so that the server rejects it if the queue has lost that source. The sender then looks it up again.
  * - Unlike a `Producer`, it survives a failure. Messages are independent, so one that is rejected fails only its own call.
+ * - A message that needs a fair queue is refused only after a fresh lookup, because the setting may just have been turned on.
  * - An aborted message is left out of every later request, unless its batch may be stored and so must be resent unchanged. A batch is
  *   given up once all its calls are aborted.
  */
@@ -30,6 +31,7 @@ import { epochAbove, generateEpoch, mayHaveWritten } from "../../producer/epochs
 import { ProducerQueue, type Waiter } from "../../producer/queue.ts";
 import { acksOf, readListedAcks, readTopicAppend, type TopicAck, type TopicAppendResult } from "../../topic/append.ts";
 import { FAILOVER_RETRY, type QueueRoutes } from "../core/routes.ts";
+import { checkFair, lackOfFair } from "./priorities.ts";
 import { SourceAppender } from "./source-appender.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
@@ -47,6 +49,7 @@ const MESSAGE_ERRORS: readonly StreamErrorCode[] = ["payload_too_large", "schema
 interface Outgoing {
   readonly bytes: Uint8Array;
   readonly keyHash: number | null;
+  readonly needsFair: boolean;
   readonly waiter: Waiter<string>;
   isAborted: boolean;
   /** True while a request has it in flight, and after one that may have stored it. */
@@ -64,6 +67,13 @@ interface Appended {
 interface Source {
   readonly appender: SourceAppender;
   readonly refPrefix: string;
+  /** The queue's setting, as last seen. */
+  fair: boolean;
+}
+
+export interface MessageNeeds {
+  /** Refuses the message unless the queue is fair. */
+  readonly needsFair?: boolean;
 }
 
 export interface MessageSender {
@@ -71,7 +81,9 @@ export interface MessageSender {
   /** Makes the next batch look the source up again. */
   forgetSource(): void;
   /** Takes an encoded record, and resolves with its reference once it is durable. */
-  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined): Promise<string>;
+  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined, needs?: MessageNeeds): Promise<string>;
+  /** Rejects with `bad_request` unless the queue is fair. It sends no request if the queue was fair when it was last looked up. */
+  requireFair(signal: AbortSignal | undefined): Promise<void>;
 }
 
 export class QueueSender implements MessageSender {
@@ -101,11 +113,16 @@ export class QueueSender implements MessageSender {
     this.#source = null;
   }
 
-  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined): Promise<string> {
+  send(
+    bytes: Uint8Array,
+    key: Uint8Array | null,
+    signal: AbortSignal | undefined,
+    { needsFair = false }: MessageNeeds = {},
+  ): Promise<string> {
     if (signal?.aborted) return Promise.reject(this.#transport.abortReason(signal, false));
     let message: Outgoing;
     const stored = new Promise<string>((resolve, reject) => {
-      message = { bytes, keyHash: key && hashKey(key), waiter: { resolve, reject }, isAborted: false, mayBeStored: false };
+      message = { bytes, keyHash: key && hashKey(key), needsFair, waiter: { resolve, reject }, isAborted: false, mayBeStored: false };
       this.#queue.add(message, null);
       if (!this.#isRunning) void this.#run();
     });
@@ -114,6 +131,14 @@ export class QueueSender implements MessageSender {
       if (this.#current?.batch.every(({ isAborted }) => isAborted)) this.#current.givenUp.abort();
       return this.#transport.abortReason(aborted, message.mayBeStored);
     });
+  }
+
+  async requireFair(signal: AbortSignal | undefined): Promise<void> {
+    const source = this.#source;
+    if (source?.fair === true) return;
+    const status = await this.#transport.repeat(() => this.#routes.describe(signal), signal);
+    checkFair(this.#routes.queue, status);
+    if (source !== null) source.fair = true;
   }
 
   async #run(): Promise<void> {
@@ -134,14 +159,20 @@ export class QueueSender implements MessageSender {
    * halves until that message is alone, and only its send fails.
    */
   async #store(messages: readonly Outgoing[]): Promise<void> {
-    const batch = withoutAborted(messages);
+    let batch = withoutAborted(messages);
     if (batch.length === 0) return;
-    this.#current = { batch, givenUp: new AbortController() };
-    const { signal } = this.#current.givenUp;
+    const givenUp = new AbortController();
+    this.#current = { batch, givenUp };
+    const { signal } = givenUp;
     const isSourceRemembered = this.#source !== null;
     try {
       this.#source ??= await this.#lookUpSource(signal);
-      const { appender, refPrefix } = this.#source;
+      const { appender, refPrefix, fair } = this.#source;
+      if (!fair && batch.some(({ needsFair }) => needsFair)) {
+        batch = withoutAborted(await this.#withoutRefused(batch, { isLookupFresh: !isSourceRemembered }, signal));
+        if (batch.length === 0) return;
+        this.#current = { batch, givenUp };
+      }
       const appended = await this.#append(appender, batch, signal);
       // The messages are stored, so a failure to find them must not make their callers send them again.
       const refs = await this.#refsOf(appended, refPrefix, signal).catch(() => []);
@@ -159,9 +190,26 @@ export class QueueSender implements MessageSender {
     }
   }
 
+  /** Rejects the sends that need a fair queue, unless it has become one, and returns the rest. A failed lookup fails only those too. */
+  async #withoutRefused(
+    batch: readonly Outgoing[],
+    { isLookupFresh }: { readonly isLookupFresh: boolean },
+    signal: AbortSignal,
+  ): Promise<readonly Outgoing[]> {
+    try {
+      if (isLookupFresh) throw lackOfFair(this.#routes.queue);
+      await this.requireFair(signal);
+      return batch;
+    } catch (error) {
+      for (const { needsFair, waiter } of batch) if (needsFair) waiter.reject(error);
+      return batch.filter(({ needsFair }) => !needsFair);
+    }
+  }
+
   async #lookUpSource(signal: AbortSignal): Promise<Source> {
     const status = await this.#transport.repeat(() => this.#routes.describe(signal), signal);
-    return { appender: new SourceAppender(this.#transport, this.#routes.queue, status), refPrefix: status.refPrefix ?? "0" };
+    const appender = new SourceAppender(this.#transport, this.#routes.queue, status);
+    return { appender, refPrefix: status.refPrefix ?? "0", fair: status.fair === true };
   }
 
   /** A server up to 0.6.0 gives no offsets for a retry, and does not list the records of each partition. It is then asked to find them. */

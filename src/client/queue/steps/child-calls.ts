@@ -27,6 +27,7 @@ import { JobError, trackFinality } from "../core/job-error.ts";
 import { SnoozeError } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { CallMethod } from "../core/step-methods.ts";
+import { asksForPriority } from "../sending/priorities.ts";
 import { checkWasNoStep, mayHaveBeenEmptyList } from "./changed-kinds.ts";
 import type { RecordBudget } from "./record-budget.ts";
 import type { StepCall } from "./step-call.ts";
@@ -43,6 +44,8 @@ const CHECKED_QUEUES_MAX = 1000;
 /** The children of a call, in the order of this delivery's list. */
 interface NewChildren extends ChildIdentities {
   readonly count: number;
+  /** Whether the handler has given any of them a priority. */
+  readonly needsFair: boolean;
   /** Empty if the call is stored already. */
   readonly records: readonly NewRecord[];
 }
@@ -92,7 +95,7 @@ export class ChildCalls {
       const encoded = encodeChildren(method, name, jobs);
       const records = this.host.records.find("call", name) === undefined ? toChildRecords(caller, link, encoded) : [];
       const { ids, digests, contentDigests } = encoded;
-      const children = { method, count: jobs.length, ids, digests, contentDigests, records };
+      const children = { method, count: jobs.length, needsFair: encoded.jobs.some(asksForPriority), ids, digests, contentDigests, records };
       return (call) => (children.count === 0 ? this.#runEmpty(call) : this.#run(call, link, children));
     } catch (error) {
       return () => Promise.reject(error);
@@ -169,6 +172,8 @@ export class ChildCalls {
   async #start(call: StepCall, link: ChildLink, children: NewChildren): Promise<void> {
     const { host } = this;
     const { name } = call;
+    // Once some children may be running, a refusal would only keep the others from being sent.
+    if (children.needsFair && !host.records.children.hasBegun(name)) await link.requireFair?.();
     if (this.deps.checkedQueues.get(link.routes.queue) !== "accepted") await permanentIfRefused(name, this.#check(name, link));
     else if (!host.isLeaseConfirmed()) await permanentIfRefused(name, host.log.read());
     if (host.records.find("call", name) !== undefined) return;
