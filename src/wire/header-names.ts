@@ -31,6 +31,7 @@ export const PICO_HEADERS = {
   payload: "pico-payload",
   delayMs: "pico-delay-ms",
   messageId: "pico-message-id",
+  priority: "pico-priority",
   matchSeq: "pico-match-seq",
   trimSeq: "pico-trim-seq",
   schemaValidate: "pico-schema-validate",

@@ -12,6 +12,7 @@ import { KIB } from "../../src/lib/units.ts";
 import type { Settings } from "../../src/node/config/settings.ts";
 import { Application, configOf, numbered } from "../services/outbox/application.ts";
 import { eventually } from "../support/eventually.ts";
+import { receiveInOrder, untilInView } from "../support/fair-queue.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { noted } from "../support/noted-log.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
@@ -127,6 +128,19 @@ describeOnPostgres("a node with an outbox", (server) => {
       return problem?.includes("a trigger or rule keeps row 1") === true;
     });
     expect(await bodiesOf(node, "/events")).toEqual(["one"]);
+  });
+
+  test("a fair queue obeys the priorities of a statement, of a batch and of a row's header", async () => {
+    await using application = await Application.create(server());
+    await using node = await MemoryNode.start(outboxOf(application.url));
+    const queue = new PicoClient({ url: node.pico }).queue<string>("emails");
+    await queue.create({ fair: true });
+    const batch = queue.outboxBatchStatement([{ value: "plain" }, { value: "batch", priority: 3 }]);
+    for (const { text, values } of [queue.outboxStatement("low", { priority: -1 }), batch]) await application.sql.unsafe(text, [...values]);
+    await application.sql`INSERT INTO pico_outbox (stream, body, headers) VALUES ('/emails', '"row"', '{"pico-priority": "7"}')`;
+    await drained(application);
+    await untilInView(queue, 4);
+    expect(await receiveInOrder(queue, 4)).toEqual(['"row" 7', '"batch" 3', '"plain" 0', '"low" -1']);
   });
 
   test("a row's headers steer its job, and a row that names the queue is told the source", async () => {

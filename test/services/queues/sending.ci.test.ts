@@ -54,17 +54,20 @@ describe("a send", () => {
     expect(await queue.errorOf("POST", "/messages?delayMs=5", { body: "a" })).toMatch(/^400 .*delayMs/);
   });
 
-  test.each(["Pico-Delay-Ms", "Pico-Message-Id", "Pico-Key", "Pico-Producer-Id"])("refuses the header %s of an append", async (header) => {
-    await using cluster = new PayloadCluster();
-    const queue = await JobRequests.create(cluster);
-    const init = { method: "POST", body: '{"body":"a"}', headers: { [header]: "5" } };
-    const response = await fetch(`${queue.node.url}/_sys/queues/jobs/messages`, init);
-    expect([response.status, await response.text(), await queue.receive()]).toEqual([
-      400,
-      expect.stringContaining(header.toLowerCase()),
-      [],
-    ]);
-  });
+  test.each(["Pico-Delay-Ms", "Pico-Message-Id", "Pico-Priority", "Pico-Key", "Pico-Producer-Id"])(
+    "refuses the header %s of an append",
+    async (header) => {
+      await using cluster = new PayloadCluster();
+      const queue = await JobRequests.create(cluster);
+      const init = { method: "POST", body: '{"body":"a"}', headers: { [header]: "5" } };
+      const response = await fetch(`${queue.node.url}/_sys/queues/jobs/messages`, init);
+      expect([response.status, await response.text(), await queue.receive()]).toEqual([
+        400,
+        expect.stringContaining(header.toLowerCase()),
+        [],
+      ]);
+    },
+  );
 
   test("needs append on the source, cannot claim a subject, and counts towards the token's limit", async () => {
     await using node = await MemoryNode.start({ auth: AUTH });

@@ -1,6 +1,7 @@
 /** `SendMessage` and its batch. All valid entries are stored by one append. */
 import { hash } from "node:crypto";
 import type { NewRecord } from "../../../engine/records/record.ts";
+import { JOB_HEADERS, PRIORITY_RANGE, parsePriority } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import type { Action, Call, Queue, RecentSend } from "../call.ts";
 import { type Attribute, md5OfAttributes, readAttributes, sizeOfAttributes } from "../message-attributes.ts";
@@ -21,6 +22,7 @@ interface NewMessage extends MessageContent {
   readonly sizeBytes: number;
   readonly delaySeconds: number | null;
   readonly deduplicationId: string | null;
+  readonly priority: number;
   readonly systemAttributes: readonly Attribute[];
 }
 
@@ -104,7 +106,7 @@ function traceOf({ exchange }: Call): string | null {
 }
 
 function recordOf(queue: Queue, message: NewMessage, requestTrace: string | null, nowMs: number): NewRecord {
-  const { id, deduplicationId, delaySeconds, systemAttributes } = message;
+  const { id, deduplicationId, delaySeconds, priority, systemAttributes } = message;
   // A delay of 0 overrides that of the queue. It is stored as the earliest time, so that clocks cannot delay the message.
   const deliverAtMs = delaySeconds === 0 ? 0 : nowMs + (delaySeconds ?? 0) * 1000;
   const hasOwnDelay = delaySeconds !== null && (delaySeconds > 0 || queue.settings.delayMs > 0);
@@ -114,6 +116,7 @@ function recordOf(queue: Queue, message: NewMessage, requestTrace: string | null
     [SQS_HEADERS.trace]: textOf(systemAttributes[0]?.value ?? null) ?? requestTrace,
     [MESSAGE_HEADERS.messageId]: deduplicationKeyOf(queue, message),
     [MESSAGE_HEADERS.deliverAt]: hasOwnDelay ? String(deliverAtMs) : null,
+    [JOB_HEADERS.priority]: priority === 0 ? null : String(priority),
   });
 }
 
@@ -127,7 +130,7 @@ function checkFifoParameters(queue: Queue, input: Input): void {
   }
 }
 
-function readMessage({ requestId }: Call, { isFifo }: Queue, input: Input, position: number): NewMessage {
+function readMessage({ requestId }: Call, { isFifo, settings }: Queue, input: Input, position: number): NewMessage {
   const text = input.requiredText("MessageBody");
   const forbidden = FORBIDDEN_CHARACTER.exec(text)?.[0].charCodeAt(0);
   if (forbidden !== undefined) {
@@ -150,8 +153,19 @@ function readMessage({ requestId }: Call, { isFifo }: Queue, input: Input, posit
     groupId: readToken(input, "MessageGroupId"),
     delaySeconds: isFifo ? null : delaySeconds,
     deduplicationId: isFifo ? (deduplicationId ?? hash("sha256", body)) : null,
+    // In any other queue, an attribute of that name is the application's own, and may have any value.
+    priority: settings.fair === true ? readPriority(attributes) : 0,
     systemAttributes: readSystemAttributes(input),
   };
+}
+
+function readPriority(attributes: readonly Attribute[]): number {
+  const attribute = attributes.find(({ name }) => name === JOB_HEADERS.priority);
+  if (attribute === undefined) return 0;
+  const text = Buffer.from(attribute.value).toString();
+  const priority = parsePriority(text);
+  if (priority === null) throw invalidParameter(JOB_HEADERS.priority, text, `In a fair queue, it must be ${PRIORITY_RANGE}.`);
+  return priority;
 }
 
 function readToken(input: Input, name: string): string | null {

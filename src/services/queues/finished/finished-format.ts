@@ -7,7 +7,7 @@
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { DEPTH_MAX, depthOf, isPortableJson } from "../../../lib/encoding/json-text.ts";
-import { formatRef, type JobOrigin, PARENT_HEADER, refPrefixOf, SQS_ID_HEADER } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, PARENT_HEADER, priorityInHeaders, refPrefixOf, SQS_ID_HEADER } from "../../../wire/jobs.ts";
 import { FINISHED_RECORD_BYTES_MAX } from "../../../wire/queue-settings.ts";
 import { firstOriginOf, headerText, sentIdOf, wantsOutput } from "../message-format.ts";
 import type { FinishedRow } from "../state/format/record.ts";
@@ -59,10 +59,12 @@ export class FinishedFormat {
     const firstOrigin = firstOriginOf(this.queue, sent);
     const id = headerText(sent, SQS_ID_HEADER) ?? sentIdOf(sent);
     const parent = headerText(sent, PARENT_HEADER);
+    const priority = priorityInHeaders(sent.headers);
     let json = "";
     if (id) json += `,"id":${JSON.stringify(id)}`;
     if (parent) json += `,"parent":${JSON.stringify(parent)}`;
     if (firstOrigin !== null) json += `,"firstRef":"${formatRef(this.#refPrefix, firstOrigin)}"`;
+    if (priority !== 0) json += `,"priority":${priority}`;
     if (wantsOutput(sent)) json += ',"output":true';
     return json;
   }

@@ -11,10 +11,13 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { JOB_HEADERS, PRIORITY_RANGE, parsePriority } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
 import type { Payer } from "../../auth/account.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { headerText } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
 import { tickAfter, ticksPerSecond } from "../schedule-timing.ts";
@@ -122,6 +125,11 @@ export class Scheduler {
     const headersMax = RECORD_HEADERS_MAX - RESERVED_HEADERS.length;
     const reserved = headers.find(({ name }) => RESERVED_HEADERS.includes(name));
     if (reserved !== undefined) throw invalidBody(`a schedule cannot set the header ${reserved.name}; leave it out`);
+    // In a fair queue, each tick would become a dead letter.
+    const priority = headerText(record, JOB_HEADERS.priority);
+    if (priority !== null && parsePriority(priority) === null) {
+      throw invalidBody(`header ${JOB_HEADERS.priority} must be ${PRIORITY_RANGE}; it is ${quoteInput(priority)}`);
+    }
     if (headers.length > headersMax) throw invalidBody(`the message has ${headers.length} headers, a schedule's limit is ${headersMax}`);
     if (sizeBytes > MESSAGE_BYTES_MAX) throw invalidBody(`the message has ${sizeBytes} bytes, a schedule's limit is ${MESSAGE_BYTES_MAX}`);
     const needsKey = streamsOf(view, state.config.settings.source).some(({ settings }) => isCompacted(settings));

@@ -46,6 +46,7 @@ const NewJob = t.Object(
 const APPEND_HEADERS = {
   [PICO_HEADERS.delayMs]: "delayMs",
   [PICO_HEADERS.messageId]: "id",
+  [PICO_HEADERS.priority]: "priority",
   [PICO_HEADERS.producerId]: "id",
   [PICO_HEADERS.key]: "key",
 };
