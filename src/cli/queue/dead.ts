@@ -16,7 +16,7 @@ export const QUEUE_DEAD_COMMAND: CommandDefinition = {
   summary: "print the dead letters, with their errors",
   description: [
     "Prints one line for each dead letter, oldest first, in five tab-separated columns: the message's position in the source, " +
-      "when it became a dead letter, its attempts, its last error and its body.",
+      "when it became a dead letter, its attempts, its last error and its body. A priority other than 0 is a sixth column.",
   ],
   operands: [QUEUE_OPERAND],
   flags: [
@@ -63,8 +63,10 @@ export const QUEUE_REDRIVE_COMMAND: CommandDefinition = {
   },
 };
 
-function toLine({ label, deadAtMs, attempts, error, body }: DeadLetter): string {
-  return [label, new Date(deadAtMs).toISOString(), attempts, escapeField(error), body === null ? "<null>" : escapeField(body)].join("\t");
+function toLine({ label, deadAtMs, attempts, error, body, priority }: DeadLetter): string {
+  const columns = [label, new Date(deadAtMs).toISOString(), attempts, escapeField(error), body === null ? "<null>" : escapeField(body)];
+  if (priority !== 0) columns.push(priority);
+  return columns.join("\t");
 }
 
 function toJson(letter: DeadLetter): string {
@@ -79,5 +81,6 @@ function toJson(letter: DeadLetter): string {
     deadAt,
     ref: letter.ref,
     failedStep: letter.failedStep,
+    priority: letter.priority || undefined,
   });
 }

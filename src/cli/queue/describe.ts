@@ -40,6 +40,7 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
     'Prints a line such as "name=emails ready=40 leased=8 delayed=2 dead=0 oldest=1m5s", and a line of settings. Ready messages wait ' +
       "for a worker, leased ones are with a worker, and delayed ones wait for their delay or backoff. The oldest is the time since the " +
       "oldest unfinished message became due.",
+    "For a fair queue, the first line ends in out-of-view, the number of ready messages whose priorities and keys do not count yet.",
     'Once a job has succeeded or an attempt has failed, a third line has the totals, as in "succeeded=950 failed=12".',
   ],
   operands: [QUEUE_OPERAND],
@@ -55,7 +56,8 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
       const { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, succeeded = 0, failed = 0 } = status;
       const oldest = formatDuration(oldestAgeMs - (oldestAgeMs % 1000));
       const counts = `name=${queue.name} ready=${ready} leased=${leased} delayed=${delayed} dead=${dead} oldest=${oldest}`;
-      const lines = [counts, describeQueueSettings(status)];
+      const { outOfView } = status;
+      const lines = [outOfView === undefined ? counts : `${counts} out-of-view=${outOfView}`, describeQueueSettings(status)];
       if (succeeded + failed > 0) lines.push(`succeeded=${succeeded} failed=${failed}`);
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : lines);
       if (blocked > 0) printNote(call.self, `blocked by an earlier message of the same key: ${blocked} of the ${ready} ready`);

@@ -7,6 +7,9 @@ import { printLines } from "../output/stream-lines.ts";
 import { compactJson } from "./exact-json.ts";
 import type { FinishedJob } from "./filters/finished-search.ts";
 
+/** The columns of an outcome and of a wait come before that of a priority. */
+const COLUMNS_BEFORE_PRIORITY = 12;
+
 export function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknown> {
   return printLines(self, [values.isOn("--json") ? toJson(job) : toLine(job)]);
 }
@@ -36,6 +39,7 @@ function toJson(job: JobStatus): string {
     call: job.call,
     children: job.children,
     parent: job.parent,
+    priority: job.priority || undefined,
   });
 }
 
@@ -44,7 +48,14 @@ function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, dupl
   const columns = [ref, state, attempts, timeOrDash(dueAtMs), escapeField(error ?? "-"), escapeField(message?.body ?? "-")];
   if (outcome !== undefined || awaited !== undefined) columns.push(outcome ?? "-", timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
   if (awaited !== undefined) columns.push(awaited.type, escapeField(awaited.name), timeOrDash(awaited.untilMs));
-  return columns.join("\t");
+  return joinColumns(columns, message?.priority ?? 0);
+}
+
+/** Scripts find a column by its position, so dashes fill the gap before a priority. */
+function joinColumns(columns: readonly (string | number)[], priority: number): string {
+  if (priority === 0) return columns.join("\t");
+  const gap = Array<string>(COLUMNS_BEFORE_PRIORITY - columns.length).fill("-");
+  return [...columns, ...gap, priority].join("\t");
 }
 
 /** Prints it like a job that is done, but with its record. The JSON also has its start and its result. */
@@ -69,12 +80,13 @@ function finishedToJson(job: FinishedJob, movedTo: string | undefined): string {
     movedTo,
     failedStep: job.failedStep,
     parent: job.parent,
+    priority: job.priority,
   });
   return resultJson === undefined ? json : `${json.slice(0, -1)},"result":${compactJson(resultJson)}}`;
 }
 
-function finishedToLine({ ref, attempts, error = "-", record, outcome, endedAtMs, duplicateOf = "-" }: FinishedJob): string {
-  return [
+function finishedToLine({ ref, attempts, error = "-", record, outcome, endedAtMs, duplicateOf = "-", priority = 0 }: FinishedJob): string {
+  const columns = [
     ref,
     "done",
     attempts,
@@ -84,7 +96,8 @@ function finishedToLine({ ref, attempts, error = "-", record, outcome, endedAtMs
     outcome,
     timeOrDash(endedAtMs),
     duplicateOf,
-  ].join("\t");
+  ];
+  return joinColumns(columns, priority);
 }
 
 function timeOrDash(ms: number | null): string {

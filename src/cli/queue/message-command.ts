@@ -85,7 +85,7 @@ export class MessageCommand {
     await Promise.all(this.#running.values());
   }
 
-  async #start({ label, attempt, key, ref, firstRef, hasOutput }: QueueMessage, queue: string): Promise<Child> {
+  async #start({ label, attempt, key, ref, firstRef, priority, hasOutput }: QueueMessage, queue: string): Promise<Child> {
     const keyText = key === null || key.length > KEY_BYTES_MAX || key.includes(0) ? null : decodeUtf8(key);
     const env = {
       ...this.self.environment,
@@ -94,6 +94,7 @@ export class MessageCommand {
       PICO_MESSAGE_FIRST_REF: firstRef,
       PICO_MESSAGE_POSITION: label,
       PICO_MESSAGE_ATTEMPT: String(attempt),
+      PICO_MESSAGE_PRIORITY: String(priority),
       PICO_MESSAGE_KEY: keyText ?? undefined,
     };
     try {

@@ -10,6 +10,7 @@ import { formatDuration } from "../framework/quantities.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { PRIORITY_FLAG, readPriority } from "./priority-flag.ts";
 import { readDuration } from "./setting-flags.ts";
 
 const NAME_OPERAND = { name: "NAME", help: "name of the schedule" };
@@ -25,6 +26,7 @@ export const QUEUE_SCHEDULE_COMMAND: CommandDefinition = {
     defineCallFlag("--time-zone", "ZONE", "time zone of --cron, such as Europe/Berlin", "UTC"),
     defineCallFlag("--every", "DURATION", "an interval, instead of --cron", null),
     defineCallFlag("--unique", "NAME", "drop a tick while an earlier job with this name waits for a worker", null),
+    PRIORITY_FLAG,
     ...RECORD_FLAGS.filter(({ flag }) => flag !== "--key-field"),
   ],
   isClient: true,
@@ -42,7 +44,8 @@ export const QUEUE_SCHEDULE_COMMAND: CommandDefinition = {
     const { key, headers } = readRecordFlags(call.values, "pico");
     const timing = { ...(cron && { cron }), ...(everyMs && { everyMs }), timeZone };
     const onWarning = (warning: string): void => printNote(call.self, warning);
-    const options = { ...timing, key: "fixed" in key ? key.fixed : null, headers, onWarning, ...(unique !== undefined && { unique }) };
+    const steering = { ...(unique !== undefined && { unique }), ...readPriority(call.values) };
+    const options = { ...timing, key: "fixed" in key ? key.fixed : null, headers, onWarning, ...steering };
     return withQueue(call, async ({ queue }) => {
       await printLines(call.self, (await queue.schedule(name, utf8Encoder.encode(message), options)).nextTimesMs.map(formatTime));
     });

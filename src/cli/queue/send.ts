@@ -2,6 +2,7 @@
 import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import { asksForPriority, checkFair } from "../../client/queue/sending/priorities.ts";
 import { type SendOptions, steeringHeaders } from "../../client/queue/sending/send-options.ts";
 import { SourceAppender } from "../../client/queue/sending/source-appender.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../domain/limits.ts";
@@ -23,6 +24,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { PRIORITY_FLAG, readPriority } from "./priority-flag.ts";
 import { readDuration } from "./setting-flags.ts";
 
 const FORMATS = ["auto", "lines", "json"] as const;
@@ -47,6 +49,7 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
     defineCallFlag("--id", "ID", "drop MESSAGE if one with this id was sent recently", null),
     defineCallFlag("--unique", "NAME", "drop MESSAGE if an earlier one with this name still waits for a worker", null),
     defineCallFlag("--attempts-max", "NUMBER", "attempts before a message becomes a dead letter", "the queue's"),
+    PRIORITY_FLAG,
     defineCallFlag("--output", null, "keep the progress and result, for pico queue result", null),
     defineCallFlag("--ref", null, "print the reference of MESSAGE, as --output also does", null),
     ...RECORD_FLAGS,
@@ -90,7 +93,12 @@ function checkFlags(values: FlagValues, message: string | undefined): void {
 function readSteering(values: FlagValues): SendOptions {
   const delayMs = readDuration(values, "--delay", 0, QUEUE_DELAY_MS_MAX);
   const attemptsMax = values.number("--attempts-max", 1, QUEUE_SETTINGS.attemptsMax.type.max);
-  return { ...(delayMs !== undefined && { delayMs }), ...(attemptsMax !== null && { attemptsMax }), output: values.isOn("--output") };
+  return {
+    ...(delayMs !== undefined && { delayMs }),
+    ...(attemptsMax !== null && { attemptsMax }),
+    ...readPriority(values),
+    output: values.isOn("--output"),
+  };
 }
 
 async function sendOne({ values, self }: CommandCall, { queue }: OpenQueue, message: string): Promise<void> {
@@ -111,6 +119,7 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
   const status = await queue.describe();
+  if (asksForPriority(steering)) checkFair(queue.name, status);
   const transport = new Transport(toClientOptions(settings, notice), picoError);
   const stopping = new AbortController();
   const acks = { count: 0, next: null, recordRead: () => {} };

@@ -20,7 +20,8 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
   summary: "run a command for each message",
   description: [
     "Runs COMMAND without a shell, with the message's body or payload on stdin. The environment has PICO_QUEUE, PICO_MESSAGE_POSITION, " +
-      "PICO_MESSAGE_REF, PICO_MESSAGE_FIRST_REF (which no redrive changes), PICO_MESSAGE_ATTEMPT, and PICO_MESSAGE_KEY if the key is text.",
+      "PICO_MESSAGE_REF, PICO_MESSAGE_FIRST_REF (which no redrive changes), PICO_MESSAGE_ATTEMPT, PICO_MESSAGE_PRIORITY, and " +
+      "PICO_MESSAGE_KEY if the key is text.",
     `Exit code 0 acknowledges the message, and ${EXIT_CODE_REJECT} makes it a dead letter at once. After any other, it is retried. The ` +
       "end of the command's stderr becomes the error of a dead letter.",
     `With --snooze, exit code ${EXIT_CODE_SNOOZE} means "not yet": the message returns after that delay, and the attempt does not count.`,

@@ -114,6 +114,17 @@ describe("--append of jobs", () => {
     expect(end).toMatchObject(succeeds("other settings in the backup: attemptsMax=9, finishedJobs=/finished;"));
   });
 
+  test("keeps the priorities of jobs, and notes that their queue was fair", async () => {
+    await using site = await setUp();
+    await site.createQueue({ fair: true });
+    await site.send("urgent", { priority: 9 });
+    const archive = await site.backUp();
+    await deleteQueue(site);
+    await site.createQueue();
+    expect(await site.copy(archive, "--append")).toMatchObject(succeeds("other settings in the backup: fair=true;"));
+    expect(await site.jobs()).toMatchObject([{ body: "urgent", priority: 9 }]);
+  });
+
   test("names a job that has become a dead letter since the backup", async () => {
     await using site = await setUp();
     await site.createQueue();

@@ -6,6 +6,7 @@ import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
 import { eventually } from "../../support/eventually.ts";
+import { untilInView } from "../../support/fair-queue.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
 import { FakeProcess } from "../fake-process.ts";
 
@@ -313,6 +314,57 @@ test("work --then empties the queues in order of priority, and names one that is
   await start("work high --then low --until-empty", shell('echo "$PICO_QUEUE$(cat)" >> "$OUT/priorities"'));
   expect(readFileSync(pathOf("priorities"), "utf8")).toBe("high1\nhigh2\nlow1\nlow2\n");
   expect((await start("work high --then lwo", shell("true"))).errors).toContain('there is no queue "lwo"');
+});
+
+test("work --fair lets the queues take turns", async () => {
+  for (const name of ["left", "right"]) await start(`create ${name}`).then(() => start(`send ${name}`, { input: "1\n2\n3\n" }));
+  const { exitCode } = await start("work left --then right --fair --until-empty", shell('echo "$PICO_QUEUE$(cat)" >> "$OUT/turns"'));
+  expect([exitCode, readFileSync(pathOf("turns"), "utf8")]).toEqual([0, "left1\nright1\nleft2\nright2\nleft3\nright3\n"]);
+});
+
+test("--priority needs a fair queue and an integer in range, or nothing is stored", async () => {
+  await start("create unfair");
+  for (const line of ["send unfair one --priority 1", "send unfair --priority -1", "schedule unfair tick --every 1h --priority 1"]) {
+    expect(await start(line, { input: "line\n" })).toMatchObject({
+      exitCode: 1,
+      errors: expect.stringContaining("pico queue set unfair --fair"),
+    });
+  }
+  for (const value of ["101", "-101", "1.5", "high"]) {
+    expect((await start(`send unfair one --priority ${value}`)).errors).toContain(
+      `--priority "${value}" is not an integer from -100 to 100`,
+    );
+  }
+  expect([(await start("jobs unfair")).output, (await start("schedules unfair")).output]).toEqual(["", ""]);
+  expect((await start("send unfair one --priority 0")).exitCode).toBe(0);
+  expect((await start("describe unfair")).output).not.toMatch(/out-of-view| fair=/);
+});
+
+test("a priority is sent, obeyed and printed, and a job without one is printed as ever", async () => {
+  await start("create ranked --fair --finished-jobs /ranked/finished");
+  await start("send ranked --priority -5", { input: "low\n" });
+  await start("send ranked plain");
+  const ref = (await start("send ranked urgent --priority 7 --ref")).output.trim();
+  await untilInView(client.queue("ranked"), 3);
+  expect((await start("describe ranked")).output).toMatch(/^name=ranked ready=3 .* out-of-view=0\n.* fair=on/);
+
+  const lines = async (line: string) => (await start(line)).output.trimEnd().split("\n");
+  const columns = async (line: string, from: number) => (await lines(line)).map((each) => each.split("\t").slice(from).join(" ")).sort();
+  const members = async (line: string) => (await lines(`${line} --json`)).map((each) => JSON.parse(each).priority).sort();
+  expect(await columns("jobs ranked", 5)).toEqual(["low - - - - - - -5", "plain", "urgent - - - - - - 7"]);
+  expect(await columns(`job ranked ${ref}`, 12)).toEqual(["7"]);
+  expect(await members("jobs ranked")).toEqual([-5, 7, undefined]);
+
+  await start("work ranked --until-empty", shell('echo "$(cat) $PICO_MESSAGE_PRIORITY" >> "$OUT/ranked"; exit 65'));
+  expect(readFileSync(pathOf("ranked"), "utf8")).toBe("urgent 7\nplain 0\nlow -5\n");
+  const finished = "jobs ranked --state done --since 1h";
+  await eventually(async () => (await lines("dead ranked")).length === 3 && (await lines(finished)).length === 3);
+  expect(await columns("dead ranked", 4)).toEqual(["low -5", "plain", "urgent 7"]);
+  expect(await columns(finished, 12)).toEqual(["", "-5", "7"]);
+  for (const line of ["dead ranked", finished]) expect(await members(line)).toEqual([-5, 7, undefined]);
+
+  await start("schedule ranked tick --every 1h --priority -3");
+  expect(JSON.parse((await start("schedules ranked --json")).output).headers).toEqual([{ name: "pico-priority", value: "-3" }]);
 });
 
 test("send from stdin fails if the queue has got another source since it started", async () => {

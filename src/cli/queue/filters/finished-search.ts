@@ -35,6 +35,7 @@ interface FinishedFields {
   readonly error?: string;
   readonly failedStep?: string;
   readonly parent?: string;
+  readonly priority?: number;
   readonly duplicateOf?: string;
   readonly bodyText?: string;
   readonly bodyBase64?: string;
