@@ -6,6 +6,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { version } from "../../package.json";
 import { PACKAGE_FILES, VENDORED_FILES } from "../../src/io/storage/file/embedded-assets.ts";
+import { ADDITIONS_BASE_VERSION, ADDITIONS_BUN_VERSION, bunAdditions } from "./bun-additions.ts";
 import { bunLibraries } from "./bun-libraries.ts";
 import { ROOT } from "./platforms.ts";
 
@@ -19,6 +20,8 @@ const NOTICE_FILE = /^(?:licen[cs]e|notice|copying)/i;
 const BUN_STATEMENT = "bun-types/docs/project/license.mdx";
 /** That statement has no copyright line. This is the header of a source file of Bun that has one, at commit 002d4115. */
 const BUN_COPYRIGHT = join(import.meta.dir, "bun-copyright.txt");
+/** The statement of exactly this Bun. */
+const BUN_LIST_URL = `https://github.com/oven-sh/bun/blob/${Bun.revision}/LICENSE.md`;
 /** Bun's packages lack the text of the LGPL, and Debian and Ubuntu have it here. */
 const SYSTEM_LICENCES = "/usr/share/common-licenses";
 /** A package with one of these may lack the text. The Unlicense has no conditions, and `LICENSE` has the text of the other. */
@@ -84,20 +87,44 @@ function packageSection(directory: string): string {
   return section(`${name} ${version} (${license})`, texts);
 }
 
-/** Returns the version of Bun whose libraries the notices list. `bun-types` can be published later than Bun itself. */
-export function describedBunVersion(): string {
+/** `bun-types` can be published later than Bun itself. */
+function statementVersion(): string {
   return readManifest(join(ROOT, "node_modules/bun-types")).version;
 }
 
+function usesAdditions(): boolean {
+  return statementVersion() === ADDITIONS_BASE_VERSION;
+}
+
+/** Returns the version of Bun whose contents the notices list. */
+export function describedBunVersion(): string {
+  return usesAdditions() ? ADDITIONS_BUN_VERSION : statementVersion();
+}
+
 function statementIntroduction(): string[] {
-  const described = describedBunVersion();
-  const opening = `Bun ${described} describes its licence and its contents as follows. Each library that it names has a section further down.`;
-  if (described === Bun.version) return [opening];
-  return [
-    opening,
-    `This executable has Bun ${Bun.version}. The software that Bun has added since is missing from these notices, and is listed in`,
-    `https://github.com/oven-sh/bun/blob/${Bun.revision}/LICENSE.md`,
+  const lines = [
+    `Bun ${statementVersion()} describes its licence and its contents as follows. Each library that it names has a section further down.`,
   ];
+  if (usesAdditions()) lines.push(`The software that Bun has added up to ${ADDITIONS_BUN_VERSION} follows those sections.`);
+  if (describedBunVersion() !== Bun.version) {
+    lines.push(
+      `This executable has Bun ${Bun.version}. The software that Bun has added since is missing from these notices, and is listed in`,
+      BUN_LIST_URL,
+    );
+  }
+  return lines;
+}
+
+function additionSections(): string[] {
+  if (!usesAdditions()) return [];
+  const origin = `Bun has code or data from these projects. Each is copyright of its authors, and Bun's own list links to it:\n${BUN_LIST_URL}`;
+  return bunAdditions().map(({ licence, projects, terms }) =>
+    section(`Further software in Bun ${ADDITIONS_BUN_VERSION} (${licence})`, [
+      origin,
+      projects.map((name) => `  ${name}`).join("\n"),
+      terms,
+    ]),
+  );
 }
 
 function runtimeSections(): string[] {
@@ -131,6 +158,7 @@ function runtimeSections(): string[] {
     section("GNU Library General Public License 2, for JavaScriptCore and WebCore", [readText(join(SYSTEM_LICENCES, "LGPL-2"))]),
     section("GNU Lesser General Public License 2.1, for TinyCC", [readText(join(SYSTEM_LICENCES, "LGPL-2.1"))]),
     ...bunLibraries(statement).map(({ name, texts }) => section(`${name}, in Bun`, texts)),
+    ...additionSections(),
   ];
 }
 

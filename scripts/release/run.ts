@@ -47,7 +47,8 @@ if (process.platform !== "linux" || process.arch !== "x64") {
 }
 if (Bun.which("zip") === null) fail("zip is missing; install it with `apt-get install zip`");
 if (describedBunVersion() !== Bun.version) {
-  fail(`bun-types ${describedBunVersion()} does not describe Bun ${Bun.version}, so the notices would be incomplete; update @types/bun`);
+  const remedy = "update @types/bun, or list what Bun has added in scripts/release/bun-additions.ts";
+  fail(`the notices describe Bun ${describedBunVersion()}, so they would be incomplete for Bun ${Bun.version}; ${remedy}`);
 }
 
 // The directory gets its name last, so a failed run leaves nothing that looks like a release.

@@ -1,10 +1,16 @@
 import { expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { engines } from "../../package.json";
 import { bunLibraries } from "../../scripts/release/bun-libraries.ts";
+import { describedBunVersion } from "../../scripts/release/notices.ts";
 
 const root = join(import.meta.dir, "../..");
 const statement = readFileSync(join(root, "node_modules/bun-types/docs/project/license.mdx"), "utf8");
+
+test("the notices describe the Bun that the project runs on, without which a release is refused", () => {
+  expect(describedBunVersion()).toBe(engines.bun);
+});
 
 test("every row in the tables of Bun's statement has a text", () => {
   const rows = statement.split("\n").filter((line) => line.startsWith("|") && !/^\| (?:Library|Package|-+) /.test(line));

@@ -4,8 +4,8 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { dependencies, devDependencies, version } from "../../../package.json";
 import { unpackArchive, writeArchive } from "../../../scripts/release/archive.ts";
+import { bunAdditions } from "../../../scripts/release/bun-additions.ts";
 import { hasOrderedBytecode } from "../../../scripts/release/bytecode.ts";
-import { describedBunVersion } from "../../../scripts/release/notices.ts";
 import { PLATFORMS, ROOT } from "../../../scripts/release/platforms.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -75,10 +75,13 @@ test("the notices have Kafka's, and Bun's with its copyright, its libraries and 
   expect(expected.filter((text) => !notices.includes(text))).toEqual([]);
 });
 
-test("the notices say which Bun they describe, and link to the list of the executable's Bun if that is another", () => {
-  const described = describedBunVersion();
-  expect(notices).toContain(`Bun ${described} describes its licence`);
-  expect(notices.includes(`/blob/${Bun.revision}/LICENSE.md`)).toBe(described !== Bun.version);
+test("the notices list what Bun has added since its statement, with the terms of each licence", () => {
+  expect(notices).toContain(`Bun ${devDependencies["@types/bun"]} describes its licence`);
+  expect(notices).toContain(`/blob/${Bun.revision}/LICENSE.md`);
+  expect(notices).not.toContain("missing from these notices");
+  expect(notices).toMatch(/^Further software in Bun \S+ \(MIT\)$.*?^ {2}Prettier$.*?^Permission is hereby granted/ms);
+  const expected = bunAdditions().flatMap(({ projects, terms }) => [...projects.map((name) => `  ${name}\n`), terms]);
+  expect(expected.filter((text) => !notices.includes(text))).toEqual([]);
 });
 
 test("a release has the platforms that compile.sh builds", () => {
