@@ -10,6 +10,7 @@ export async function checkCounts(api, queue) {
   const description = await api.call("GET", "");
   const mayBeStalled = api.node.failingAppends !== null && queue.settings.finishedJobs !== null;
   if (!mayBeStalled) expectEqual("a queue is not stalled", queue.name, description.stalled, null);
+  expectEqual("a fair queue has a small backlog in view", queue.name, description.outOfView, queue.settings.fair ? 0 : undefined);
   for (const state of LISTED) expectEqual(`the count of ${state}`, queue.name, description[state], queue.inState(state).length);
   for (const [total, count] of Object.entries(queue.totals)) expectEqual(`the total of ${total}`, queue.name, description[total], count);
 }

@@ -33,6 +33,7 @@ export class InvariantChecker {
       checkCounts(state);
       checkEntries(state);
       checkKeyOrder(state);
+      checkTurns(state);
       checkDelayedBlocks(state);
       checkFinishedJobs(state);
     } catch (error) {
@@ -71,7 +72,7 @@ function checkCounts({ entries, totals }: QueueState): void {
   check(totals.dead >= 0 && totals.lost >= 0, "no total is negative", totals);
 }
 
-function checkEntries({ entries, cursors, overrides, totals }: QueueState): void {
+function checkEntries({ entries, cursors, overrides, totals, isFair }: QueueState): void {
   for (const entry of entries.all()) {
     const { state, streamId, offset } = entry;
     check(state !== "settled", "a settled job has no entry", entry);
@@ -87,7 +88,9 @@ function checkEntries({ entries, cursors, overrides, totals }: QueueState): void
     const hasTimer = state === "delayed" || (state === "leased" && entry.pauseCount === 0);
     const waitsForSlot = state === "blocked" && entry.slotKey !== 0;
     const isInHeap = entry.heapIndex >= 0;
-    check(isInHeap === (hasTimer || waitsForSlot || state === "ready"), "an entry is in a heap exactly while it waits", entry);
+    // In a fair queue, a key that has only one ready entry needs no heap.
+    const isReadyInHeap = state === "ready" && (isInHeap || !isFair);
+    check(isInHeap === (hasTimer || waitsForSlot || isReadyInHeap), "an entry is in a heap exactly while it waits", entry);
     check(!hasTimer || entries.nextDueAtMs <= entry.dueAtMs, "the timer covers each delay and lease", entry);
     check(!waitsForSlot || entries.slots.nextOf(entry.slotKey) === undefined, "no entry waits for a slot that is free", entry);
   }
@@ -106,6 +109,13 @@ function checkKeyOrder({ entries }: QueueState): void {
       check(entry.state !== "blocked" || !mayStart, "the oldest entry of a free key is not blocked", entry);
     }
   }
+}
+
+function checkTurns({ entries, isFair }: QueueState): void {
+  if (!isFair) return;
+  const ready = [...entries.all()].filter(({ state, isCrashSuspect }) => state === "ready" && !isCrashSuspect);
+  const keys = new Set(ready.map(({ keyHash, slotKey }) => keyHash || slotKey));
+  check(keys.size === entries.readyKeyCount, "each key that has a ready entry waits for its turn", keys);
 }
 
 function checkDelayedBlocks({ blocks, entries, cursors }: QueueState): void {

@@ -102,6 +102,11 @@ export class RandomSteps {
     private readonly session,
   ) {}
 
+  /** Whether the next step belongs to the previous ones. */
+  get hasPlan() {
+    return this.#planned.length > 0;
+  }
+
   next() {
     for (;;) {
       const step = this.#planned.shift() ?? this.#tryStep();

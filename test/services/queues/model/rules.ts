@@ -3,6 +3,7 @@
  * jobs, and it has always read every record of its source.
  */
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
+import { priorityOf, TurnModel } from "./fair/rules.ts";
 import { StepModel } from "./step-rules.ts";
 
 const DELAY_MS_MAX = 30 * 86_400_000;
@@ -39,6 +40,9 @@ export class QueueModel {
   /** For the delivery of each job that was cancelled or purged while it ran, the `key` that it locks and the time `untilMs`. */
   keyLocks = new Map();
   steps = new StepModel(this);
+  turns = new TurnModel(this);
+  /** The times of the deliveries that were made under a `rateMax`. */
+  #ratedAtMs = [];
 
   /** `world` has the time, the streams and the other queues. */
   constructor(
@@ -65,6 +69,9 @@ export class QueueModel {
       hasOutput: headers["pico-output"] === "true",
       /** In a queue that reads dead letters, their own limit does not apply. */
       attemptsMax: "pico-attempts-max" in headers && !("pico-dead-queue" in headers) ? Number(headers["pico-attempts-max"]) : null,
+      priority: priorityOf(headers) ?? 0,
+      hasInvalidPriority: priorityOf(headers) === null,
+      wasSentWithDelay: "pico-deliver-at" in headers || this.settings.delayMs > 0,
       state: "waiting",
       dueAtMs: "pico-deliver-at" in headers ? Number(headers["pico-deliver-at"]) : timestamp + this.settings.delayMs,
       attempts: 0,
@@ -89,13 +96,17 @@ export class QueueModel {
       job.duplicateOf = isIdTaken ? original : waiting;
       job.original = job.hasOutput && job.duplicateOf.hasOutput ? job.duplicateOf : null;
       this.#end(job, "duplicate");
-    } else if (!(job.dueAtMs <= timestamp + DELAY_MS_MAX) || Number.isNaN(job.attemptsMax) || this.#outlivesRecord(job)) {
+    } else if (this.#hasInvalidHeader(job) || this.#outlivesRecord(job)) {
       job.isInvalid = true;
       if (Number.isNaN(job.attemptsMax)) job.attemptsMax = null;
       this.#die(job);
     } else if (job.id !== null) {
       this.ids.set(job.id, job);
     }
+  }
+
+  #hasInvalidHeader({ origin, dueAtMs, attemptsMax, hasInvalidPriority }) {
+    return !(dueAtMs <= origin.timestamp + DELAY_MS_MAX) || Number.isNaN(attemptsMax) || (hasInvalidPriority && this.settings.fair);
   }
 
   #isWithinWindow(job, original) {
@@ -112,6 +123,7 @@ export class QueueModel {
       if (settings.deduplicationMs > this.settings.deduplicationMs && this.world.nowMs - createdAtMs >= this.settings.deduplicationMs)
         this.ids.delete(id);
     }
+    if ((settings.fair ?? this.settings.fair) !== this.settings.fair) this.turns.startAfresh();
     this.settings = { ...this.settings, ...settings };
   }
 
@@ -151,13 +163,41 @@ export class QueueModel {
     return this.jobs.filter(({ state }) => state === "waiting" || state === "leased");
   }
 
-  /** The jobs that a receive may return. */
+  /** The jobs that a receive may return first. */
   get deliverable() {
-    if (this.settings.paused) return [];
+    return this.#allowance > 0 ? this.competing : [];
+  }
+
+  /** The most jobs that one receive may return. */
+  get deliverableCount() {
+    const counts = Array.from(
+      Map.groupBy(this.competing, ({ key }) => key),
+      ([key, jobs]) => Math.min(jobs.length, this.#freeSlotsOf(key)),
+    );
+    const total = counts.reduce((sum, count) => sum + count, 0);
+    return Math.min(total, this.#allowance);
+  }
+
+  /** The jobs that their keys do not hold up. */
+  get competing() {
     const { unfinished } = this;
     const isFirstOfKey = (job) => job.key === null || unfinished.find(({ key }) => key === job.key) === job;
-    const isKeyLocked = (job) => this.keyLocks.values().some(({ key, untilMs }) => key === job.key && this.world.nowMs < untilMs);
-    return this.inState("ready").filter((job) => !this.settings.ordered || (isFirstOfKey(job) && !isKeyLocked(job)));
+    return this.inState("ready").filter((job) => this.#freeSlotsOf(job.key) > 0 && (!this.settings.ordered || isFirstOfKey(job)));
+  }
+
+  /** How many more jobs the limits of the whole queue let start. */
+  get #allowance() {
+    const { paused, concurrencyMax, rateMax, ratePeriodMs } = this.settings;
+    const ratedCount = this.#ratedAtMs.filter((atMs) => this.world.nowMs - atMs < ratePeriodMs).length;
+    const bySlots = (concurrencyMax ?? Number.POSITIVE_INFINITY) - this.inState("leased").length;
+    return paused ? 0 : Math.max(0, Math.min(bySlots, (rateMax ?? Number.POSITIVE_INFINITY) - ratedCount));
+  }
+
+  #freeSlotsOf(key) {
+    const limit = this.settings.ordered ? 1 : this.settings.keyConcurrencyMax;
+    if (key === null || limit === null) return Number.POSITIVE_INFINITY;
+    const locks = [...this.keyLocks.values()].filter((lock) => lock.key === key && this.world.nowMs < lock.untilMs);
+    return limit - locks.length - this.inState("leased").filter((job) => job.key === key).length;
   }
 
   isLastAttempt(job, attempt = job.attempts) {
@@ -165,6 +205,7 @@ export class QueueModel {
   }
 
   deliver(job, delivery, leaseMs = this.settings.leaseMs) {
+    if (this.settings.rateMax !== null) this.#ratedAtMs.push(this.world.nowMs);
     job.state = "leased";
     job.dueAtMs = this.world.nowMs + leaseMs;
     job.attempts += 1;
@@ -378,7 +419,8 @@ export class QueueModel {
 
   #end(job, kind) {
     const isInterrupted = job.state === "leased" && ["cancelled", "purged"].includes(kind);
-    if (isInterrupted && this.settings.ordered && job.key !== null) {
+    const limitsKeys = this.settings.ordered || this.settings.keyConcurrencyMax !== null;
+    if (isInterrupted && limitsKeys && job.key !== null) {
       this.keyLocks.set(job.delivery, { key: job.key, untilMs: Math.min(job.dueAtMs, this.world.nowMs + KEY_LOCK_MS_MAX) });
     }
     const end = job.hasResult && ENDS[kind].resultWins ? "succeeded" : kind;

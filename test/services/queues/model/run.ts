@@ -1,7 +1,7 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|cluster|removals] [--no-table | --half-table | --every-set-up]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals] [--no-table | --half-table | --every-set-up]
  *
  * The table runs in two set-ups, or in six with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.

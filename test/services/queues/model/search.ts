@@ -3,6 +3,7 @@ import { SeededRandom } from "../../../support/seeded-random.ts";
 import { randomClusterSequence } from "./cluster/random-steps.ts";
 import { ClusterSession } from "./cluster/session.ts";
 import { Difference } from "./difference.ts";
+import { RandomFairSteps, randomFairSetUp } from "./fair/random-steps.ts";
 import { InvariantChecker } from "./invariants.ts";
 import { watchDroppedSteps } from "./outputs/dropped-steps.ts";
 import { RandomSteps } from "./random-steps.ts";
@@ -16,6 +17,8 @@ const STEPS_PER_SEED = 30;
 const SEEDS_PER_CLUSTER = 20;
 /** As many others run with limits and waiting workers. */
 const REMOVAL_SEED = 10;
+/** Three times as many have priorities and turns. */
+const FAIR_SEEDS = [5, 12, 15];
 
 /** Counts the sequences of this process in which thinning has removed a record. */
 export const coverage = { thinnedCount: 0 };
@@ -26,16 +29,25 @@ export function runSteps(setUp, steps) {
   return run(setUp, () => () => left.shift());
 }
 
-/** `wanted` is "finished" or "calls" for a set-up with that feature, "cluster" for three nodes, or "removals" for waiting workers. */
+/** `wanted` is "finished", "calls" or "fair" for a set-up with that feature, "cluster" for three nodes, or "removals" for waiting workers. */
 export function runSeed(seed, wanted = undefined) {
   const random = new SeededRandom(seed);
   if (wanted === "cluster" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === 0)) {
     const { setUp, steps } = randomClusterSequence(random);
     return runSteps(setUp, steps);
   }
-  const hasWorkers = wanted === "removals" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === REMOVAL_SEED);
-  return run(hasWorkers ? randomRemovalSetUp(random) : randomSetUp(random, wanted), (session) => {
-    const steps = hasWorkers ? new RandomRemovalSteps(random, session) : new RandomSteps(random, session);
+  if (wanted === "removals" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === REMOVAL_SEED)) {
+    return runRandomSteps(random, randomRemovalSetUp(random), RandomRemovalSteps);
+  }
+  if (wanted === "fair" || (wanted === undefined && FAIR_SEEDS.includes(seed % SEEDS_PER_CLUSTER))) {
+    return runRandomSteps(random, randomFairSetUp(random), RandomFairSteps);
+  }
+  return runRandomSteps(random, randomSetUp(random, wanted), RandomSteps);
+}
+
+function runRandomSteps(random, setUp, Steps) {
+  return run(setUp, (session) => {
+    const steps = new Steps(random, session);
     let count = 0;
     return () => (count++ < STEPS_PER_SEED ? steps.next() : undefined);
   });
@@ -85,7 +97,7 @@ export async function shorten(failure) {
       if (index < shortest.steps.length) await attempt(shortest.setUp, shortest.steps.toSpliced(index, 1));
     }
   }
-  const parts = Object.keys(shortest.setUp).filter((name) => !["source", "cluster", "limits"].includes(name));
+  const parts = Object.keys(shortest.setUp).filter((name) => !["source", "cluster", "limits", "failsOver"].includes(name));
   for (const name of parts) await attempt(without(shortest.setUp, name), shortest.steps);
   for (let index = 0; index < shortest.steps.length; index++) {
     const options = Object.keys(shortest.steps[index]).filter(

@@ -3,6 +3,7 @@ import { QueueApi } from "./api.ts";
 import { followCalls } from "./calls/steps.ts";
 import { checkEverything } from "./checks.ts";
 import { expectEqual } from "./difference.ts";
+import { ClusterNode } from "./fair/cluster-node.ts";
 import { checkSourceIsTrimmed } from "./group-steps.ts";
 import { checkStoredSteps } from "./job-steps.ts";
 import { Crashed, ModelNode } from "./node.ts";
@@ -25,7 +26,7 @@ export class Session {
   #crashAt;
 
   constructor(readonly setUp) {
-    this.node = new ModelNode(setUp.thins ? EAGER_THINNING : {});
+    this.node = setUp.failsOver ? new ClusterNode() : new ModelNode(setUp.thins ? EAGER_THINNING : {});
     this.world = new World(this.node);
     this.senders = new Senders(this.node, this.world);
   }
@@ -63,6 +64,7 @@ export class Session {
     await world.observe();
     expectEqual("a send or a move appends its record", "the missing records", world.expected, []);
     await followCalls(this);
+    for (const each of world.queues.values()) each.turns.update();
   }
 
   /**
@@ -107,6 +109,7 @@ export class Session {
       await this.#sendEachIdAgain(queue);
       await this.#sendEachNameAgain(queue);
       if (queue.settings.paused) await this.run({ do: "set", queue: queue.name, settings: { paused: false } });
+      if (queue.settings.rateMax !== null) await this.run({ do: "set", queue: queue.name, settings: { rateMax: null } });
       for (const job of queue.inState("leased")) await this.run({ do: "cancel", queue: queue.name, job: job.name });
       while (queue.keyLocks.values().some(({ untilMs }) => untilMs > this.world.nowMs)) await this.run({ do: "pause" });
       for (const job of queue.inState("delayed")) await this.run({ do: "runNow", queue: queue.name, job: job.name });
@@ -152,8 +155,9 @@ export class Session {
     await this.run({ do: "receive", max: 100 });
   }
 
+  /** Whether an invalid priority matters depends on whether the queue is fair when it reads the job. */
   #readInvalidJobs() {
-    return this.#read((job) => job.isInvalid);
+    return this.#read((job) => job.isInvalid || job.hasInvalidPriority);
   }
 
   async #read(isWanted) {

@@ -15,6 +15,8 @@ export const VERY_LONG_MS = 4.25 * HOUR_MS;
 const RETENTION_MS = 2.75 * HOUR_MS;
 /** A queue does its upkeep, such as trimming, every 10 s. */
 export const UPKEEP_MS = 11_000;
+/** No lease ends in the first 3 s after a queue is loaded. */
+export const LEASE_GRACE_MS = 4000;
 
 const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_MS, deduplicationMs: LONG_MS, attemptsMax: 2 };
 
@@ -31,7 +33,10 @@ const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_M
  * - `finished`: all queues append their finished jobs to one "stream" or "topic". With "off", only a step turns that on.
  * - `calls`: there is also a queue "children", and random steps call jobs in it and in "jobs".
  *
- * `wanted` may name one of the last two, which the set-up then has.
+ * `wanted` may name one of the last two, which the set-up then has. `fair/random-steps.ts` adds these:
+ *
+ * - `fair`: the order of deliveries is checked. With "on", all queues but "twin" are fair. With "off", only a step makes one fair.
+ * - `failsOver`: there are three nodes.
  */
 export function randomSetUp(random, wanted = undefined) {
   const setUp = { source: random.pick(["own", "own", "stream", "topic"]) };
@@ -79,7 +84,8 @@ export async function createQueue(session, name) {
     if (status === 404) succeeded("create", await node.request("PUT", "/jobs", undefined, kind));
   }
   const finishedJobs = ["stream", "topic"].includes(setUp.finished) ? FINISHED_STREAMS[0] : undefined;
-  const queue = world.addQueue(name, await api.call("PUT", "", { ...SETTINGS, finishedJobs, ...settingsOf(setUp, name) }));
+  const fair = setUp.fair === "on" && name !== "twin" ? true : undefined;
+  const queue = world.addQueue(name, await api.call("PUT", "", { ...SETTINGS, finishedJobs, fair, ...settingsOf(setUp, name) }));
   if (name !== "jobs") return;
   if (setUp.retention) succeeded("configure", await node.request("PATCH", "/_streams/jobs", { retentionMs: RETENTION_MS }));
   if (setUp.letters === "policy") {

@@ -8,7 +8,7 @@ const STALL_SECONDS = 13;
 /** At least what is stored for a record besides its key, body and headers. */
 const RECORD_OVERHEAD_BYTES = 32;
 /** A pass must remove as many bytes as it keeps. One such job outweighs several others. */
-const BULKY = { header: ["padding", "-".repeat(1000)], key: "a" };
+export const BULKY = { header: ["padding", "-".repeat(1000)], key: "a" };
 
 export const SLEEPER_STEPS = {
   /** Sends jobs that are worth a pass, and ends them in each queue of the source. A pass keeps the last record, so that one is small. */

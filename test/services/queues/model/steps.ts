@@ -9,18 +9,18 @@ import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { succeeded } from "./api.ts";
 import { CALL_STEPS, followCalls } from "./calls/steps.ts";
 import { checkCounts, checkEverything, checkList, checkLookup, checkPage, checkWaiter } from "./checks.ts";
-import { expectEqual, fail } from "./difference.ts";
+import { expectEqual } from "./difference.ts";
+import { FAIR_STEPS } from "./fair/steps.ts";
 import { FINISHED_STEPS } from "./finished/steps.ts";
 import { GROUP_STEPS } from "./group-steps.ts";
 import { checkStoredSteps, JOB_STEPS } from "./job-steps.ts";
-import { createQueue, HOUR_MS, UPKEEP_MS } from "./set-ups.ts";
+import { RECEIVE_STEPS, receiveShared } from "./receive-steps.ts";
+import { createQueue, HOUR_MS, LEASE_GRACE_MS, UPKEEP_MS } from "./set-ups.ts";
 import { SLEEPER_STEPS } from "./sleeper-steps.ts";
 
 /** One pause is shorter than a minute, and two are longer. */
 const PAUSE_MS = 40_000;
 const LEASE_LEFT_MS = PAUSE_MS / 2;
-/** No lease ends in the first 3 s after a queue is loaded. */
-const LEASE_GRACE_MS = 4000;
 /** After this many hours, every lease, delay and retention has run out. */
 const HOURS_UNTIL_QUIET = 5;
 /** Longer than the day for which a job's output stays after its last use. */
@@ -31,7 +31,10 @@ const HOLIDAY_MS = 4 * WEEKEND_MS;
 const EXPIRY_ROUND_MS = 1100;
 
 export const STEPS = {
-  /** `parent` is the name of the job, in "jobs" or "children", whose reference goes into the header `pico-parent`. */
+  /**
+   * `parent` is the name of the job, in "jobs" or "children", whose reference goes into the header `pico-parent`. A `priority` that is a
+   * text goes into its header unchecked.
+   */
   async send(session, { api, queue }, { name, via, header, parent, ageMs, losesResponse, ...options }) {
     const { node, world } = session;
     const headers = header === undefined ? [] : [{ name: header[0], value: header[1] }];
@@ -45,7 +48,9 @@ export const STEPS = {
     if (ageMs !== undefined) {
       headers.push({ name: "pico-message-id", value: options.id }, { name: "pico-created-at", value: String(world.nowMs - ageMs) });
     }
-    const post = () => api.call("POST", "/messages", { body: name, headers, key, delayMs, id, unique, attemptsMax, output });
+    const priority = queue.settings.fair && typeof options.priority === "number" ? options.priority : undefined;
+    if (priority === undefined) headers.push(...priorityHeaders(options.priority));
+    const post = () => api.call("POST", "/messages", { body: name, headers, key, delayMs, id, unique, attemptsMax, priority, output });
     world.expectRecord(queue.settings.source, name);
     const request = via === "sqs" ? () => api.sqs("SendMessage", { MessageBody: name }) : post;
     const repeatUnlessStored = async () => {
@@ -60,49 +65,6 @@ export const STEPS = {
 
   resend: ({ senders }) => senders.resend(),
 
-  async receive(session, { api, queue }, { max = 10, leaseMs, via }) {
-    // The moment at which a request arrives must not decide whether a key is still locked.
-    const endsAboutNow = ({ untilMs }) => Math.abs(untilMs - session.world.nowMs) < LEASE_GRACE_MS;
-    while (queue.keyLocks.values().some(endsAboutNow)) await session.node.jump(LEASE_GRACE_MS);
-    const { deliverable } = queue;
-    const find = (isIt) => deliverable.find(isIt) ?? fail("only jobs that wait are delivered", `"${queue.name}" delivered another`);
-    const bodies = deliverable.map(({ origin }) => origin.body);
-    // SQS has no references, so the body must tell which job it is.
-    const isSqs = via === "sqs" && new Set(bodies).size === bodies.length;
-    const receiveNatively = async () => {
-      const { messages } = await api.call("POST", "/receive", { max, leaseMs });
-      return messages.map(({ ref, receipt, attempt, body }) => {
-        const job = find((job) => job.ref === ref);
-        expectEqual("a job keeps its body", job.name, body, job.origin.body);
-        return { job, receipt, attempt };
-      });
-    };
-    const receiveThroughSqs = async () => {
-      const timeout = leaseMs === undefined ? {} : { VisibilityTimeout: leaseMs / 1000 };
-      const { Messages = [] } = await api.sqs("ReceiveMessage", { MaxNumberOfMessages: max, AttributeNames: ["All"], ...timeout });
-      return Messages.map(({ Body, ReceiptHandle, Attributes }) => ({
-        job: find(({ origin }) => origin.body === Body),
-        handle: ReceiptHandle,
-        attempt: Number(Attributes.ApproximateReceiveCount),
-      }));
-    };
-    const deliveries = await session.send(isSqs ? receiveThroughSqs : receiveNatively, async () => {
-      // The jobs of a lost response are leased, but their receipts are unknown.
-      const leased = (await api.list("leased")).map(({ ref }) => ref);
-      for (const job of deliverable) if (leased.includes(job.ref)) queue.deliver(job, {}, leaseMs);
-    });
-    if (deliveries === null) return;
-    const mayComeAlone = deliverable.some(({ isCrashSuspect }) => isCrashSuspect);
-    if (!mayComeAlone) expectEqual("a job that waits is delivered", queue.name, deliveries.length, Math.min(max, deliverable.length));
-    for (const delivery of deliveries) {
-      if (delivery.job.state !== "waiting") fail("only jobs that wait are delivered", `${delivery.job.name} came twice`);
-      queue.deliver(delivery.job, delivery, leaseMs);
-      // As in SQS, the receive count of a dead letter includes the receives in its first queue.
-      if (isSqs && queue.name === "letters") continue;
-      expectEqual("a delivery's attempt", delivery.job.name, delivery.attempt, delivery.job.attempts);
-    }
-  },
-
   ack: settling("ack", (receipt) => receipt),
   release: settling("release", (receipt) => receipt),
   reject: settling("reject", (receipt) => ({ receipt, error: "rejected" })),
@@ -115,9 +77,11 @@ export const STEPS = {
   result: reporting((job, { attempt }) => ({ result: `${job.name} in attempt ${attempt}` })),
 
   ...CALL_STEPS,
+  ...FAIR_STEPS,
   ...FINISHED_STEPS,
   ...GROUP_STEPS,
   ...JOB_STEPS,
+  ...RECEIVE_STEPS,
   ...SLEEPER_STEPS,
   checkStoredSteps,
 
@@ -241,8 +205,9 @@ export const STEPS = {
   },
 
   /** The first tick comes with the next `wait`, and no other within the hour. */
-  async schedule(session, { api }, { unique }) {
+  async schedule(session, { api }, { unique, priority }) {
     const headers = unique === undefined ? [] : [{ name: "pico-unique", value: unique }];
+    headers.push(...priorityHeaders(priority));
     await session.send(() => api.call("PUT", "/schedules/hourly", { cron: "20 * * * *", body: "tick", key: "t", headers }));
   },
 
@@ -315,6 +280,10 @@ export const STEPS = {
   check: (_session, { api, queue }) => checkEverything(api, queue),
 };
 
+function priorityHeaders(priority) {
+  return priority === undefined ? [] : [{ name: "pico-priority", value: String(priority) }];
+}
+
 /** With `stale`, the step uses the receipt of the delivery before the latest. */
 function deliveryOf(job, { stale }) {
   return job.deliveries.at(stale ? -2 : -1) ?? {};
@@ -334,7 +303,9 @@ function settling(action, itemOf) {
       await session.send(() => api.sqs("ChangeMessageVisibility", { ReceiptHandle: handle, VisibilityTimeout: timeoutMs / 1000 }));
       queue.settle(job, delivery, action === "extend" ? action : "retry", timeoutMs);
     } else if (receipt !== undefined) {
-      const response = await session.send(() => api.call("POST", "/settle", { [action]: [itemOf(receipt, step.forMs)] }));
+      const settlement = { [action]: [itemOf(receipt, step.forMs)] };
+      const settleShared = () => receiveShared(session, [...session.world.queues.values()], { max: 0, ...settlement });
+      const response = await session.send(step.via === "shared" ? settleShared : () => api.call("POST", "/settle", settlement));
       const isApplied = queue.settle(job, delivery, action, step.forMs);
       if (response !== null) expectEqual(`whether ${action} applies`, job.name, response.stale.length === 0, isApplied);
     }

@@ -62,10 +62,10 @@ export class Nodes {
   }
 
   /** Follows redirects, and repeats a request that is refused for now. */
-  async request(method, path, body = undefined, nodeId = 1) {
+  async request(method, path, body = undefined, nodeId = 1, headers = {}) {
     let node = this.byId(nodeId);
     for (let attempt = 1; ; attempt++) {
-      const response = await node.request(method, path, body);
+      const response = await node.request(method, path, body, headers);
       if (![307, 503].includes(response.status) || attempt === ATTEMPTS_MAX) return response;
       if (response.status === 503) await this.pass(TICK_MS);
       else node = this.byId(Number(/node-(\d)/.exec(response.headers.get("location"))[1]));
