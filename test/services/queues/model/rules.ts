@@ -70,7 +70,8 @@ export class QueueModel {
       /** In a queue that reads dead letters, their own limit does not apply. */
       attemptsMax: "pico-attempts-max" in headers && !("pico-dead-queue" in headers) ? Number(headers["pico-attempts-max"]) : null,
       priority: priorityOf(headers) ?? 0,
-      hasInvalidPriority: priorityOf(headers) === null,
+      /** A dead letter and its copy run with priority 0 instead. */
+      hasInvalidPriority: priorityOf(headers) === null && !("pico-dead-queue" in headers) && !("pico-first-ref" in headers),
       wasSentWithDelay: "pico-deliver-at" in headers || this.settings.delayMs > 0,
       state: "waiting",
       dueAtMs: "pico-deliver-at" in headers ? Number(headers["pico-deliver-at"]) : timestamp + this.settings.delayMs,

@@ -63,12 +63,19 @@ export async function checkSourceIsThinned(session) {
 function overdueIn(world, segment) {
   const stored = world.streams.get("/jobs").records.filter((record) => record.segment === segment && !record.isRemoved);
   const queues = queuesOfSource(world);
-  if (!queues.some((queue) => queue.inState("delayed").some(({ record }) => stored.includes(record)))) return [];
+  if (!queues.flatMap(sleepersOf).some(({ record }) => stored.includes(record))) return [];
   const needed = queues.flatMap(({ unfinished }) => unfinished.map(({ record }) => record));
   const read = stored.filter((record) => world.group === null || world.group.hasRead(record));
   const finished = read.slice(0, -1).filter((record) => !needed.includes(record));
   const kept = stored.filter((record) => !finished.includes(record));
   return bytesOf(finished) > bytesOf(kept) + kept.length * RECORD_OVERHEAD_BYTES ? finished : [];
+}
+
+/** In a fair queue, a job that has been passed over counts as a sleeper. */
+function sleepersOf(queue) {
+  const succeeded = queue.jobs.filter(({ end }) => end === "succeeded").map(({ origin }) => origin);
+  const isPassedOver = ({ record }) => succeeded.some(({ segment, offset }) => segment === record.segment && offset > record.offset);
+  return [...queue.inState("delayed"), ...(queue.settings.fair ? queue.inState("ready").filter(isPassedOver) : [])];
 }
 
 function bytesOf(records) {

@@ -39,7 +39,9 @@ export class TurnModel {
   update() {
     const rivals = this.#rivals();
     for (const job of this.#servedKeys.keys()) if (!rivals.includes(job) || this.#runningBeside(job) > 0) this.#servedKeys.delete(job);
-    for (const job of this.#nextOfKey) if (!rivals.includes(job)) this.#nextOfKey.delete(job);
+    const isLimited = ({ key }) => key !== null && this.queue.settings.keyConcurrencyMax !== null;
+    // A key's limited slots go to its oldest jobs of equal priority, so its retries and first attempts need not alternate.
+    for (const job of this.#nextOfKey) if (!rivals.includes(job) || isLimited(job)) this.#nextOfKey.delete(job);
   }
 
   /** Call it for each job of a receive in turn, just before the model delivers that job. */

@@ -33,9 +33,23 @@ describe("in a fair queue", () => {
       "the highest priority goes first, and then equal keys take turns": [FAIR, [...MIXED, flood("c", 3), work(9)]],
       "the key with the fewest running jobs goes first, also after a restart": [
         FAIR,
-        [flood("a", 5), receive(2), flood("b", 4), READ, CRASH, receive(1), receive(2), ...on("a-1", "ack"), ...on("a-2", "ack"), receive(2)],
+        [
+          flood("a", 5),
+          receive(2),
+          flood("b", 4),
+          READ,
+          CRASH,
+          receive(1),
+          receive(2),
+          ...on("a-1", "ack"),
+          ...on("a-2", "ack"),
+          receive(2),
+        ],
       ],
-      "a receive sees a job that was sent after the queue had read enough": [FAIR, [flood("a", 4), receive(1), send("u", URGENT), receive(1)]],
+      "a receive sees a job that was sent after the queue had read enough": [
+        FAIR,
+        [flood("a", 4), receive(1), send("u", URGENT), receive(1)],
+      ],
       "the retries and the first attempts of a key alternate": [
         FAIR,
         [flood("a", 6), work(1, { max: 3, end: "retry" }), send("u", { ...URGENT, key: "a" }), work(6)],
@@ -44,7 +58,10 @@ describe("in a fair queue", () => {
         { ...FAIR, twin: "own letters" },
         [...MIXED, work(3, { via: "shared" }), { do: "receiveFromAll", max: 4, running: [0, 1] }, { do: "receiveFromAll", max: 5 }],
       ],
-      "a suspect runs alone, and the other jobs keep their order": [FAIR, [send("s", { priority: -1 }), receive(1), { do: "wait" }, ...MIXED]],
+      "a suspect runs alone, and the other jobs keep their order": [
+        FAIR,
+        [send("s", { priority: -1 }), receive(1), { do: "wait" }, ...MIXED],
+      ],
       "only the head of an ordered key competes": [
         { ...FAIR, ordered: true },
         [send("a1", { key: "a", priority: -1 }), send("a2", { key: "a", priority: 9 }), flood("b", 2), flood("c", 2), READ, CRASH, work(6)],
@@ -70,6 +87,10 @@ describe("in a fair queue", () => {
           set({ paused: false }),
           receive(5),
         ],
+      ],
+      "an invalid priority makes one dead letter, which runs with priority 0 in a dead-letter queue and after a move": [
+        { ...FAIR, letters: "policy" },
+        [send("invalid", { priority: "101" }), { do: "check", queue: "letters" }, ...MIXED, { do: "redrive" }],
       ],
       "a duplicate does not raise the priority of its original": [
         FAIR,
@@ -112,7 +133,10 @@ describe("a priority survives", () => {
         { ...FAIR, letters: "policy" },
         [send("low"), receive(1), ...on("low", "reject"), ...DEAD_URGENT, work(1, { queue: "letters", end: "release" }), { do: "redrive" }],
       ],
-      "a failover and a transfer": [CLUSTER, [...MIXED, flood("c", 3), receive(2), { do: "failOver" }, work(2), { do: "transfer" }, work(2)]],
+      "a failover and a transfer": [
+        CLUSTER,
+        [...MIXED, flood("c", 3), receive(2), { do: "failOver" }, work(2), { do: "transfer" }, work(2)],
+      ],
     }),
   )("%s", check);
 });
@@ -140,7 +164,14 @@ describe("a change of the setting fair", () => {
       ],
       "makes dead letters only of the invalid priorities that are read afterwards": [
         PLAIN,
-        [invalid("ready"), invalid("delayed", { delayMs: SHORT_MS }), set({ fair: true }), invalid("dead"), { do: "wait" }, { do: "redrive" }],
+        [
+          invalid("ready"),
+          invalid("delayed", { delayMs: SHORT_MS }),
+          set({ fair: true }),
+          invalid("dead"),
+          { do: "wait" },
+          { do: "redrive" },
+        ],
       ],
     }),
   )("%s", check);
