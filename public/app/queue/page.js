@@ -9,6 +9,7 @@ import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
 import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls.js";
+import { makeFairness } from "./fairness.js";
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
 import { makeJobs } from "./panel/jobs.js";
@@ -27,10 +28,12 @@ export function showQueue(root, route, { feed, signal, navigate }) {
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
   const charts = makeCharts(signal);
   const jobs = makeJobs(route, { refresh: () => refresh(), navigate, signal });
-  const send = element("button", { type: "button", hidden: true, onclick: () => openSendDialog(name, refresh) }, "Send job");
+  let isFair = false;
+  const send = element("button", { type: "button", hidden: true, onclick: () => openSendDialog(name, { isFair }, refresh) }, "Send job");
   const pause = makePause(name, () => refresh());
   const protection = makeProtection(name, () => refresh());
   const limits = makeLimits(name, () => refresh());
+  const fairness = makeFairness(name, () => refresh());
   const schedules = makeSchedules(name, jobs.showJob, signal);
   const purge = purgePanel(name, () => refresh());
   const chartRow = element(
@@ -38,7 +41,8 @@ export function showQueue(root, route, { feed, signal, navigate }) {
     { class: "panels queue-charts" },
     charts.map(({ node }) => node),
   );
-  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, schedules.node, limits.node, purge);
+  const controls = [schedules.node, limits.node, fairness.node, purge];
+  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, controls);
   const missing = missingPanel();
   root.append(queueHead(name, tags, [send, protection.node, pause.node]), problem, present, missing);
 
@@ -50,10 +54,12 @@ export function showQueue(root, route, { feed, signal, navigate }) {
     pause.show(queue);
     protection.show(queue);
     missing.hidden = queue !== null;
-    renderWhenChanged(tags, [queue?.updatedAtMs, queue?.protected], () => (queue === null ? [] : settingTags(queue)));
+    renderWhenChanged(tags, [queue?.updatedAtMs, queue?.protected, queue?.fair], () => (queue === null ? [] : settingTags(queue)));
     plot(queue && { ...queue, ...ratesOf(queue, performance.now()) });
     if (queue === null) return;
+    isFair = queue.fair === true;
     limits.show(queue);
+    fairness.show(queue);
     void schedules.show();
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
@@ -80,7 +86,7 @@ export function showQueue(root, route, { feed, signal, navigate }) {
   let shownRef = "";
   const update = (wanted) => {
     // One job has the page to itself, so that a link to it needs no scrolling.
-    for (const part of [tiles, chartRow, schedules.node, limits.node, purge]) part.hidden = wanted.job !== "";
+    for (const part of [tiles, chartRow, ...controls]) part.hidden = wanted.job !== "";
     if (wanted.job !== "" && wanted.job !== shownRef) window.scrollTo(0, 0);
     shownRef = wanted.job;
     jobs.follow(wanted);
@@ -120,6 +126,7 @@ function settingTags(queue) {
   const texts = [
     queue.protected && "protected",
     ordered && "ordered by key",
+    queue.fair && "fair",
     `lease ${formatDuration(leaseMs)}`,
     attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),
     backoffMs === 0 ? "no backoff" : `backoff ${formatDuration(backoffMs)} to ${formatDuration(backoffMaxMs)}`,
@@ -157,6 +164,7 @@ function statTiles(queue, nowMs) {
   return [
     statTile("Ready", formatCount(queue?.ready)),
     ...(queue?.ordered || queue?.keyConcurrencyMax ? [statTile("Blocked by key", formatCount(queue.blocked))] : []),
+    ...(queue?.outOfView === undefined ? [] : [statTile("Out of view", formatCount(queue.outOfView))]),
     statTile("Leased", formatCount(queue?.leased)),
     statTile("Delayed", formatCount(queue?.delayed)),
     statTile("Dead", formatCount(queue?.dead)),

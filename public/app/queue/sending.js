@@ -5,11 +5,12 @@ import { queueHref } from "../routes.js";
 import { findJob, sendJob } from "./api.js";
 
 export const SEND_AGAIN_TEXT =
-  "A new job gets the same body, key and headers, except pico-* headers such as a subject, schedule or file name. " +
+  "A new job gets the same body, key, priority and headers, except pico-* headers such as a subject, schedule or file name. " +
   "It runs from the start and without its old delay, here and in any other queue of this source.";
 export const GENERATED_ID_PREFIX = "dashboard-";
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";
+const PRIORITY_MAX = 100;
 const BODY_FORMATS = [
   ["json", "JSON"],
   ["text", "Text"],
@@ -26,9 +27,9 @@ export function canSendAgain({ state, body, body_b64: encoded }) {
 }
 
 /** Returns the new job's reference. It does not get the old id, which could make it a duplicate. */
-export function sendAgain(name, { body, body_b64, key, key_b64, headers, hasOutput }, id) {
+export function sendAgain(name, { body, body_b64, key, key_b64, headers, priority, hasOutput }, id) {
   const ownHeaders = headers.filter((header) => !header.name.startsWith("pico-") && header.name !== SQS_ID_HEADER);
-  return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, ...(hasOutput && { output: true }) });
+  return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, priority, ...(hasOutput && { output: true }) });
 }
 
 /** The record of a death stays after a redrive, so only the queue knows whether the job is still dead. */
@@ -57,7 +58,7 @@ export function openSendAgainDialog(name, job, onSent) {
   });
 }
 
-export function openSendDialog(name, onSent) {
+export function openSendDialog(name, { isFair }, onSent) {
   let format = "json";
   let generatedId = newJobId();
   const formats = choiceRow("Format", BODY_FORMATS, format, (chosen) => {
@@ -67,6 +68,7 @@ export function openSendDialog(name, onSent) {
   const key = textInput();
   const id = textInput();
   const delay = element("input", { type: "number", min: "0", step: "any" });
+  const priority = element("input", { type: "number", min: String(-PRIORITY_MAX), max: String(PRIORITY_MAX), placeholder: "0" });
   const output = element("input", { type: "checkbox" });
   const submit = async () => {
     if (format === "json") requireJson(body.value);
@@ -75,6 +77,7 @@ export function openSendDialog(name, onSent) {
       id: id.value || generatedId,
       ...(key.value !== "" && { key: key.value }),
       ...(delay.value !== "" && { delayMs: Math.round(1000 * Number(delay.value)) }),
+      ...(priority.value !== "" && { priority: Number(priority.value) }),
       ...(output.checked && { output: true }),
     };
     showSent(name, await sendJob(name, job));
@@ -86,6 +89,7 @@ export function openSendDialog(name, onSent) {
     field("Key (optional)", key),
     field("Id (optional)", id, "The job is dropped if one with this id was sent recently."),
     field("Delay in seconds (optional)", delay),
+    isFair && field("Priority (optional)", priority, `From -${PRIORITY_MAX} to ${PRIORITY_MAX}. Higher goes first.`),
     element("label", { class: "checkbox" }, output, element("span", {}, "Store its progress and result")),
   ];
   const dialog = openDialog({ title: "Send a job", content, submitLabel: "Send", submit });

@@ -29,6 +29,7 @@ function factsOfUnfinished(job, nowMs) {
   return [
     segment === undefined ? `#${seq}` : `#${segment}:${seq}`,
     ...namesOf(job),
+    describePriority(job),
     `sent ${formatMoment(timestamp, nowMs)}`,
     attempts > 0 && (state === "leased" ? `attempt ${attempts}` : formatNumberOf(attempts, "failed attempt")),
     call !== undefined && `waits for the call "${call}"`,
@@ -47,6 +48,7 @@ function factsOfEnd(job, nowMs) {
   return [
     count !== undefined && formatNumberOf(count, "job"),
     ...namesOf(job),
+    describePriority(job),
     `ended ${formatMoment(endedAt, nowMs)}`,
     attempts > 0 && formatNumberOf(attempts, "attempt"),
     startedAt !== undefined && `ran ${formatDuration(Math.max(0, endedAt - startedAt))}`,
@@ -61,6 +63,10 @@ function namesOf(job) {
   const id = job.id ?? headerOf(job, "pico-message-id");
   const isGenerated = id?.startsWith(GENERATED_ID_PREFIX) || (job.parent !== undefined && id?.startsWith(job.parent));
   return [id !== undefined && !isGenerated && `id ${id}`, job.key !== undefined && `key ${job.key}`];
+}
+
+function describePriority({ priority }) {
+  return priority !== undefined && `priority ${priority}`;
 }
 
 export function errorLineOf({ error, failedStep, outcome }) {

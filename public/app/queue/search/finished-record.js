@@ -28,6 +28,7 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
     failedStep: textOf(ending.failedStep),
     duplicateOf: textOf(ending.duplicateOf),
     parent: textOf(ending.parent),
+    priority: Number.isInteger(ending.priority) ? ending.priority : undefined,
     attempts: countOf(ending.attempts),
     count: countOf(ending.count),
     timestamp: countOf(ending.sentAtMs),

@@ -1,0 +1,34 @@
+/** The panel for the setting `fair`, by which a queue obeys priorities and lets keys take turns. */
+import { showToast } from "../dialogs.js";
+import { element, setText } from "../dom.js";
+import { formatNumberOf } from "../format.js";
+import { errorMessage } from "../requests.js";
+import { updateQueue } from "./api.js";
+
+/** `refresh` reloads the queue after a change. Returns `{ node, show(queue) }`. */
+export function makeFairness(name, refresh) {
+  let isFair = false;
+  const change = () =>
+    updateQueue(name, { fair: !isFair })
+      .then(refresh)
+      .catch((error) => showToast(errorMessage(error)));
+  const toggle = element("button", { type: "button", onclick: change });
+  const buttons = element("div", { class: "acts panel-buttons", hidden: true }, toggle);
+  const summary = element("p");
+  const show = (queue) => {
+    isFair = queue.fair === true;
+    // A node of an earlier release does not know the setting.
+    buttons.hidden = queue.fair === undefined;
+    setText(toggle, isFair ? "Turn off fair" : "Turn on fair");
+    setText(summary, describeOrder(queue));
+  };
+  return { node: element("section", { class: "panel" }, element("h2", {}, "Priorities and keys"), buttons, summary), show };
+}
+
+function describeOrder({ fair, outOfView = 0 }) {
+  if (fair !== true)
+    return "Priorities are ignored, and one key's backlog delays the other keys. A fair queue obeys them, and lets keys take turns.";
+  const rule = "The highest priority goes first, and then the key with the fewest running jobs.";
+  if (outOfView === 0) return rule;
+  return `${rule} That does not apply yet to ${formatNumberOf(outOfView, "job")} out of view, which the queue has not read.`;
+}
