@@ -26,9 +26,13 @@ const call = (method, path, body) => fetch(`${node.http.pico}/_sys/queues/${path
 const get = async (path) => (await call("GET", path)).json();
 
 describe("the request header Pico-Priority", () => {
-  test("gives an append a priority", async () => {
-    const queue = await newFairQueue("appended");
-    for (const priority of ["-3", "0", "100"]) await append("appended", "job", { "Pico-Priority": priority });
+  test.each([
+    ["stream", {}],
+    ["topic", { "Pico-Partitions": "3" }],
+  ])("gives an append to a %s a priority", async (name, shape) => {
+    expect((await fetch(`${node.http.pico}/${name}`, { method: "PUT", headers: shape })).status).toBe(201);
+    const queue = await newFairQueue(name);
+    for (const priority of ["-3", "0", "100"]) await append(name, "job", { "Pico-Priority": priority });
     await untilInView(queue, 3);
     expect(await receiveInOrder(queue, 3)).toEqual(["job 100", "job 0", "job -3"]);
   });
