@@ -9,9 +9,18 @@ export type Stored<Value> = unknown extends Value
   ? Value
   : Value extends { toJSON(): infer Json }
     ? Json
-    : Value extends object
-      ? { [Name in keyof Value]: Stored<Value[Name]> }
-      : Value;
+    : Value extends readonly unknown[]
+      ? StoredList<Value>
+      : Value extends object
+        ? { [Name in keyof Value]: Stored<Value[Name]> }
+        : Value;
+
+/** Only a tuple is mapped. The compiler maps an array eagerly, and so would never finish with a recursive type, such as that of JSON. */
+type StoredList<List extends readonly unknown[]> = List[number][] extends List
+  ? List extends unknown[]
+    ? Stored<List[number]>[]
+    : readonly Stored<List[number]>[]
+  : { [Index in keyof List]: Stored<List[Index]> };
 
 export type CallMethod = "call" | "callEach";
 

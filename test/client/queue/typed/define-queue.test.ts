@@ -104,6 +104,20 @@ describe("sending", () => {
     expect(schedule).toMatchObject({ headers: [{ name: "tenant", value: "acme" }] });
   });
 
+  test("the other options reach the queue", async () => {
+    const queue = await newQueue({ body: z.string(), result: z.null() });
+    await queue.send("delayed", { delayMs: 3_600_000 });
+    await queue.send("first", { id: "a", key: "k", headers: {} });
+    await queue.send("repeated", { id: "a" });
+    expect((await queue.receive({ max: 10 })).map((message) => [message.json(), message.id])).toEqual([["first", "a"]]);
+  });
+
+  test("the error for a missing queue has a frame of the caller", async () => {
+    const missing = defineQueue(client(), "missing", { body: Mail });
+    const error = await missing.send(ADA).catch((reason) => reason);
+    expect(error).toMatchObject({ code: "not_found", stack: expect.stringContaining("define-queue.test.ts") });
+  });
+
   test("malformed options get the errors of the untyped methods", async () => {
     const queue = await newQueue({ body: Mail, result: z.number() });
     await expect(queue.send(ADA, 5000)).rejects.toThrow("the options of send are a number");

@@ -50,7 +50,7 @@ declare const missing:
   | Missing<PicoQueue, typeof mail> | Missing<PicoJob, TypedJob> | Missing<QueueMessage, TypedMessage> | Missing<SendOptions, TypedSendOptions>;
 typeOf(missing).is<never>(true);
 
-await orders.send({ id: "7" }, { headers: { tenant: "acme" }, delayMs: 1 });
+await orders.send({ id: "7" }, { headers: { tenant: "acme" }, delayMs: 1, priority: 1 });
 await orders.work(async (job) => {
   typeOf(job.data).is<{ id: number }>(true);
   typeOf(job.json()).is<unknown>(true);
@@ -72,6 +72,18 @@ await client.queue("untyped").work((message) => message.call("mail", mail, { to:
 const silent = defineQueue(client, "silent", { body: z.object({ at: z.coerce.date<Date>() }), result: unchecked<void>() });
 await silent.work(async (job) => typeOf(job.data.at).is<Date>(true));
 typeOf(await silent.job("").result()).is<null>(true);
+
+type Json = null | string | Json[] | { [name: string]: Json };
+type Tree = Date | readonly Tree[];
+const nested = defineQueue(client, "nested", { body: unchecked<{ json: Json; tree: Tree; days: Date[]; pair: readonly [Date, number] }>() });
+await nested.work(async (job) => {
+  const { data } = job;
+  const json: Json = data.json;
+  const stored: Json = await job.step("json", () => json);
+  if (typeof data.tree !== "string") typeOf(data.tree.length).is<number>(true);
+  typeOf(data.days).is<string[]>(true);
+  typeOf(data.pair).is<readonly [string, number]>(true);
+});
 
 const ofQueue: TypedHandler<typeof orders> = (job: MessageOf<typeof orders>) => "shipped";
 const ofSchemas: TypedHandler<typeof orderSchemas> = (job: MessageOf<typeof orderSchemas>) => "shipped";
