@@ -112,6 +112,15 @@ describe("sending", () => {
     expect((await queue.receive({ max: 10 })).map((message) => [message.json(), message.id])).toEqual([["first", "a"]]);
   });
 
+  test("a priority counts in a fair queue", async () => {
+    const queue = await newQueue({ body: z.string(), result: z.number() }, { fair: true });
+    await queue.send("ordinary");
+    await queue.send("urgent", { priority: 5, headers: { tenant: "acme" } });
+    const seen: string[] = [];
+    await queue.work(({ data }) => seen.push(data), QUIETLY);
+    expect(seen).toEqual(["urgent", "ordinary"]);
+  });
+
   test("the error for a missing queue has a frame of the caller", async () => {
     const missing = defineQueue(client(), "missing", { body: Mail });
     const error = await missing.send(ADA).catch((reason) => reason);
