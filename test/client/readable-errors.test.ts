@@ -31,13 +31,17 @@ test.each<[string, () => Promise<unknown>]>([
   expect(frame).toContain(import.meta.path);
 });
 
-test("a call in a burst gets the function that awaits it", async () => {
-  const waiting = Array.from({ length: 50 }, () => queue.describe().catch(() => {}));
-  async function lastOfBurst(): Promise<void> {
-    await queue.describe();
+test("the errors of a burst of sends lead to its first call, and those of another handle to their own", async () => {
+  async function sendInBurst(): Promise<void> {
+    await queue.send(1);
   }
-  expect((await lastOfBurst().catch((reason) => reason)).stack).toContain("lastOfBurst");
-  await Promise.all(waiting);
+  async function sendOther(): Promise<void> {
+    await client.queue("absent").send(1);
+  }
+  const stackOf = (call: () => Promise<void>) => call().catch((reason) => reason.stack);
+  const [burst, other] = await Promise.all([Promise.all(Array(50).fill(sendInBurst).map(stackOf)), stackOf(sendOther)]);
+  expect(burst).toEqual(Array(50).fill(expect.stringContaining("sendInBurst")));
+  expect(other).toContain("sendOther");
 });
 
 test("the reason of a signal keeps its own stack", async () => {

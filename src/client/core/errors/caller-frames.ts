@@ -5,37 +5,47 @@
 import { programFramesOf } from "./stack-frames.ts";
 
 /**
- * A stack costs microseconds, which matters only in a burst of calls. So only this many unfinished calls of a method record theirs. The
- * others get the functions that await them, if the runtime knows those.
+ * A stack costs microseconds, which matters only in a burst of calls. So only this many unfinished calls of one method on one handle record
+ * theirs. The calls of a burst usually share a request, and with it the error of the first.
  */
-const RECORDED_CALLS_MAX = 16;
+const RECORDED_CALLS_MAX = 4;
 /** Other errors, such as the reason of a signal, belong to the program. */
 const CLIENT_ERRORS: readonly unknown[] = ["StreamError", "JobError"];
 
 const hasCallerFrames = new WeakSet<Error>();
+/** A method that returns the same promise again, as a producer's `close` does, must still do so. */
+const explainedPromises = new WeakMap<Promise<unknown>, Promise<unknown>>();
 
 type Method = (...given: never[]) => unknown;
 
 /** Returns a method like `method`. It covers a promise that rejects, and the first item of an async iterator. */
 export function withCallerFrames<Wrapped extends Method>(method: Wrapped): Wrapped {
-  let recordedCalls = 0;
+  const recordedCalls = new WeakMap<object, { count: number }>();
   return function (this: unknown, ...given: unknown[]): unknown {
     const result: unknown = Reflect.apply(method, this, given);
-    if (isAsyncIterator(result)) return explainFirstItem(result, new Error());
-    if (!(result instanceof Promise)) return result;
-    if (recordedCalls >= RECORDED_CALLS_MAX) return explainRejection(result, null);
-    recordedCalls += 1;
-    return explainRejection(result, new Error(), () => {
-      recordedCalls -= 1;
+    if (!(result instanceof Promise)) return isAsyncIterator(result) ? explainFirstItem(result, new Error()) : result;
+
+    const handle: object = Object(this);
+    const recorded = recordedCalls.get(handle) ?? { count: 0 };
+    if (recorded.count >= RECORDED_CALLS_MAX) return result;
+    const known = explainedPromises.get(result);
+    if (known !== undefined) return known;
+
+    recorded.count += 1;
+    recordedCalls.set(handle, recorded);
+    const explained = explainRejection(result, new Error(), () => {
+      recorded.count -= 1;
     });
+    explainedPromises.set(result, explained);
+    return explained;
   } as Method as Wrapped;
 }
 
-async function explainRejection<Result>(promise: Promise<Result>, call: Error | null, onEnd?: () => void): Promise<Result> {
+async function explainRejection<Result>(promise: Promise<Result>, call: Error, onEnd?: () => void): Promise<Result> {
   try {
     return await promise;
   } catch (error) {
-    addFrames(error, call ?? new Error());
+    addFrames(error, call);
     throw error;
   } finally {
     onEnd?.();
