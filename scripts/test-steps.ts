@@ -310,6 +310,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       program(`exactly once through faults: ${name}`, "test/e2e/cluster/kafka/transactions/chaos.ts", ["--program", name], 3, 15),
     ]),
     [program("SQS with 200 seeds and failovers", "test/e2e/sqs/run.ts", ["--long"], 211, 15)],
+    [longTierTests("the rows of the guide for BullMQ's users", ["test/docs/bullmq"], 43, 10)],
     [longTierTests("our Kafka cases on a real broker", ["test/api/kafka"], 11, 10)],
     [
       check(
