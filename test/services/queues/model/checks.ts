@@ -31,6 +31,7 @@ export async function checkLookup(api, queue, job) {
   expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcome]);
   if (state !== "done") expectEqual("a job's attempts", subject, found.attempts, job.attempts);
   if (state !== "done" && !job.record.isRemoved) expectEqual("a job keeps its body", subject, found.body, job.origin.body);
+  if (state !== "done" && !job.record.isRemoved) expectEqual("a job shows its priority", subject, found.priority ?? 0, job.priority);
   // A queue that has never read the job knows nothing of it but its offset.
   const mayNotKnowOfLoss = job.end === "lost" && (job.deliveries.length === 0 || queue.mayHaveForgotten(job));
   if (!mayNotKnowOfLoss) expectEqual("whether a job shows as lost", subject, found.lost === true, job.end === "lost");

@@ -1,5 +1,7 @@
 /** Floods of several pages, which are too long for the model's list of jobs. A queue without `fair` would not read to their end. */
 import { expect, test } from "bun:test";
+import { Records } from "../../../../../src/services/queues/messages/records.ts";
+import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { IS_LONG_RUN } from "../../../../support/long-run.ts";
 import { SeededRandom } from "../../../../support/seeded-random.ts";
 import { QueueApi, succeeded } from "../api.ts";
@@ -101,6 +103,29 @@ test("an invalid priority behind a flood makes a dead letter if the queue has be
   expect(bodiesOf(await queue.api.list("dead"))).toEqual(invalid);
   await queue.api.call("POST", "/redrive");
   await queue.expectEachJobToEndOnce();
+});
+
+test("the jobs that a queue reads while it is becoming fair get their keys and priorities", async () => {
+  using queue = new FloodedQueue();
+  await queue.create({});
+  await queue.send("flood", 10);
+  await queue.api.call("GET", "");
+  // The change reads the records of the queue's jobs again.
+  const slowRead = Promise.withResolvers();
+  const slowDown = (load) =>
+    function (...values) {
+      return slowRead.promise.then(() => load.apply(this, values));
+    };
+  const restore = patchMethod(Records.prototype, "load", slowDown);
+  const change = queue.node.begin("PATCH", "/_sys/queues/jobs", { fair: true });
+  await queue.node.settle().finally(restore);
+  const quiet = await queue.send("quiet", 1);
+  const urgent = await queue.send("flood", 1, 1);
+  expect(await queue.api.call("GET", "")).toMatchObject({ fair: false, ready: 12 });
+  slowRead.resolve();
+  succeeded("PATCH", await queue.node.finish(change));
+
+  expect(bodiesOf(await queue.receive(2))).toEqual([...urgent, ...quiet]);
 });
 
 test.each(SEEDS)("every job of a flood ends once while fair is turned on and off, with seed %d", async (seed) => {

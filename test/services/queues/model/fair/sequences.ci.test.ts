@@ -74,6 +74,21 @@ describe("in a fair queue", () => {
         FAIR,
         [set({ keyConcurrencyMax: 1 }), flood("a", 3), receive(1), send("u", { ...URGENT, key: "a" }), READ, CRASH, ...on("a-1", "ack")],
       ],
+      "a retry gives the slot of its key to a more urgent job": [
+        FAIR,
+        [
+          set({ keyConcurrencyMax: 1 }),
+          send("a", { key: "a" }),
+          receive(1),
+          send("u", { ...URGENT, key: "a" }),
+          READ,
+          { do: "retry", job: "a", forMs: 0 },
+        ],
+      ],
+      "the first receive after a restart sees a job that was sent before it": [
+        FAIR,
+        [flood("a", 3), receive(1), CRASH, send("u", URGENT), receive(1)],
+      ],
       "the limits give what they allow to the jobs that are next": [
         FAIR,
         [
