@@ -198,6 +198,12 @@ export interface CountRequest {
   readonly endingCount?: number;
 }
 
+export interface ReadyCount {
+  readonly count: number;
+  /** The next job must run alone, so a worker that gets it would release any other. */
+  readonly isNextAlone: boolean;
+}
+
 export interface SentMessage {
   /** As it was sent, also after a redrive. A payload is a reference, as in a read. */
   readonly record: StoredRecord;

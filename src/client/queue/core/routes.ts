@@ -154,6 +154,8 @@ export interface Received {
   readonly stale: readonly string[];
   /** Only in a receive from many queues: the receipts whose queues could not be reached. */
   readonly failed?: readonly string[];
+  /** The outcomes were sent twice, so a stale ack may have had its effect the first time. */
+  readonly isRepeat?: boolean;
 }
 
 export interface SharedReceiveRequest extends ReceiveRequest {

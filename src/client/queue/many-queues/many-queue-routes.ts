@@ -62,6 +62,7 @@ export class ManyQueueRoutes {
     if (request.interrupt !== undefined) this.#eachQueue.interrupt(request.interrupt);
     if (this.clock.monotonicMs() < this.#sharedFromMs) return this.#fallBack(request, signal);
     if (request.receiverId !== undefined) this.#sharedPollId = request.receiverId;
+    let isRepeat: boolean;
     try {
       return await this.#receiveShared(request, signal);
     } catch (error) {
@@ -70,10 +71,11 @@ export class ManyQueueRoutes {
       if (isRefusal(error)) this.#sharedFromMs = this.clock.monotonicMs() + RETRY_AFTER_REFUSAL_MS;
       // A proxy that has no rule for the path may respond as it does in an outage.
       else if (this.#hasSharedWorked || (error.status ?? 0) < 500) throw error;
+      isRepeat = error.isOutcomeUnknown || error.code === "malformed_answer";
     } finally {
       if (request.receiverId === this.#sharedPollId) this.#sharedPollId = null;
     }
-    return this.#fallBack(request, signal);
+    return { ...(await this.#fallBack(request, signal)), isRepeat };
   }
 
   #fallBack(request: ReceiveRequest, signal: AbortSignal | undefined): Promise<Received> {

@@ -254,7 +254,7 @@ export class QueueWorker implements WorkerLoop {
         delivered = partOf(outcomes, (receipt) => !failed.has(receipt));
         void this.#resend(partOf(outcomes, (receipt) => failed.has(receipt)));
       }
-      this.#leases.confirm(delivered, new Set(result.stale), sentAtMs, isRepeat);
+      this.#leases.confirm(delivered, new Set(result.stale), sentAtMs, isRepeat || result.isRepeat === true);
       return result;
     };
     try {

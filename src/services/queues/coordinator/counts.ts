@@ -31,7 +31,9 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
     unread += Math.max(0, state.overrides.countLeft(streamId, cursor.position, tail) - thinnedCount);
   }
   const ingested = state.count(nowMs());
-  const { blocked, delayed: sleepers } = state.entries.counts;
+  const { ready, blocked, withheld, reserved, delayed: sleepers } = state.entries.counts;
+  // Delayed jobs that are due may have no entries yet either.
+  const outOfView = ingested.ready + unread - (ready + blocked + withheld + reserved);
   const deduplication = {
     deduplicationKeptMs: state.ids.keptMs(state.config.settings.deduplicationMs, intake.ingestedUntilMs),
     forgottenIds: state.ids.forgottenEarly + state.uniques.forgottenEarly,
@@ -41,7 +43,7 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
     ...deduplication,
     ...state.attempts,
     ready: ingested.ready + unread,
-    ...(state.isFair && { outOfView: unread }),
+    ...(state.isFair && { outOfView }),
     blocked,
     sleepers,
     sleepersMax: state.sleepersMax,

@@ -84,7 +84,7 @@ export class Driver {
 
   /** Call it after background work has failed. A receive that waits may depend on that work, and no other event may repeat it. */
   retrySoon(): void {
-    if (this.deps.receivers.size > 0 || this.deps.fairReading.wantsJobs) this.#wakeWithin(RETRY_MS);
+    if (this.deps.receivers.size > 0 || this.context.state.isFair) this.#wakeWithin(RETRY_MS);
   }
 
   stop(): void {
@@ -102,14 +102,16 @@ export class Driver {
     this.#timer = clock.schedule(Math.max(1, atMs - monotonicMs), () => this.#onTimer(), atMs === this.#upkeepAtMs ? "poll" : undefined);
   }
 
+  /** A fair queue reads although no worker waits. Its budget makes the intake stop. */
   get #wantsJobs(): boolean {
-    const { fairReading, limiter, receivers } = this.deps;
-    return (receivers.size > 0 && !limiter.isReached) || fairReading.wantsJobs;
+    const { limiter, receivers } = this.deps;
+    return (receivers.size > 0 && !limiter.isReached) || this.context.state.isFair;
   }
 
   async #fill(): Promise<void> {
-    const { intake, fairReading, receivers } = this.deps;
-    if (receivers.size > 0 || fairReading.wantsJobs) await intake.fill(() => !this.#wantsJobs);
+    const { intake, receivers } = this.deps;
+    if (this.context.ended.aborted) return;
+    if (receivers.size > 0 || this.context.state.isFair) await intake.fill(() => !this.#wantsJobs);
   }
 
   #fillInBackground(): void {

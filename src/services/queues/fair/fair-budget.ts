@@ -1,6 +1,6 @@
 /** Divides one node's memory for waiting jobs among its fair queues, each of which would otherwise read its whole backlog. Pure. */
 
-/** The rest of the node's budget for entries stays free for the jobs that wake, and for the rows of finished jobs. */
+/** The rest of the node's budget for entries stays free for the jobs that become due. */
 const BACKLOG_SHARE = 0.9;
 
 /** A fair queue, which is told when it may be able to read on. */
@@ -22,7 +22,7 @@ export class FairBudget {
   #behindCount = 0;
   #loadCount = 0;
 
-  constructor(entriesMax: number) {
+  constructor(private readonly entriesMax: number) {
     this.#sizeMax = entriesMax * BACKLOG_SHARE;
   }
 
@@ -45,6 +45,10 @@ export class FairBudget {
     const { size = 0, isBehind = false } = this.#uses.get(queue) ?? {};
     const sharerCount = this.#behindCount + (isBehind ? 0 : 1);
     return this.#loadCount === 0 && this.#usedSize < this.#sizeMax && size < this.#sizeMax / sharerCount;
+  }
+
+  get hasRoomForDueJobs(): boolean {
+    return this.#usedSize < this.entriesMax;
   }
 
   /**

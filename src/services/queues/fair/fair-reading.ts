@@ -5,7 +5,7 @@
 import { settlesWithin } from "../../../lib/clock.ts";
 import { QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import type { QueueContext } from "../messages/context.ts";
-import type { Intake } from "../messages/intake.ts";
+import type { Intake, IntakeBudget } from "../messages/intake.ts";
 import type { FairBudget } from "./fair-budget.ts";
 
 /** How long requests wait while a queue that has just been loaded, or made fair, reads its backlog. */
@@ -13,7 +13,7 @@ const FIRST_READ_WAIT_MS = 2000;
 /** Every queue may read `QUEUE_LOOKAHEAD` jobs, and its last page takes it beyond that. One with more than this has a part of the budget. */
 const LARGE_ENTRIES_MIN = 2 * QUEUE_LOOKAHEAD;
 
-export class FairReading {
+export class FairReading implements IntakeBudget {
   #firstRead: Promise<unknown> | null = null;
   /** The queue is fair, or still has the entries that it read when it was. */
   #isInBudget = false;
@@ -24,15 +24,27 @@ export class FairReading {
     private readonly budget: FairBudget,
   ) {
     context.ended.addEventListener("abort", () => budget.remove(context), { once: true });
+    intake.limitBy(this);
     this.noteUse();
   }
 
-  /** Whether the queue should read more, although no worker may be waiting. */
-  get wantsJobs(): boolean {
-    const { state, ended } = this.context;
-    if (!state.isFair || ended.aborted) return false;
+  /** This also binds a worker's search past the jobs that wait for their keys, which would otherwise fill the memory in every queue. */
+  get allowsBacklog(): boolean {
+    if (!this.context.state.isFair) return true;
     this.noteUse();
-    return state.entries.awakeCount < QUEUE_LOOKAHEAD || this.budget.hasRoom(this.context);
+    return this.#isBelowMinimum || this.budget.hasRoom(this.context);
+  }
+
+  /** A delayed job was sent before those in the backlog, so it does not wait for the queue's share. */
+  get allowsDueJobs(): boolean {
+    if (!this.context.state.isFair) return true;
+    this.noteUse();
+    return this.#isBelowMinimum || this.budget.hasRoomForDueJobs;
+  }
+
+  get #isBelowMinimum(): boolean {
+    const { awakeCount, counts } = this.context.state.entries;
+    return awakeCount - counts.leased < QUEUE_LOOKAHEAD;
   }
 
   /**
@@ -54,18 +66,23 @@ export class FairReading {
     else this.budget.remove(this.context);
   }
 
-  /**
-   * Reads the jobs that were sent before the call, so that the caller sees one that is urgent. Only the first calls wait for a long backlog.
-   * Later ones read one page, because a flood may arrive faster than the queue can follow it.
-   */
-  async catchUp(): Promise<void> {
-    if (!this.wantsJobs) return;
+  /** Waits briefly until a queue that has just been loaded, or made fair, has read its backlog. */
+  async untilFirstRead(): Promise<void> {
+    if (!this.context.state.isFair) return;
     if (this.#firstRead === null) {
-      const reading = this.intake.fill(() => !this.wantsJobs);
+      const reading = this.intake.fill(() => !this.context.state.isFair);
       this.context.inBackground(reading);
       this.#firstRead = settlesWithin(this.context.clock, reading, FIRST_READ_WAIT_MS);
     }
     await this.#firstRead;
-    if (this.wantsJobs) await this.intake.fill(() => true);
+  }
+
+  /**
+   * Reads the jobs that were sent before the call, so that the caller sees one that is urgent. After the first read, it reads only one page,
+   * because a flood may arrive faster than the queue can follow it.
+   */
+  async catchUp(): Promise<void> {
+    await this.untilFirstRead();
+    if (this.context.state.isFair) await this.intake.fill(() => true);
   }
 }

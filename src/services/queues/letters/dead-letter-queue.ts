@@ -82,7 +82,7 @@ export async function withdrawMessages(
   const isUnread = (offset: number) => offset >= (state.cursors.get(streamId)?.position ?? 0);
   const canOverride = () => state.cursors.has(streamId) && (state.overrides.of(streamId)?.size ?? 0) + offsets.length <= OVERRIDES_MAX;
   const hasReadEnough = () => !offsets.some(isUnread) || (state.entries.size >= QUEUE_LOOKAHEAD && canOverride());
-  if (!hasReadEnough()) await intake.fill(hasReadEnough);
+  if (!hasReadEnough()) await intake.fillBeyondBudget(hasReadEnough);
   if (offsets.some(isUnread) && !canOverride()) {
     const reason = intake.stall ?? intake.failure ?? "its source has changed";
     throw unavailable(`messages cannot be removed from the queue ${JSON.stringify(queue)}: ${reason}`);

@@ -12,7 +12,7 @@ import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import type { CountRequest } from "../queue-service.ts";
+import type { CountRequest, ReadyCount } from "../queue-service.ts";
 
 const WATCH_MS = 20_000;
 /** The pause before a watch is repeated if it has failed or ended early, as it does while its queue moves. It doubles within these bounds. */
@@ -21,7 +21,7 @@ const PAUSE_MS_MAX = 500;
 
 export interface EmptyQueuesDeps {
   readonly clock: Clock;
-  readonly countReady: OwnerCall<[CountRequest], number>;
+  readonly countReady: OwnerCall<[CountRequest], ReadyCount>;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
   readonly onFatal: (error: unknown) => void;
@@ -58,7 +58,7 @@ export class EmptyQueues {
     return this.#byId.get(queueId)?.failure ?? null;
   }
 
-  /** Call it after a count or a receive has found no job, or has failed. */
+  /** Call it after a count or a receive has found no job, has failed, or is late. */
   add(queueId: number, failure: PicoError | null): void {
     const usedAtMs = this.deps.clock.monotonicMs();
     const queue = this.#byId.get(queueId) ?? { isEmpty: true, isWatched: false, usedAtMs, failure, waiters: new Set() };
@@ -66,6 +66,12 @@ export class EmptyQueues {
     queue.isEmpty = true;
     queue.failure = failure;
     if (!queue.isWatched) this.#startWatch(queueId, queue);
+  }
+
+  /** Call it after a late count has found jobs. The queue's watch goes on, and wakes the receives that wait. */
+  remove(queueId: number): void {
+    const queue = this.#byId.get(queueId);
+    if (queue !== undefined) queue.isEmpty = false;
   }
 
   /**
@@ -118,6 +124,8 @@ export class EmptyQueues {
   async #watch(queueId: number, queue: WatchedQueue): Promise<number> {
     const { clock, stopping } = this.deps;
     let pauseMs = PAUSE_MS_MIN;
+    // A queue may be able to count but not to lease. Its receives would then be woken and fail in a tight loop.
+    if (queue.failure !== null) await sleep(clock, PAUSE_MS_MAX, stopping);
     while (!stopping.aborted) {
       const startedMs = clock.monotonicMs();
       const unusedMs = queue.waiters.size > 0 ? 0 : startedMs - queue.usedAtMs;
@@ -140,7 +148,7 @@ export class EmptyQueues {
       const done = await this.deps.countReady(queueId, [{ max: QUEUE_RECEIVE_MAX, waitMs, askedAgoMs: unusedMs }]);
       queue.failure = null;
       // If the queue has been deleted, every receive that waits must find that out.
-      return done?.result ?? Number.POSITIVE_INFINITY;
+      return done?.result.count ?? Number.POSITIVE_INFINITY;
     } catch (error) {
       if (!isPicoError(error)) throw error;
       queue.failure = error;

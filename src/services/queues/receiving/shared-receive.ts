@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - No more jobs are leased than the worker has slots for. A surplus would have to be released, which uses up a queue's rate.
- * - A queue that fails does not keep the request from settling and leasing in the others, and no call waits for a failover.
+ * - A queue that fails or is slow does not keep the request from settling and leasing in the others, and no call waits for a failover.
  */
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
@@ -14,7 +14,9 @@ import { QUEUE_RECEIVE_BYTES, QUEUE_WAIT_MS_MAX } from "../../../wire/queue-sett
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type {
   CountRequest,
+  Message,
   MessageOfQueue,
+  ReadyCount,
   Received,
   ReceivedFromMany,
   ReceiveRequest,
@@ -24,19 +26,26 @@ import type {
 } from "../queue-service.ts";
 import type { EmptyQueues } from "./empty-queues.ts";
 import type { Interrupts } from "./interrupts.ts";
+import { awaitUnlessLate } from "./late-calls.ts";
 import { divideEvenly, divideInOrder, type Offer, type Shares } from "./slot-shares.ts";
-import { countOutcomes, receiptsIn } from "./split-settlement.ts";
+import { countOutcomes, receiptsIn, shortestExtensionMs } from "./split-settlement.ts";
 
 /** The queues share the size of a response, so more of them would leave each too little. The worker's next request fills its other slots. */
 const QUEUES_PER_RESPONSE_MAX = 64;
+/** Once the request has something to do or to report, it waits this long at most for the queues that have not responded. */
+const COUNT_WAIT_MS = 250;
+const EXCHANGE_WAIT_MS = 2000;
+/** The worker can neither use nor extend a lease before it has the response, so only this part of a short lease is spent on that wait. */
+const LEASE_SHARE_MAX = 1 / 4;
 
 export interface SharedReceiveDeps {
   readonly clock: Clock;
   readonly empty: EmptyQueues;
   readonly interrupts: Interrupts;
-  readonly countReady: OwnerCall<[CountRequest], number>;
+  readonly countReady: OwnerCall<[CountRequest], ReadyCount>;
   readonly receive: OwnerCall<[ReceiveRequest], Received>;
   readonly settle: OwnerCall<[Settlement], readonly string[]>;
+  readonly onFatal: (error: unknown) => void;
 }
 
 /** The queues of a request, and the part of its settlement for each. */
@@ -49,6 +58,12 @@ export interface ListedQueues {
   readonly stale: readonly string[];
 }
 
+/** What one queue has responded. */
+interface Exchanged extends Received {
+  readonly queueAt: number;
+  readonly failed: readonly string[];
+}
+
 export class SharedReceive {
   readonly #queueIds: readonly number[];
   /** The settlements that have not been sent yet. The first round sends them all. */
@@ -56,6 +71,8 @@ export class SharedReceive {
   readonly #messages: MessageOfQueue[] = [];
   readonly #stale: string[];
   readonly #failed: string[] = [];
+  /** The counts that were late in the latest round. */
+  readonly #lateCounts: Promise<unknown>[] = [];
   /** A queue has been deleted meanwhile. The request ends, and the worker's next one finds a new queue of that name, or gets the error. */
   #isOutdated = false;
 
@@ -83,8 +100,10 @@ export class SharedReceive {
       empty.passOn(this.#queueIds);
     }
     // One queue may have responded before the abort, while the request still waited for another.
-    if (signal.aborted) await this.#releaseMessages();
-    else if (this.#messages.length === 0 && settle === undefined && max > 0) this.#throwIfQueueFails();
+    if (signal.aborted) {
+      const byQueue = Map.groupBy(this.#messages.splice(0), ({ queueAt }) => queueAt);
+      await Promise.all(Array.from(byQueue, ([queueAt, messages]) => this.#release(queueAt, messages)));
+    } else if (this.#messages.length === 0 && settle === undefined && max > 0) this.#throwIfQueueFails();
     // A worker runs a job alone only if it has started no other.
     const messages = this.#messages.sort((left, right) => Number(right.isAlone) - Number(left.isAlone) || left.queueAt - right.queueAt);
     return { messages, stale: this.#stale, failed: this.#failed };
@@ -100,6 +119,9 @@ export class SharedReceive {
       const hasNews = this.#messages.length > 0 || this.#failed.length > 0 || this.#isOutdated;
       if (hasNews || max === 0 || ended.aborted) return;
       const leftMs = untilMs - clock.monotonicMs();
+      const lateCounts = this.#lateCounts.splice(0);
+      // A receive that does not wait must still find the jobs of a queue that was only being loaded.
+      if (leftMs < 1 && lateCounts.length > 0 && this.request.settle === undefined) await Promise.all(lateCounts);
       if (this.#queueIds.every((queueId) => empty.has(queueId))) {
         slots = leftMs < 1 ? 0 : await empty.wait(this.#queueIds, max, leftMs, ended);
         if (slots === 0) return;
@@ -120,15 +142,13 @@ export class SharedReceive {
     if (candidates.length === 1 || (slots === 1 && isFirstRound)) return new Map([[first, slots]]);
     // In a backlog the first queues fill every slot, so the others are counted only if those have too few jobs.
     const firstCount = running === undefined ? 1 : slots;
-    const offers = await this.#countAll(candidates.slice(0, firstCount), slots);
-    const isEnough = offers.every(({ readyCount }) => readyCount >= (running === undefined ? slots : 1));
-    if (!isEnough) offers.push(...(await this.#countAll(candidates.slice(firstCount), slots)));
-    if (running === undefined) return divideInOrder(offers, slots);
-    return divideEvenly(
-      offers.sort((left, right) => left.queueAt - right.queueAt),
-      slots,
-      running,
-    );
+    const offers = await this.#countAll(candidates.slice(0, firstCount), slots, candidates.length > firstCount);
+    const jobCount = running === undefined ? (offers[0]?.readyCount ?? 0) : offers.length;
+    if (jobCount < slots) offers.push(...(await this.#countAll(candidates.slice(firstCount), slots, offers.length > 0)));
+    offers.sort((left, right) => left.queueAt - right.queueAt);
+    const shares = running === undefined ? divideInOrder(offers, slots) : divideEvenly(offers, slots, running);
+    const alone = offers.find(({ queueAt, isNextAlone }) => isNextAlone === true && shares.has(queueAt));
+    return alone === undefined ? shares : new Map([[alone.queueAt, 1]]);
   }
 
   /**
@@ -144,48 +164,87 @@ export class SharedReceive {
     return running === undefined ? candidates : candidates.sort((left, right) => (running[left] ?? 0) - (running[right] ?? 0));
   }
 
-  #countAll(positions: readonly number[], max: number): Promise<Offer[]> {
-    return Promise.all(positions.map(async (queueAt) => ({ queueAt, readyCount: await this.#count(queueAt, max) })));
+  /** Returns the offers of the queues that have jobs. With `hasOtherWork`, a slow queue is passed over even if none of these has any. */
+  async #countAll(positions: readonly number[], max: number, hasOtherWork: boolean): Promise<Offer[]> {
+    const { clock, empty } = this.deps;
+    const offers: Offer[] = [];
+    const counts = new Map(positions.map((queueAt) => [queueAt, this.#count(queueAt, max)]));
+    const take = (offer: Offer): void => {
+      if (offer.readyCount > 0) offers.push(offer);
+    };
+    const hasWork = (): boolean => hasOtherWork || offers.length > 0 || this.#unsent.size > 0;
+    const late = await awaitUnlessLate(clock, counts, take, () => (hasWork() ? COUNT_WAIT_MS : null));
+    for (const [queueAt, count] of late) {
+      const queueId = this.#idOf(queueAt);
+      empty.add(queueId, null);
+      const noted = count.then(({ readyCount }) => readyCount > 0 && empty.remove(queueId));
+      this.#lateCounts.push(noted.catch(this.deps.onFatal));
+    }
+    return offers;
   }
 
-  async #count(queueAt: number, max: number): Promise<number> {
+  async #count(queueAt: number, max: number): Promise<Offer> {
     const endingCount = countOutcomes(this.#unsent.get(queueAt) ?? {});
     const request = { max, waitMs: 0, askedAgoMs: 0, endingCount };
     try {
       const done = await this.deps.countReady(this.#idOf(queueAt), [request]);
       if (done === null) this.#isOutdated = true;
-      else if (done.result === 0) this.deps.empty.add(this.#idOf(queueAt), null);
-      return done?.result ?? 0;
+      else if (done.result.count === 0) this.deps.empty.add(this.#idOf(queueAt), null);
+      else return { queueAt, readyCount: done.result.count, isNextAlone: done.result.isNextAlone };
     } catch (error) {
       this.#noteFailure(queueAt, error);
-      return 0;
+    }
+    return { queueAt, readyCount: 0 };
+  }
+
+  /** Sends each queue its settlement, and leases its share of jobs in the same write. */
+  async #exchangeAll(shares: Shares): Promise<void> {
+    const settlements = new Map(this.#unsent);
+    this.#unsent.clear();
+    const exchanges = new Map<number, Promise<Exchanged>>();
+    const leasing = [...shares].slice(0, QUEUES_PER_RESPONSE_MAX);
+    // The response has at most twice the size of one from a single queue: the first queue may use that size, and the others share as much.
+    const sharedLimit = { bytes: Math.floor(QUEUE_RECEIVE_BYTES / Math.max(1, leasing.length - 1)), isStrict: true };
+    for (const [at, [queueAt, max]] of leasing.entries()) {
+      exchanges.set(queueAt, this.#exchange(queueAt, max, at === 0 ? undefined : sharedLimit, settlements.get(queueAt)));
+    }
+    for (const [queueAt, settle] of settlements) {
+      if (!exchanges.has(queueAt)) exchanges.set(queueAt, this.#exchange(queueAt, 0, undefined, settle));
+    }
+    // If the store is slow for all queues, releasing late leases would stop all work. So there is a limit only if another has been granted.
+    const mayLeaveLate = (): boolean => this.#messages.length > 0 || leasing.length === 0;
+    const take = (exchanged: Exchanged): void => this.#take(exchanged);
+    const late = await awaitUnlessLate(this.deps.clock, exchanges, take, () => (mayLeaveLate() ? this.#exchangeWaitMs : null));
+    for (const [queueAt, exchange] of late) {
+      for (const receipt of receiptsIn(settlements.get(queueAt) ?? {})) this.#failed.push(receipt);
+      this.deps.empty.add(this.#idOf(queueAt), null);
+      exchange.then(({ messages }) => this.#release(queueAt, messages)).catch(this.deps.onFatal);
     }
   }
 
-  /** The response has at most twice the size of one from a single queue: the first queue may use that size, and the others share as much. */
-  async #exchangeAll(shares: Shares): Promise<void> {
-    const leasing = [...shares].slice(0, QUEUES_PER_RESPONSE_MAX);
-    const sharedLimit = { bytes: Math.floor(QUEUE_RECEIVE_BYTES / Math.max(1, leasing.length - 1)), isStrict: true };
-    const exchanges = leasing.map(([queueAt, max], at) => this.#exchange(queueAt, max, at === 0 ? undefined : sharedLimit));
-    const settlements = [...this.#unsent.keys()].map((queueAt) => this.#exchange(queueAt, 0, undefined));
-    await Promise.all([...exchanges, ...settlements]);
+  get #exchangeWaitMs(): number {
+    const extendedMs = shortestExtensionMs(this.request.settle ?? {});
+    const shortestMs = this.#messages.reduce((least, { leaseMs }) => Math.min(least, leaseMs), extendedMs);
+    return Math.min(EXCHANGE_WAIT_MS, shortestMs * LEASE_SHARE_MAX);
   }
 
-  /** Sends the queue its settlement, and leases up to `max` jobs in the same write. */
-  async #exchange(queueAt: number, max: number, sizeLimit: SizeLimit | undefined): Promise<void> {
+  async #exchange(queueAt: number, max: number, sizeLimit: SizeLimit | undefined, settle: Settlement | undefined): Promise<Exchanged> {
     const queueId = this.#idOf(queueAt);
-    const settle = this.#unsent.get(queueAt);
-    this.#unsent.delete(queueAt);
     try {
       const received = max === 0 ? await this.#settle(queueId, settle ?? {}) : await this.#receive(queueId, max, sizeLimit, settle);
       if (received === null) this.#isOutdated = true;
       else if (max > 0 && received.messages.length === 0) this.deps.empty.add(queueId, null);
-      for (const message of received?.messages ?? []) this.#messages.push(Object.assign(message, { queueAt }));
-      for (const receipt of received?.stale ?? receiptsIn(settle ?? {})) this.#stale.push(receipt);
+      return { queueAt, messages: received?.messages ?? [], stale: received?.stale ?? receiptsIn(settle ?? {}), failed: [] };
     } catch (error) {
       this.#noteFailure(queueAt, error);
-      for (const receipt of receiptsIn(settle ?? {})) this.#failed.push(receipt);
+      return { queueAt, messages: [], stale: [], failed: receiptsIn(settle ?? {}) };
     }
+  }
+
+  #take({ queueAt, messages, stale, failed }: Exchanged): void {
+    for (const message of messages) this.#messages.push(Object.assign(message, { queueAt }));
+    for (const receipt of stale) this.#stale.push(receipt);
+    for (const receipt of failed) this.#failed.push(receipt);
   }
 
   /** This and `#settle` return null if the queue has been deleted. */
@@ -202,14 +261,13 @@ export class SharedReceive {
   }
 
   /** If a release fails, its job is delivered again once its lease expires. */
-  async #releaseMessages(): Promise<void> {
-    const byQueue = Map.groupBy(this.#messages.splice(0), ({ queueAt }) => queueAt);
-    const releases = Array.from(byQueue, ([queueAt, messages]) =>
-      this.#settle(this.#idOf(queueAt), { release: messages.map(({ receipt }) => receipt) }).catch((error: unknown) =>
-        this.#noteFailure(queueAt, error),
-      ),
-    );
-    await Promise.all(releases);
+  async #release(queueAt: number, messages: readonly Message[]): Promise<void> {
+    if (messages.length === 0) return;
+    try {
+      await this.#settle(this.#idOf(queueAt), { release: messages.map(({ receipt }) => receipt) });
+    } catch (error) {
+      this.#noteFailure(queueAt, error);
+    }
   }
 
   #noteFailure(queueAt: number, error: unknown): void {

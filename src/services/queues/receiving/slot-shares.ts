@@ -4,6 +4,7 @@ export interface Offer {
   /** The position of the queue in the worker's list. */
   readonly queueAt: number;
   readonly readyCount: number;
+  readonly isNextAlone?: boolean;
 }
 
 /** The number of jobs to lease from each queue, by its position in the worker's list. The queue that gets the first slot comes first. */

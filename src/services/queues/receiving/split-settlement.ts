@@ -34,6 +34,11 @@ export function receiptsIn(settlement: Settlement): string[] {
   return RECEIPT_LISTS.flatMap((name) => settlement[name]?.map(receiptOf) ?? []);
 }
 
+/** Returns infinity if it extends no lease. */
+export function shortestExtensionMs({ extend = [] }: Settlement): number {
+  return extend.reduce((shortestMs, { leaseMs }) => Math.min(shortestMs, leaseMs), Number.POSITIVE_INFINITY);
+}
+
 /** Returns the number of leases that the settlement ends. */
 export function countOutcomes(settlement: Settlement): number {
   return OUTCOME_LISTS.reduce((sum, name) => sum + (settlement[name]?.length ?? 0), 0);

@@ -47,6 +47,7 @@ test("a second flood sees 10,000 jobs, also after the first has been idle, and a
   expectAbout(await inView(restarted), 10_000);
 
   await new QueueRequests(cluster, restarted.node, "first").call("POST", "/purge");
+  await cluster.clock.advance(11_000);
   expect(await inView(restarted)).toBe(25_000);
   await cluster.clock.advance(30_000);
   expect(mustRun(restarted.node.core.metadata.view.streamByName("queue first"))).toBe(false);
@@ -64,4 +65,26 @@ test("each key counts like a job, and an urgent job that is out of view goes fir
     bodies = bodiesOf(messages);
   }
   expect(batches).toBeLessThan(8);
+});
+
+test("a worker's search for a free key stays within the budget", async () => {
+  await using cluster = new PayloadCluster();
+  const node = await start(cluster);
+  await inView(await createFlooded(cluster, node, "first", 28_000));
+  const second = await createFlooded(cluster, node, "second", 20_000);
+  await second.call("PATCH", "", { keyConcurrencyMax: 1 });
+  expect(await cluster.during(second.receive())).toHaveLength(1);
+  expect(await cluster.during(second.receive({ waitMs: 5000 }))).toEqual([]);
+  expectAbout(await inView(second), 10_000);
+});
+
+test("a delayed job comes into view when it is due, although its queue has used up its part", async () => {
+  await using cluster = new PayloadCluster();
+  const node = await start(cluster);
+  const queue = await createFlooded(cluster, node, "jobs", 0);
+  await queue.call("POST", "/messages", { body: "urgent", priority: 100, delayMs: 600_000 });
+  await createFlooded(cluster, node, "jobs", 30_000);
+  expectAbout(await inView(queue), BUDGET);
+  await cluster.clock.advance(600_000);
+  expect(bodiesOf(await cluster.during(queue.receive({ max: 1 })))).toEqual(["urgent"]);
 });

@@ -1,5 +1,6 @@
 /** A receive from many queues, in a cluster of two nodes with simulated time. */
 import { expect, spyOn, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { Coordinator } from "../../../../src/services/queues/coordinator/coordinator.ts";
 import { settled } from "../../../support/manual-clock.ts";
@@ -211,15 +212,103 @@ test("a worker that waits shows in lastReceiveAtMs, but the watch that outlasts 
   expect(counts).not.toHaveBeenCalled();
 });
 
-test("a job that must run alone comes first", async () => {
+test("a job that must run alone is leased without others, which the worker would have to release", async () => {
   using nodes = new NodeGroup();
-  const { send, receive } = await start(nodes, { attemptsMax: 2 });
+  const { send, receive, describe } = await start(nodes, { attemptsMax: 2 });
   await send("c");
   await receive({ leaseMs: 1000 });
   await send("a");
   await nodes.clock.advance(2000);
   const received = await receive({ max: 2 });
-  expect([queuesOf(received), received.messages[0].isAlone]).toEqual(["ca", true]);
+  expect([queuesOf(received), received.messages[0].isAlone]).toEqual(["c", true]);
+  expect(await describe("a")).toMatchObject({ ready: 1, leased: 0 });
+});
+
+/** Makes the calls of one method to one queue wait until the returned function is called. */
+function delayCalls(method: "countReady" | "receive" | "settle", queue: string) {
+  const gate = Promise.withResolvers();
+  const original = Coordinator.prototype[method];
+  const spy = spyOn(Coordinator.prototype, method).mockImplementation(async function (...values) {
+    if (this.log.name === `queue ${queue}`) await gate.promise;
+    return original.apply(this, values);
+  });
+  return { resume: gate.resolve, [Symbol.dispose]: () => spy.mockRestore() };
+}
+
+async function resultAfter(nodes: NodeGroup, waitMs: number, receiving: Promise<unknown>) {
+  let result = null;
+  void receiving.then((received) => {
+    result = received;
+  });
+  await nodes.clock.advance(waitMs);
+  return result;
+}
+
+test("a queue that is slow to count is passed over, and served once it responds", async () => {
+  using nodes = new NodeGroup();
+  const { begin, send, receive } = await start(nodes);
+  for (const name of NAMES) await send(name);
+  using slow = delayCalls("countReady", "a");
+  expect(queuesOf(await resultAfter(nodes, 400, begin({ max: 3 })))).toBe("bc");
+  slow.resume();
+  await nodes.clock.advance(100);
+  expect(queuesOf(await receive({ max: 3 }))).toBe("a");
+});
+
+test("a receive that does not wait still gets the job of a slow queue, if no other has one", async () => {
+  using nodes = new NodeGroup();
+  const { begin, send } = await start(nodes);
+  await send("a");
+  using slow = delayCalls("countReady", "a");
+  const receiving = begin({ max: 3 });
+  await nodes.clock.advance(1000);
+  slow.resume();
+  expect(queuesOf(await settled(receiving))).toBe("a");
+});
+
+test("a queue that is slow to lease uses up little of the other leases, and its own are released", async () => {
+  using nodes = new NodeGroup();
+  const { begin, send, describe } = await start(nodes);
+  for (const name of NAMES) await send(name);
+  using slow = delayCalls("receive", "b");
+  expect(queuesOf(await resultAfter(nodes, 300, begin({ max: 3, leaseMs: 1000 })))).toBe("ac");
+  slow.resume();
+  await nodes.clock.advance(100);
+  expect(await describe("b")).toMatchObject({ ready: 1, leased: 0, failed: 0 });
+});
+
+test("a queue that is slow to settle does not hold up the extension of another's lease", async () => {
+  using nodes = new NodeGroup();
+  const { begin, send, receive } = await start(nodes);
+  for (const name of NAMES) await send(name);
+  const receipts = receiptsOf(await receive({ max: 3 }));
+  using _slow = delayCalls("settle", "b");
+  const extend = receipts.map((receipt) => ({ receipt, leaseMs: 1000 }));
+  expect(await resultAfter(nodes, 300, begin({ max: 0, settle: { extend } }))).toEqual({ messages: [], stale: [], failed: [receipts[1]] });
+});
+
+test("a queue that can count but not lease is not asked in a tight loop, and its error is reported", async () => {
+  using nodes = new NodeGroup();
+  const { begin, send } = await start(nodes);
+  await send("a");
+  let receiveCount = 0;
+  using _ = spyOn(Coordinator.prototype, "receive").mockImplementation(async () => {
+    // Otherwise a failure would block this process.
+    if (++receiveCount > 100) throw new Error("the receive spins");
+    throw unavailable("the store is down");
+  });
+  const receiving = begin({ waitMs: 4800 }).catch(({ message }) => message);
+  expect(await resultAfter(nodes, 5000, receiving)).toStartWith("the store is down");
+  expect(receiveCount).toBeLessThan(15);
+});
+
+test("a job behind many delayed ones is found without a wait", async () => {
+  using nodes = new NodeGroup();
+  const { node, send, receive } = await start(nodes);
+  const delayed = { key: null, headers: node.queues.messageHeaders(3_600_000, null), body: new Uint8Array(1) };
+  for (let page = 0; page < 5; page++) await settled(node.queues.send("a", Array(1000).fill(delayed)));
+  await send("a");
+  expect(queuesOf(await receive({ max: 10 }))).toBe("a");
 });
 
 test("large jobs of several queues share the size of one response, and those left out lose no attempt", async () => {

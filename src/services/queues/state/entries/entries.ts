@@ -154,6 +154,11 @@ export class EntryTable {
     return Math.min(this.#allowance(), this.#order.size + (this.#nextSuspect(demand) === undefined ? 0 : 1));
   }
 
+  /** Whether `reserve` would return a suspect. */
+  isSuspectNext(demand: Demand): boolean {
+    return this.#nextSuspect(demand) !== undefined && (!this.#isOthersTurn || this.#order.size === 0);
+  }
+
   #nextSuspect({ isolatesSuspects }: Demand): Entry | undefined {
     return isolatesSuspects === true && this.#isolated !== null ? undefined : this.#suspects.peek();
   }
