@@ -1,8 +1,8 @@
 /** Reads the records of a queue's entries again, before a new setting needs more of them than the entries have. */
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
+import { priorityInHeaders } from "../../../wire/jobs.ts";
 import type { QueueSettings } from "../../../wire/queue-settings.ts";
-import { priorityOfRecord } from "../message-format.ts";
 import { noteOrigin, type QueueContext, withPriority } from "../messages/context.ts";
 import { keyHashOf } from "../state/entries/key-slots.ts";
 import { needsPriorities, needsSlotKeys } from "../state/entries/needed-fields.ts";
@@ -26,7 +26,7 @@ export async function completeEntries(context: QueueContext, before: QueueSettin
       // If another request has made the queue fair meanwhile, it has completed the entries, and their order must not change.
       else if (record !== "missing" && entry.state !== "settled" && !state.isFair) {
         if (lacksKeys) state.entries.assignSlotKey(entry, keyHashOf(record.key));
-        const priority = lacksPriorities ? priorityOfRecord(record) : 0;
+        const priority = lacksPriorities ? priorityInHeaders(record.headers) : 0;
         if (priority === 0) continue;
         noteOrigin(context, entry, record);
         state.entries.setTraits(entry, withPriority(entry.traits, priority));

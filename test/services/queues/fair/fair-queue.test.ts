@@ -68,7 +68,7 @@ test.each(["101", "-101", "1.5", "high", ""])("the priority %p makes a dead lett
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { fair: true });
   await queue.sendAll([withHeader("job", value)]);
-  const error = `header pico-priority must be a whole number from -100 to 100, in decimal digits; it is "${value}"`;
+  const error = `header pico-priority must be an integer from -100 to 100, in decimal digits; it is "${value}"`;
   expect(await queue.dead()).toMatchObject([{ error }]);
   await queue.call("POST", "/redrive");
   expect(bodiesOf(await queue.receive())).toEqual(["job"]);
