@@ -23,6 +23,7 @@ import type { World } from "../world/world.ts";
 export interface SentMessage {
   readonly label: string;
   readonly key: string | null;
+  readonly priority: number;
   /** Increases with each message of a key. */
   readonly number: number;
   isStored: boolean;
@@ -54,6 +55,8 @@ export interface Delivery {
 
 export interface QueueCheckerDeps {
   readonly world: World;
+  /** It differs between queues, so that a message which is delivered for another queue counts as never sent. */
+  readonly labelPrefix: string;
   readonly settings: QueueOptions["settings"];
   /** By how much two nodes' ideas of the time, or one node's at two moments, may differ from true time. */
   readonly clockErrorMs: () => number;
@@ -71,11 +74,12 @@ export class QueueChecker {
     return [...this.#byLabel.values()];
   }
 
-  plan(key: string | null): SentMessage {
+  plan(key: string | null, priority: number): SentMessage {
     const number = this.#byLabel.size;
     const sent: SentMessage = {
-      label: `m${number}`,
+      label: `${this.deps.labelPrefix}${number}`,
       key,
+      priority,
       number,
       isStored: false,
       sendCount: 0,
@@ -87,6 +91,10 @@ export class QueueChecker {
     };
     this.#byLabel.set(sent.label, sent);
     return sent;
+  }
+
+  has(sent: SentMessage): boolean {
+    return this.#byLabel.get(sent.label) === sent;
   }
 
   find({ record }: Pick<Message, "record">): SentMessage | undefined {
@@ -108,6 +116,7 @@ export class QueueChecker {
     const sent: SentMessage = this.#byLabel.get(label) ?? {
       label,
       key: null,
+      priority: 0,
       number: atMs,
       isStored: true,
       origin: null,

@@ -1,11 +1,12 @@
 /** The requests of a queue's senders and workers, which any node serves. Their responses are reported to the checker. */
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { textHeader } from "../../../src/services/queues/message-format.ts";
-import type { QueueService, Settlement } from "../../../src/services/queues/queue-service.ts";
+import type { Message, QueueService, Settlement } from "../../../src/services/queues/queue-service.ts";
 import { JOB_HEADERS } from "../../../src/wire/jobs.ts";
+import type { FairnessChecker } from "../checkers/fairness-checker.ts";
 import type { OutcomeChecker } from "../checkers/outcome-checker.ts";
 import type { Delivery, QueueChecker, SentMessage } from "../checkers/queue-checker.ts";
-import { QUEUE } from "../scenario/queue-options.ts";
+import type { QueueNames } from "../scenario/queue-options.ts";
 import type { World } from "../world/world.ts";
 import type { Client, ClientResponse, Serving } from "./client.ts";
 
@@ -26,8 +27,10 @@ export class QueueRequests {
   constructor(
     private readonly world: World,
     private readonly client: Client,
+    readonly names: QueueNames,
     readonly checker: QueueChecker,
     readonly outcomes: OutcomeChecker,
+    readonly fairness: FairnessChecker,
   ) {}
 
   async send(sent: SentMessage, delayMs: number | null, hasId: boolean, unique: string | null = null): Promise<void> {
@@ -36,10 +39,11 @@ export class QueueRequests {
     sent.sendCount += 1;
     const body = utf8Encoder.encode(sent.label);
     const key = sent.key === null ? null : utf8Encoder.encode(sent.key);
-    const uniqueHeaders = unique === null ? [] : [textHeader(JOB_HEADERS.unique, unique)];
+    const headers = unique === null ? [] : [textHeader(JOB_HEADERS.unique, unique)];
+    if (sent.priority !== 0) headers.push(textHeader(JOB_HEADERS.priority, String(sent.priority)));
     if (unique !== null) sent.uniqueSentMs = this.world.nowMs;
     const response = await this.ask("send", ` ${sent.label}`, (queues) =>
-      queues.send(QUEUE, [{ key, body, headers: [...queues.messageHeaders(delayMs, hasId ? body : null), ...uniqueHeaders] }]),
+      queues.send(this.names.queue, [{ key, body, headers: [...queues.messageHeaders(delayMs, hasId ? body : null), ...headers] }]),
     );
     if (response.kind === "value" && sent.sendCount === 1) sent.origin = { segmentId: 0, ...response.value };
     sent.isStored ||= response.kind === "value";
@@ -48,7 +52,7 @@ export class QueueRequests {
   /** Returns whether the schedule is known to be stored. */
   async schedule(everyMs: number): Promise<boolean> {
     const schedule = { name: "tick", timing: { everyMs }, record: { key: null, headers: [], body: utf8Encoder.encode("tick") } };
-    const response = await this.ask("schedule", ` ${everyMs}`, (queues) => queues.putSchedule(QUEUE, schedule));
+    const response = await this.ask("schedule", ` ${everyMs}`, (queues) => queues.putSchedule(this.names.queue, schedule));
     if (response.kind === "value" && response.value.lastAtMs !== null) this.checker.sawTick(response.value.lastAtMs);
     return response.kind === "value";
   }
@@ -57,35 +61,61 @@ export class QueueRequests {
   async receive(max: number, waitMs: number, verdicts: readonly Verdict[] = []): Promise<Delivery[]> {
     const requestedMs = this.world.nowMs;
     const request = { max, waitMs, leaseMs: null, isolatesSuspects: true, settle: this.#settlementOf(verdicts) };
-    const response = await this.ask("receive", detailOf(verdicts), (queues, signal) => queues.receive(QUEUE, request, signal));
+    const response = await this.ask("receive", detailOf(verdicts), (queues, signal) => queues.receive(this.names.queue, request, signal));
     if (response.kind !== "value") return [];
-    this.#noteAcks(verdicts, response.value.stale);
-    return response.value.messages.map((message) => this.checker.sawDelivered(message, requestedMs));
+    this.noteAcks(verdicts, response.value.stale);
+    return this.noteReceived(response.value.messages, requestedMs);
+  }
+
+  /** Takes all of this queue's messages in one response. */
+  noteReceived(messages: readonly Message[], requestedMs: number): Delivery[] {
+    const deliveries = messages.map((message) => this.checker.sawDelivered(message, requestedMs));
+    this.fairness.sawResponse(deliveries, requestedMs);
+    return deliveries;
+  }
+
+  async setFair(fair: boolean): Promise<void> {
+    this.fairness.noteChangeRequested();
+    const response = await this.ask("update", ` fair ${fair}`, (queues) => queues.update(this.names.queue, { fair }));
+    this.fairness.sawChange(fair, response.kind);
+  }
+
+  /** Sends verdicts whose first request may have been applied, so a stale receipt says nothing. */
+  async settleAgain(verdicts: readonly Verdict[]): Promise<void> {
+    const settlement = this.#settlementOf(verdicts);
+    const response = await this.ask("settle again", detailOf(verdicts), (queues) => queues.settle(this.names.queue, settlement));
+    if (response.kind !== "value") return;
+    const applied = verdicts.filter(([{ message }]) => !response.value.includes(message.receipt));
+    this.noteAcks(applied, []);
   }
 
   async settle(verdicts: readonly Verdict[]): Promise<void> {
     const settlement = this.#settlementOf(verdicts);
-    const response = await this.ask("settle", detailOf(verdicts), (queues) => queues.settle(QUEUE, settlement));
-    if (response.kind === "value") this.#noteAcks(verdicts, response.value);
+    const response = await this.ask("settle", detailOf(verdicts), (queues) => queues.settle(this.names.queue, settlement));
+    if (response.kind === "value") this.noteAcks(verdicts, response.value);
   }
 
   async extend(delivery: Delivery): Promise<void> {
     const requestedMs = this.world.nowMs;
     const { receipt, leaseMs } = delivery.message;
-    const response = await this.ask("extend", ` ${receipt}`, (queues) => queues.settle(QUEUE, { extend: [{ receipt, leaseMs }] }));
+    const response = await this.ask("extend", ` ${receipt}`, (queues) =>
+      queues.settle(this.names.queue, { extend: [{ receipt, leaseMs }] }),
+    );
     if (response.kind === "value" && response.value.length === 0) delivery.heldUntilMs = requestedMs + leaseMs;
   }
 
   #settlementOf(verdicts: readonly Verdict[]): Settlement {
-    const endings = { ack: "ack", release: "release", snooze: "release", retry: "fail", reject: "fail" } as const;
-    for (const [delivery, action] of verdicts) this.checker.noteEnding(delivery, endings[action]);
-    const receipts = (wanted: Verdict[1]) => verdicts.flatMap(([{ message }, action]) => (action === wanted ? [message.receipt] : []));
-    const failures = (wanted: Verdict[1]) => receipts(wanted).map((receipt) => ({ receipt, error: wanted }));
-    const snooze = receipts("snooze").map((receipt) => ({ receipt, delayMs: SNOOZE_MS }));
-    return { ack: receipts("ack"), release: receipts("release"), snooze, retry: failures("retry"), reject: failures("reject") };
+    this.noteEndings(verdicts);
+    return toSettlement(verdicts);
   }
 
-  #noteAcks(verdicts: readonly Verdict[], stale: readonly string[]): void {
+  /** Call it before the verdicts are sent. */
+  noteEndings(verdicts: readonly Verdict[]): void {
+    const endings = { ack: "ack", release: "release", snooze: "release", retry: "fail", reject: "fail" } as const;
+    for (const [delivery, action] of verdicts) this.checker.noteEnding(delivery, endings[action]);
+  }
+
+  noteAcks(verdicts: readonly Verdict[], stale: readonly string[]): void {
     for (const [delivery, action] of verdicts)
       if (action === "ack") this.checker.sawAck(delivery, stale.includes(delivery.message.receipt));
   }
@@ -116,6 +146,13 @@ export async function askQueues<T>(
   return response;
 }
 
-function detailOf(verdicts: readonly Verdict[]): string {
+export function toSettlement(verdicts: readonly Verdict[]): Settlement {
+  const receipts = (wanted: Verdict[1]) => verdicts.flatMap(([{ message }, action]) => (action === wanted ? [message.receipt] : []));
+  const failures = (wanted: Verdict[1]) => receipts(wanted).map((receipt) => ({ receipt, error: wanted }));
+  const snooze = receipts("snooze").map((receipt) => ({ receipt, delayMs: SNOOZE_MS }));
+  return { ack: receipts("ack"), release: receipts("release"), snooze, retry: failures("retry"), reject: failures("reject") };
+}
+
+export function detailOf(verdicts: readonly Verdict[]): string {
   return verdicts.map(([{ message }, action]) => ` ${action} ${message.receipt}`).join();
 }

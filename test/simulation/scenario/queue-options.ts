@@ -1,6 +1,6 @@
 /** The options of a run with a queue. They are drawn from a separate generator, so that changing them does not affect other runs. */
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
-import type { QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
+import { QUEUE_HISTORY_MAX, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { Prng } from "../world/prng.ts";
 import type { SimulationOptions } from "./options.ts";
 
@@ -11,6 +11,16 @@ export const QUEUE_SOURCE = "/queue-source";
 export const STEP_QUEUE_PREFIX = "flows-";
 /** The names of the streams of parents, children and finished jobs begin with it. */
 export const FAMILY_PREFIX = `${QUEUE_SOURCE}-family-`;
+
+/** The name and the source of a queue that has senders and plain workers. */
+export interface QueueNames {
+  readonly queue: string;
+  readonly source: string;
+}
+
+export function sideQueueNames(number: number): QueueNames {
+  return { queue: `side-${number}`, source: `${QUEUE_SOURCE}-side-${number}` };
+}
 
 export interface QueueOptions {
   /** Null if the queue creates a plain stream. */
@@ -41,16 +51,29 @@ export interface QueueOptions {
   readonly hastensUpkeep: boolean;
   /** Whether queues of parents and children, which keep their finished jobs, take the place of the other queues. */
   readonly hasChildren?: boolean;
+  /** The number of further queues with the same settings. If there are any, some workers serve all queues with shared receives. */
+  readonly sideQueues: number;
+  /** Whether the queues are fair. Unless it is "off", jobs get priorities. */
+  readonly fairness: "off" | "on" | "toggled";
+}
+
+const DAY_MS = 86_400_000;
+
+/** Returns the settings with which a queue is created. It remembers the ids and the ends of a whole run. */
+export function settingsOf({ settings, fairness }: QueueOptions, source: string): QueueSettingsInput {
+  const fair = fairness === "on" ? { fair: true } : {};
+  return { ...settings, ...fair, source, trim: true, deduplicationMs: DAY_MS, historyMax: QUEUE_HISTORY_MAX };
 }
 
 /** Added to a run's operations, so that the other clients still get about their share. */
 const QUEUE_OPERATIONS = 600;
+const SIDE_QUEUE_OPERATIONS = 200;
 
 export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptions> = {}): SimulationOptions {
   const prng = new Prng(`queue options ${options.seed}`);
   const sometimes = (): number => (prng.chance(0.7) ? prng.magnitude(0.01, 0.2) : 0);
   const elastic = { minSegments: 1, maxSegments: 4 };
-  const drawn: Omit<QueueOptions, "hasGroup" | "hastensUpkeep"> = {
+  const drawn: Omit<QueueOptions, "hasGroup" | "hastensUpkeep" | "sideQueues" | "fairness"> = {
     shape: prng.pick([null, { partitions: 3 }, elastic, elastic]),
     settings: {
       leaseMs: Math.round(prng.magnitude(1000, 20_000)),
@@ -72,16 +95,20 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     hasDeadLetterQueue: prng.chance(0.5),
   };
   const limits = { concurrencyMax: prng.pick([null, null, 6]), keyConcurrencyMax: drawn.settings.ordered ? null : prng.pick([null, 1, 2]) };
-  const queues = {
+  const choicePrng = new Prng(`next job options ${options.seed}`);
+  const queues: QueueOptions = {
     ...drawn,
     settings: { ...drawn.settings, ...limits },
     hasGroup: prng.chance(0.3),
     hastensUpkeep: prng.chance(0.5),
+    sideQueues: fixed.hasChildren === true ? 0 : choicePrng.pick([0, 1, 2, 3]),
+    fairness: choicePrng.pick(["off", "on", "on", "toggled", "toggled"] as const),
     ...fixed,
   };
   // With these limits, a job that is delayed or retried counts as a sleeper, so the sources are thinned.
   const cleaning = { thinningWaitMs: 100, thinningRecordsMin: 1 };
   // With such a budget, many or all steps and outputs get streams of their own, often in the middle of a wait or a call.
   const budget = prng.chance(0.5) ? { inlineBytes: Math.round(prng.magnitude(200, 10_000)) } : {};
-  return { ...options, ...budget, operations: options.operations + QUEUE_OPERATIONS, queues, cleaning };
+  const operations = options.operations + QUEUE_OPERATIONS + queues.sideQueues * SIDE_QUEUE_OPERATIONS;
+  return { ...options, ...budget, operations, queues, cleaning };
 }

@@ -5,22 +5,27 @@ import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { defaultDeadLetters, QUEUE_HISTORY_MAX, SCHEDULE_EVERY_MS } from "../../../src/wire/queue-settings.ts";
 import { FamilyStage } from "../actors/families/family-stage.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
+import { FairSwitcher } from "../actors/queues/fair-switcher.ts";
 import { JobOperator } from "../actors/queues/job-operator.ts";
+import { ManyQueueWorker } from "../actors/queues/many-queue-worker.ts";
 import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
 import { Sender } from "../actors/queues/sender.ts";
+import { SideQueueKeeper } from "../actors/queues/side-queue-keeper.ts";
 import { SourceGroup } from "../actors/queues/source-group.ts";
 import { QueueWorker } from "../actors/queues/worker.ts";
 import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
+import { FairnessChecker } from "../checkers/fairness-checker.ts";
 import { OutcomeChecker } from "../checkers/outcome-checker.ts";
 import { QueueChecker } from "../checkers/queue-checker.ts";
 import { Operator } from "../clients/operator.ts";
 import { QueueRequests } from "../clients/queue-requests.ts";
+import { SharedReceives } from "../clients/shared-receives.ts";
 import type { Actor } from "../clients/stage.ts";
 import { delayEndings } from "../cluster/delay-endings.ts";
 import { hastenUpkeep } from "../cluster/hasten-upkeep.ts";
 import { patchMethod } from "../variants/patch-method.ts";
 import { FamilyScenario } from "./family-scenario.ts";
-import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "./queue-options.ts";
+import { QUEUE, QUEUE_SOURCE, type QueueNames, type QueueOptions, sideQueueNames } from "./queue-options.ts";
 import { StepScenario } from "./step-scenario.ts";
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
 
@@ -34,6 +39,7 @@ export class QueueScenario {
   /** Undoes the patches that make snapshots and upkeeps frequent, and endings slow. */
   readonly dispose: () => void;
   readonly #requests: QueueRequests;
+  readonly #sides: readonly QueueRequests[];
   readonly #steps: StepScenario;
   readonly #families: FamilyScenario | null;
   readonly #clockErrorMs: () => number;
@@ -43,16 +49,15 @@ export class QueueScenario {
     private readonly deps: TopicScenarioDeps,
     private readonly options: QueueOptions,
   ) {
-    const { stage, client, cluster, checker } = deps;
+    const { stage, cluster, checker } = deps;
     const { world } = stage;
     const { database } = cluster;
     const aheadMs = () => database.nowMs() - world.nowMs;
     const firstAheadMs = aheadMs();
     // The steps forward are the net change plus the steps back.
     this.#clockErrorMs = () => CLOCK_ESTIMATE_MS + 2 * database.setBackMs + aheadMs() - firstAheadMs;
-    const isDeadLetterStream = (streamId: number) => checker.state.streamById(streamId)?.name === defaultDeadLetters(QUEUE_SOURCE);
-    const checkerDeps = { world, settings: options.settings, clockErrorMs: this.#clockErrorMs, isDeadLetterStream };
-    this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps), new OutcomeChecker(world, this.#clockErrorMs));
+    this.#requests = this.#requestsFor({ queue: QUEUE, source: QUEUE_SOURCE }, "m");
+    this.#sides = Array.from({ length: options.sideQueues }, (_, at) => this.#requestsFor(sideQueueNames(at), `side ${at} m`));
     const patienceMs = (): number => STUCK_MS + this.#clockErrorMs();
     this.#steps = new StepScenario(deps, options, this.#requests, patienceMs);
     this.#families = options.hasChildren === true ? new FamilyScenario(new FamilyStage(deps, options, this.#requests), patienceMs) : null;
@@ -74,12 +79,15 @@ export class QueueScenario {
   createActors(): readonly Actor[] {
     const { stage, cluster, checker } = this.deps;
     const { options } = this;
+    const queues = [this.#requests, ...this.#sides];
     const actors: Actor[] = this.#families?.createActors() ?? [
       new JobOperator(stage, options.thinkMs * 2, this.#requests),
       new QueueKeeper(this.deps, options, this.#requests),
       ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
       ...Array.from({ length: options.workers }, (_, at) => new QueueWorker(stage, `queue worker ${at}`, options, this.#requests)),
       ...this.#steps.createActors(),
+      ...this.#createSideActors(),
+      ...(options.fairness === "toggled" ? queues.map((requests) => new FairSwitcher(stage, options.thinkMs * 20, requests)) : []),
       ...(options.hasGroup ? [new SourceGroup(this.deps, options.thinkMs * 20)] : []),
     ];
     const { nodes, peers } = cluster;
@@ -87,8 +95,39 @@ export class QueueScenario {
     actors.push(new PeerPartitioner(stage, "peer partitioner of the queue", PARTITION_EVERY_MS, peers, nodes.length));
     if (options.moveEveryMs === null || this.#families !== null) return actors;
     const operator = new Operator(stage.world, nodes);
-    const name = queueStreamName(QUEUE);
-    return [...actors, new CoordinatorMover(stage, options.moveEveryMs, name, operator, nodes.length, checker.cluster, "move of a queue")];
+    for (const { names } of queues) {
+      const name = queueStreamName(names.queue);
+      const label = names.queue === QUEUE ? "move of a queue" : `move of the queue ${names.queue}`;
+      actors.push(new CoordinatorMover(stage, options.moveEveryMs, name, operator, nodes.length, checker.cluster, label));
+    }
+    return actors;
+  }
+
+  #requestsFor(names: QueueNames, labelPrefix: string): QueueRequests {
+    const { stage, client, checker } = this.deps;
+    const { world } = stage;
+    const { settings, fairness } = this.options;
+    const clockErrorMs = this.#clockErrorMs;
+    const isDeadLetterStream = (streamId: number) => checker.state.streamById(streamId)?.name === defaultDeadLetters(names.source);
+    const queueChecker = new QueueChecker({ world, labelPrefix, settings, clockErrorMs, isDeadLetterStream });
+    const outcomes = new OutcomeChecker(world, clockErrorMs);
+    return new QueueRequests(world, client, names, queueChecker, outcomes, new FairnessChecker(world, fairness === "on"));
+  }
+
+  /** Only the workers of many queues serve the side queues. The two list the queues in opposite orders. */
+  #createSideActors(): readonly Actor[] {
+    if (this.#sides.length === 0) return [];
+    const { stage, client } = this.deps;
+    const { options } = this;
+    const queues = [this.#requests, ...this.#sides];
+    const workers = [queues, queues.toReversed()].map(
+      (listed, at) => new ManyQueueWorker(stage, `worker ${at} of many queues`, options, new SharedReceives(stage.world, client, listed)),
+    );
+    const keepersAndSenders = this.#sides.flatMap((side) => [
+      new SideQueueKeeper(stage, options, side),
+      new Sender(stage, `sender of ${side.names.queue}`, options, side),
+    ]);
+    return [...keepersAndSenders, ...workers];
   }
 
   /** Acknowledges all that is left, including the dead letters, and then checks that nothing is lost. */
@@ -98,42 +137,49 @@ export class QueueScenario {
       this.#isDrained = true;
       return;
     }
+    for (const side of this.#sides) if (side.isCreated) await this.#drainQueue(side);
     if (!this.#requests.isCreated) return;
-    const { world } = this.deps.stage;
-    let isTicking = this.options.tickEveryMs !== null;
-    for (let sinceMs = world.nowMs; ; await world.scheduler.sleep(100, "the queue drains")) {
-      // A delete would also cancel a tick that is being sent.
-      isTicking &&= !(await this.#requests.schedule(SCHEDULE_EVERY_MS.maximum));
-      const deliveries = await this.#requests.receive(100, 2000);
-      if (deliveries.length > 0) {
-        await this.#requests.settle(deliveries.map((delivery) => [delivery, "ack"]));
-        sinceMs = world.nowMs;
-        continue;
-      }
-      const response = await this.#requests.ask("describe", "", async (queues) => {
-        await queues.redrive(QUEUE);
-        return queues.describe(QUEUE);
-      });
-      if (response.kind === "value") {
-        const { ready, leased, delayed, dead, lost, stalled } = response.value;
-        world.check(lost === 0, () => `the queue has lost ${lost} messages`);
-        const isTickDue = isTicking || this.#requests.checker.hasUndeliveredTick;
-        if (ready + leased + delayed + dead === 0 && !isTickDue && stalled === null) break;
-      }
-      const isPatient = world.nowMs - sinceMs < STUCK_MS + this.#clockErrorMs();
-      world.check(isPatient, () => `the queue is stuck, though all faults have ended: ${JSON.stringify(response)}`);
-    }
-    this.#requests.checker.checkAllAcknowledged();
-    await this.#checkHistory();
+    await this.#drainQueue(this.#requests);
     await this.#steps.drain();
     this.#isDrained = true;
   }
 
-  async #checkHistory(): Promise<void> {
-    const requests = this.#requests;
+  async #drainQueue(requests: QueueRequests): Promise<void> {
+    const { world } = this.deps.stage;
+    const { queue } = requests.names;
+    let isTicking = requests === this.#requests && this.options.tickEveryMs !== null;
+    // A node that wrongly remembers the queue as empty would make these receives get nothing.
+    const shared = this.#sides.length > 0 ? new SharedReceives(world, this.deps.client, [requests]) : null;
+    for (let sinceMs = world.nowMs; ; await world.scheduler.sleep(100, "the queue drains")) {
+      // A delete would also cancel a tick that is being sent.
+      isTicking &&= !(await requests.schedule(SCHEDULE_EVERY_MS.maximum));
+      const deliveries = await (shared?.receive({ max: 100, waitMs: 2000 }) ?? requests.receive(100, 2000));
+      if (deliveries.length > 0) {
+        await requests.settle(deliveries.map((delivery) => [delivery, "ack"]));
+        sinceMs = world.nowMs;
+        continue;
+      }
+      const response = await requests.ask("describe", "", async (queues) => {
+        await queues.redrive(queue);
+        return queues.describe(queue);
+      });
+      if (response.kind === "value") {
+        const { ready, leased, delayed, dead, lost, stalled } = response.value;
+        world.check(lost === 0, () => `the queue has lost ${lost} messages`);
+        const isTickDue = isTicking || requests.checker.hasUndeliveredTick;
+        if (ready + leased + delayed + dead === 0 && !isTickDue && stalled === null) break;
+      }
+      const isPatient = world.nowMs - sinceMs < STUCK_MS + this.#clockErrorMs();
+      world.check(isPatient, () => `the queue ${queue} is stuck, though all faults have ended: ${JSON.stringify(response)}`);
+    }
+    requests.checker.checkAllAcknowledged();
+    await this.#checkHistory(requests);
+  }
+
+  async #checkHistory(requests: QueueRequests): Promise<void> {
     const { world } = this.deps.stage;
     for (const sinceMs = world.nowMs; ; await world.scheduler.sleep(100, "the queue's history is read")) {
-      const history = await requests.ask("history", "", (queues) => queues.jobs(QUEUE).listEnded(null, QUEUE_HISTORY_MAX));
+      const history = await requests.ask("history", "", (queues) => queues.jobs(requests.names.queue).listEnded(null, QUEUE_HISTORY_MAX));
       if (history.kind === "value") return requests.outcomes.checkHistory(requests.checker.messages, history.value.jobs);
       world.check(world.nowMs - sinceMs < STUCK_MS, () => `the history cannot be read: ${JSON.stringify(history)}`);
     }

@@ -802,7 +802,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
-  if (variant.queues !== undefined) return withQueues(options, { hasGroup: false, ...variant.queues });
+  if (variant.queues !== undefined) return withQueues(options, { hasGroup: false, sideQueues: 0, fairness: "off", ...variant.queues });
   if (variant.sleepers !== undefined) return withSleepers(options, variant.sleepers);
   if (variant.outputs !== undefined) return withOutputs(options, variant.outputs);
   if (variant.hasPayloads === true) return withPayloads(options);

@@ -1,15 +1,12 @@
 /** Creates the queue and its schedule, redrives its dead letters, and splits, merges and moves the streams of its source. */
 import type { StreamEntry } from "../../../../src/metadata/state/entries.ts";
 import { streamsOf } from "../../../../src/services/cluster/units.ts";
-import { QUEUE_HISTORY_MAX } from "../../../../src/wire/queue-settings.ts";
 import { Operator } from "../../clients/operator.ts";
 import type { QueueRequests } from "../../clients/queue-requests.ts";
 import { ClientActor } from "../../clients/stage.ts";
-import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "../../scenario/queue-options.ts";
+import { QUEUE, QUEUE_SOURCE, type QueueOptions, settingsOf } from "../../scenario/queue-options.ts";
 import type { TopicScenarioDeps } from "../../scenario/topic-scenario.ts";
 import type { Prng } from "../../world/prng.ts";
-
-const DAY_MS = 86_400_000;
 
 export class QueueKeeper extends ClientActor {
   constructor(
@@ -31,10 +28,10 @@ export class QueueKeeper extends ClientActor {
   }
 
   async #create(): Promise<void> {
-    const { shape, settings } = this.options;
+    const { shape } = this.options;
     const response = await this.requests.ask("create", "", async (queues, _signal, { topics }) => {
       if (shape !== null) await topics.create({ name: QUEUE_SOURCE, contentType: "text/plain", retention: undefined, shape });
-      await queues.create(QUEUE, { ...settings, source: QUEUE_SOURCE, trim: true, deduplicationMs: DAY_MS, historyMax: QUEUE_HISTORY_MAX });
+      await queues.create(QUEUE, settingsOf(this.options, QUEUE_SOURCE));
     });
     this.requests.isCreated = response.kind === "value";
   }

@@ -4,39 +4,54 @@ import type { QueueRequests, Verdict } from "../../clients/queue-requests.ts";
 import { ClientActor, type Stage } from "../../clients/stage.ts";
 import type { QueueOptions } from "../../scenario/queue-options.ts";
 
-export class QueueWorker extends ClientActor {
+/** What the workers of one queue and of many have in common. */
+export abstract class JobRunner extends ClientActor {
+  constructor(
+    stage: Stage,
+    name: string,
+    private readonly options: QueueOptions,
+  ) {
+    super(stage, name, options.thinkMs);
+  }
+
+  /** Returns null if the worker crashes. */
+  protected async runJob(delivery: Delivery, extend: () => Promise<void>): Promise<Verdict | null> {
+    const { prng, options } = this;
+    const { trace } = this.stage.world;
+    if (prng.chance(options.crashChance)) {
+      trace.count("queue worker crashes");
+      return null;
+    }
+    if (prng.chance(options.stallChance)) {
+      trace.count("queue worker stalls");
+      await this.sleep(options.settings.leaseMs * prng.magnitude(0.5, 2));
+    }
+    if (prng.chance(0.1)) await extend();
+    return [delivery, prng.chance(options.failChance) ? prng.pick(["retry", "retry", "reject", "release", "snooze"] as const) : "ack"];
+  }
+}
+
+export class QueueWorker extends JobRunner {
   /** They go out with the next receive. */
   #verdicts: Verdict[] = [];
 
   constructor(
     stage: Stage,
     name: string,
-    private readonly options: QueueOptions,
+    options: QueueOptions,
     private readonly requests: QueueRequests,
   ) {
-    super(stage, name, options.thinkMs);
+    super(stage, name, options);
   }
 
   protected async act(): Promise<void> {
     const { prng, requests } = this;
     if (!requests.isCreated) return;
     const deliveries = await requests.receive(prng.between(1, 5), prng.pick([0, 500, 5000]), this.#verdicts.splice(0));
-    for (const delivery of deliveries) await this.#work(delivery);
-    if (this.#verdicts.length > 0 && prng.chance(0.5)) await requests.settle(this.#verdicts.splice(0));
-  }
-
-  async #work(delivery: Delivery): Promise<void> {
-    const { prng, options } = this;
-    const { trace } = this.stage.world;
-    if (prng.chance(options.crashChance)) return trace.count("queue worker crashes");
-    if (prng.chance(options.stallChance)) {
-      trace.count("queue worker stalls");
-      await this.sleep(options.settings.leaseMs * prng.magnitude(0.5, 2));
+    for (const delivery of deliveries) {
+      const verdict = await this.runJob(delivery, () => requests.extend(delivery));
+      if (verdict !== null) this.#verdicts.push(verdict);
     }
-    if (prng.chance(0.1)) await this.requests.extend(delivery);
-    this.#verdicts.push([
-      delivery,
-      prng.chance(options.failChance) ? prng.pick(["retry", "retry", "reject", "release", "snooze"] as const) : "ack",
-    ]);
+    if (this.#verdicts.length > 0 && prng.chance(0.5)) await requests.settle(this.#verdicts.splice(0));
   }
 }

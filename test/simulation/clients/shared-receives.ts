@@ -1,0 +1,90 @@
+/**
+ * Receives from many queues. Each queue's checkers get their part of a response, and this checks the rest:
+ * - No more jobs come than the worker has slots for, and one that must run alone comes first.
+ * - Only receipts of the request are reported as stale or failed.
+ */
+import type { ReceivedFromMany, Settlement, SharedReceiveRequest } from "../../../src/services/queues/queue-service.ts";
+import { receiptsIn } from "../../../src/services/queues/receiving/split-settlement.ts";
+import type { Delivery } from "../checkers/queue-checker.ts";
+import type { World } from "../world/world.ts";
+import type { Client } from "./client.ts";
+import { askQueues, detailOf, type QueueRequests, toSettlement, type Verdict } from "./queue-requests.ts";
+
+type Receive = Omit<SharedReceiveRequest, "leaseMs" | "settle">;
+
+const SETTLE_ONLY: Receive = { max: 0, waitMs: 0 };
+
+export class SharedReceives {
+  constructor(
+    private readonly world: World,
+    private readonly client: Client,
+    readonly queues: readonly QueueRequests[],
+  ) {}
+
+  get areCreated(): boolean {
+    return this.queues.every(({ isCreated }) => isCreated);
+  }
+
+  /** Settles the verdicts in the same request. Those that have failed are then sent to their own queues. */
+  async receive(receive: Receive, verdicts: readonly Verdict[] = []): Promise<Delivery[]> {
+    const { world } = this;
+    const requestedMs = world.nowMs;
+    const parts = this.queues.map((queue) => ({ queue, verdicts: verdicts.filter(([{ sent }]) => queue.checker.has(sent)) }));
+    for (const part of parts) part.queue.noteEndings(part.verdicts);
+    const received = await this.#ask(detailOf(verdicts), receive, verdicts.length > 0 ? toSettlement(verdicts) : null);
+    if (received === null) return [];
+
+    const { messages, stale, failed } = received;
+    const hasFailed = ([{ message }]: Verdict): boolean => failed.includes(message.receipt);
+    const deliveries = parts.flatMap(({ queue, verdicts: sent }, at) => {
+      const confirmed = sent.filter((verdict) => !hasFailed(verdict));
+      const own = messages.filter(({ queueAt }) => queueAt === at);
+      queue.noteAcks(confirmed, stale);
+      return queue.noteReceived(own, requestedMs);
+    });
+    world.check(deliveries.length === messages.length, () => "a shared receive has a message of no listed queue");
+    this.#countKinds(receive, received, world.nowMs - requestedMs);
+    for (const part of parts) if (part.verdicts.some(hasFailed)) await part.queue.settleAgain(part.verdicts.filter(hasFailed));
+    return deliveries;
+  }
+
+  async extend(delivery: Delivery): Promise<void> {
+    const requestedMs = this.world.nowMs;
+    const { receipt, leaseMs } = delivery.message;
+    const received = await this.#ask(` extend ${receipt}`, SETTLE_ONLY, { extend: [{ receipt, leaseMs }] });
+    if (received?.stale.length === 0 && received.failed.length === 0) delivery.heldUntilMs = requestedMs + leaseMs;
+  }
+
+  async interrupt(receiverId: string): Promise<void> {
+    await this.#ask(` interrupt ${receiverId}`, SETTLE_ONLY, { interrupt: receiverId });
+  }
+
+  async #ask(detail: string, receive: Receive, settle: Settlement | null): Promise<ReceivedFromMany | null> {
+    const { world } = this;
+    const names = this.queues.map(({ names }) => names.queue);
+    const request = { ...receive, leaseMs: null, ...(settle && { settle }) };
+    const response = await askQueues(world, this.client, "shared receive", detail, (queues, signal) =>
+      queues.receiveFromMany(names, request, signal),
+    );
+    if (response.kind !== "value") return null;
+    const { messages, stale, failed } = response.value;
+    const receipts = receiptsIn(settle ?? {});
+    world.check(messages.length <= receive.max, () => `a shared receive for ${receive.max} slots has ${messages.length} messages`);
+    world.check(
+      messages[0]?.isAlone === true || !messages.some(({ isAlone }) => isAlone),
+      () => "a job that must run alone is not the first of its response",
+    );
+    for (const receipt of [...stale, ...failed]) {
+      world.check(receipts.includes(receipt), () => `a shared receive reports the receipt ${receipt}, which it was not sent`);
+    }
+    return response.value;
+  }
+
+  #countKinds({ max, waitMs, running }: Receive, { messages, failed }: ReceivedFromMany, tookMs: number): void {
+    const { trace } = this.world;
+    const queueCount = new Set(messages.map(({ queueAt }) => queueAt)).size;
+    if (queueCount > 1) trace.count(running === undefined ? "shared receive from several queues" : "shared receive divided fairly");
+    if (failed.length > 0) trace.count("shared receive with failed receipts");
+    else if (max > 0 && messages.length === 0 && tookMs < waitMs / 2) trace.count("shared receive ended early");
+  }
+}
