@@ -10,6 +10,7 @@ import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
 export const CONCURRENCY = 100;
 export const THIS_CHECKOUT = join(import.meta.dir, "../..");
+export const DURABLE_REDIS_FLAGS: readonly string[] = ["--appendonly", "yes", "--appendfsync", "always"];
 const PACKAGES = ["@dbos-inc/dbos-sdk@5.3.0", "bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0", "resumable-stream@2.2.13"];
 const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
 
@@ -46,7 +47,7 @@ export const SYSTEMS: readonly SystemDefinition[] = [
     id: "bullmq",
     label: "BullMQ, appendfsync always",
     isDurable: true,
-    start: () => startBullMq(["--appendonly", "yes", "--appendfsync", "always"]),
+    start: () => startBullMq(DURABLE_REDIS_FLAGS),
   },
   { id: "bullmq-default", label: "BullMQ, Redis's defaults", isDurable: false, start: () => startBullMq([]) },
   { id: "pg-boss", label: "pg-boss", isDurable: true, start: startPgBoss },
@@ -110,7 +111,7 @@ interface BullMq {
 }
 
 /** Finished jobs are removed, as PicoMQ trims them. */
-async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
+export async function startBullMq(flags: readonly string[], priorityOf?: (job: Job) => number): Promise<JobSystem> {
   const { Queue, QueueEvents, Worker } = await importPeer<BullMq>("bullmq");
   const redis = await startRedis(flags);
   const connection = { host: "127.0.0.1", port: redis.port };
@@ -119,16 +120,17 @@ async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
   queue.setMaxListeners(0);
   // A reader of events costs Redis something for every job, so there is none until a result is wanted.
   let events: InstanceType<typeof QueueEvents> | undefined;
+  const optionsOf = (job: Job): object | undefined => priorityOf && { priority: priorityOf(job) };
   return {
     serverPid: redis.pid,
-    send: (job) => queue.add("job", job),
+    send: (job) => queue.add("job", job, optionsOf(job)),
     async sendForResult(job) {
       events ??= new QueueEvents("jobs", { connection });
       await events.waitUntilReady();
       // A result stays for a day, as it does in PicoMQ.
       return (await queue.add("job", job, { removeOnComplete: { age: 86_400 } })).waitUntilFinished(events);
     },
-    sendMany: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
+    sendMany: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data, opts: optionsOf(data) }))),
     async work(handle) {
       const worker = new Worker("jobs", async ({ data }) => handle(data), { connection, concurrency: CONCURRENCY });
       await worker.waitUntilReady();

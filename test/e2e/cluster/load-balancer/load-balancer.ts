@@ -20,6 +20,11 @@ export interface LoadBalancer extends AsyncDisposable {
   untilNodeIs(nodeId: number, status: "UP" | "DOWN"): Promise<void>;
 }
 
+export interface Haproxy extends LoadBalancer {
+  /** Returns the number of requests that clients have sent to the Pico listener. */
+  readonly countRequests: () => Promise<number>;
+}
+
 export interface HaproxyOptions {
   /** Checks `/ready` on the admin listener, for releases without `/_sys/ready`. */
   readonly checksAdminPort?: boolean;
@@ -33,7 +38,7 @@ export function exitWithout(kind: ProxyKind): void {
 }
 
 /** Takes the ports of up to three nodes, which need not be running. */
-export async function startHaproxy(nodes: readonly Ports[], { checksAdminPort = false }: HaproxyOptions = {}): Promise<LoadBalancer> {
+export async function startHaproxy(nodes: readonly Ports[], { checksAdminPort = false }: HaproxyOptions = {}): Promise<Haproxy> {
   const picoPort = await freePort();
   const durableStreamsPort = await freePort();
   const statusPort = await freePort();
@@ -51,17 +56,22 @@ export async function startHaproxy(nodes: readonly Ports[], { checksAdminPort = 
   const statusPage = `frontend status\n bind 127.0.0.1:${statusPort}\n stats uri /\n`;
   const proxy = await ReverseProxy.startWith("haproxy", picoPort, () => local + statusPage);
 
-  async function statusOf(nodeId: number): Promise<string | undefined> {
+  async function statisticOf(name: string, column: string): Promise<string | undefined> {
     const table = await (await fetch(`http://127.0.0.1:${statusPort}/;csv`)).text();
     const [columns = [], ...rows] = table.split("\n").map((line) => line.split(","));
-    return rows.find(([listener, server]) => listener === "pico" && server === `node${nodeId}`)?.[columns.indexOf("status")];
+    return rows.find(([listener, server]) => listener === "pico" && server === name)?.[columns.indexOf(column)];
   }
 
   return {
     url: proxy.url,
     durableStreamsUrl: `http://127.0.0.1:${durableStreamsPort}`,
     untilNodeIs: (nodeId, status) =>
-      eventually(`HAProxy finds node ${nodeId} ${status}`, async () => (await statusOf(nodeId)) === status, WAIT_MS_MAX),
+      eventually(
+        `HAProxy finds node ${nodeId} ${status}`,
+        async () => (await statisticOf(`node${nodeId}`, "status")) === status,
+        WAIT_MS_MAX,
+      ),
+    countRequests: async () => Number(await statisticOf("FRONTEND", "req_tot")),
     [Symbol.asyncDispose]: () => proxy.close(),
   };
 }
