@@ -2,6 +2,8 @@
 
 /** The rest of the node's budget for entries stays free for the jobs that become due. */
 const BACKLOG_SHARE = 0.9;
+/** The queues' caches of records together get this much for each entry of the budget, which is about a tenth of what the entries take. */
+const CACHE_BYTES_PER_ENTRY = 50;
 
 /** A fair queue, which is told when it may be able to read on. */
 export interface BudgetUser {
@@ -24,6 +26,14 @@ export class FairBudget {
 
   constructor(private readonly entriesMax: number) {
     this.#sizeMax = entriesMax * BACKLOG_SHARE;
+  }
+
+  /**
+   * How many bytes of records a queue may cache. A flooded queue reads far ahead of its workers, so its cache is always full. The queues
+   * that are behind therefore share one size.
+   */
+  get cacheBytesEach(): number {
+    return (this.entriesMax * CACHE_BYTES_PER_ENTRY) / Math.max(1, this.#behindCount);
   }
 
   setUse(queue: BudgetUser, use: BudgetUse): void {

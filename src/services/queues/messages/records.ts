@@ -21,11 +21,15 @@ export class Records {
   readonly #cache = new Map<Position, StoredRecord>();
   #cachedBytes = 0;
 
-  constructor(private readonly cluster: ClusterStreams) {}
+  /** `sharedBytesMax` may lower the size of the cache, if the queue shares its memory with others. */
+  constructor(
+    private readonly cluster: ClusterStreams,
+    private readonly sharedBytesMax: () => number = () => CACHE_BYTES,
+  ) {}
 
   /** A full cache keeps its older records, because they are delivered first. */
   remember(position: Position, record: StoredRecord): void {
-    if (this.#cachedBytes >= CACHE_BYTES) return;
+    if (this.#cachedBytes >= Math.min(CACHE_BYTES, this.sharedBytesMax())) return;
     this.#cache.set(position, record);
     this.#cachedBytes += sizeOf(record) + RECORD_OVERHEAD_BYTES;
   }

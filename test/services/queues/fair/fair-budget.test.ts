@@ -38,3 +38,14 @@ test("there is no room during a load, and the queues are told when it has ended,
   expect(budget.hasRoom(queue)).toBe(true);
   expect(queue.react).toHaveBeenCalledTimes(1);
 });
+
+test("the queues that are behind share one size for their caches of records", () => {
+  const budget = new FairBudget(1000);
+  budget.setUse(newQueue(), { size: 1, isBehind: false });
+  const wholeBytes = budget.cacheBytesEach;
+  const flooded = Array.from({ length: 20 }, newQueue);
+  for (const queue of flooded) budget.setUse(queue, { size: 10, isBehind: true });
+  expect(budget.cacheBytesEach).toBe(wholeBytes / 20);
+  for (const queue of flooded) budget.remove(queue);
+  expect(budget.cacheBytesEach).toBe(wholeBytes);
+});
