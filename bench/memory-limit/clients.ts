@@ -60,7 +60,7 @@ export async function readBack(node: SiteNode, written: Written, clients: number
 }
 
 /** Sends JSON, and returns the parsed response, or null if that is empty. */
-export async function call<Result>(url: string, method: string, body: object, type = "application/json"): Promise<Result> {
+export async function call<Result>(url: string, method: string, body?: object, type = "application/json"): Promise<Result> {
   const page = await request(url, { method, headers: { "Content-Type": type }, body: JSON.stringify(body) });
   return JSON.parse(Buffer.from(page?.bytes ?? []).toString() || "null");
 }

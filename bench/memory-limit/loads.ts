@@ -6,6 +6,7 @@ import { KIB, MIB } from "../../src/lib/units.ts";
 import { clickEvents } from "../bucket/events.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
 import { append, call, kcat, produceEverywhere, readBack, stallDownloads, streamNames, type Written } from "./clients.ts";
+import { fairQueues } from "./fair-queues.ts";
 import type { Site, SiteNode } from "./site.ts";
 
 const CLIENTS = 8;
@@ -17,7 +18,20 @@ const JOB_COUNT = 1_200_000;
 const JOBS_PER_REQUEST = 1000;
 const COLUMNS = "event_type:string,timestamp:timestamp,user_id:long,page:string,device.os:string";
 
-export const LOADS = { stall, "large-records": largeRecords, kafka, producers, jobs, payloads, merge, table, restart, failover, backup };
+export const LOADS = {
+  stall,
+  "large-records": largeRecords,
+  kafka,
+  producers,
+  jobs,
+  "fair-queues": fairQueues,
+  payloads,
+  merge,
+  table,
+  restart,
+  failover,
+  backup,
+};
 
 /** Clients write 200 MiB and read it back. Then the store stalls, while many more of them write. */
 async function stall(site: Site): Promise<void> {
