@@ -20,6 +20,7 @@ import { problemsOf } from "../problems-of.ts";
 import { FAULT_NAMES, Faults, isGraceful } from "./faults.ts";
 import { BALANCED_NODE_FLAGS, exitWithout, startHaproxy, startNginx } from "./load-balancer.ts";
 import { jobs } from "./loads/jobs.ts";
+import { manyQueues } from "./loads/many-queues.ts";
 import { officialProducer } from "./loads/official-producer.ts";
 import { python } from "./loads/python.ts";
 import { plainAppends, sharedAppends, singleReads } from "./loads/streams.ts";
@@ -37,6 +38,7 @@ const LOADS: Readonly<Record<string, Load>> = {
   topicAppends,
   group,
   jobs,
+  manyQueues,
 };
 
 const { values: flags } = parseArgs({
