@@ -1,7 +1,9 @@
 /** Variants of the coordinator of a queue. */
 import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
+import { SharedReceive } from "../../../src/services/queues/receiving/shared-receive.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries/entries.ts";
+import { KeyTurns } from "../../../src/services/queues/state/entries/key-turns.ts";
 import { ClusterReaders } from "../../../src/services/readers/cluster-readers.ts";
 import { patchMethod } from "./patch-method.ts";
 
@@ -52,6 +54,28 @@ export function loseWake(): () => void {
     (changeTraits) =>
       function (this: EntryTable, entry, changes) {
         changeTraits.call(this, entry, { ...changes, isWoken: undefined });
+      },
+  );
+}
+
+/** A key of a fair queue keeps its place in the line when its jobs start and end. */
+export function skipTurns(): () => void {
+  const restoreStart = patchMethod(KeyTurns.prototype, "noteStart", () => () => {});
+  const restoreEnd = patchMethod(KeyTurns.prototype, "noteEnd", () => () => {});
+  return () => {
+    restoreStart();
+    restoreEnd();
+  };
+}
+
+/** A shared receive reports no receipt as failed, so a worker takes outcomes for stored that are not. */
+export function hideFailedReceipts(): () => void {
+  return patchMethod(
+    SharedReceive.prototype,
+    "run",
+    (run) =>
+      async function (this: SharedReceive) {
+        return { ...(await run.call(this)), failed: [] };
       },
   );
 }

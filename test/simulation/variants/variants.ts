@@ -46,7 +46,15 @@ import {
   storeNoSequence,
 } from "./output-faults.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
-import { ignoreReaders, loseWake, repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
+import {
+  hideFailedReceipts,
+  ignoreReaders,
+  loseWake,
+  repeatDeadLetters,
+  respondBeforeDurable,
+  skipFailedMessage,
+  skipTurns,
+} from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { acknowledgeEntryEarly, declineStoredEntry } from "./shared-append-faults.ts";
@@ -576,6 +584,21 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory(),
     queues: { failChance: 0.4, settings: { leaseMs: 5000, attemptsMax: null, backoffMs: 2000, backoffMaxMs: 5000, ordered: true } },
     install: skipFailedMessage,
+  },
+  {
+    name: "keys-take-no-turns",
+    fault: "a fair queue delivers all jobs of one key before those of the next",
+    factory: composeNodeFactory(),
+    queues: { fairness: "on", senders: 3, workers: 1, sideQueues: 1 },
+    install: skipTurns,
+  },
+  {
+    name: "failed-receipts-hidden",
+    fault: "a shared receive confirms the outcomes of a queue that it could not reach",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    queues: { sideQueues: 3, thinkMs: 50 },
+    install: hideFailedReceipts,
   },
   {
     name: "queue-trims-past-group",
