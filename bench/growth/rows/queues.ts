@@ -35,7 +35,7 @@ export const QUEUE_ROWS: readonly Row[] = [
     size: 2,
     measuresIdle: true,
     run: (trial, queues) => measureWorkers(trial, [queueNames(queues)]),
-    check: { size: 50, limits: { requests: 8 }, offBecause: "a worker asks each of its queues in a request of its own" },
+    check: { size: 50, limits: { requests: 4 } },
   },
   {
     name: "queues with a worker each",
