@@ -203,3 +203,10 @@ def test_an_invalid_source_is_rejected(pico, source):
 def test_a_single_value_is_not_taken_for_a_batch(pico):
     with pytest.raises(TypeError, match="pass a list of values"):
         pico.queue("emails").outbox_batch_statement({"to": "sales@example.com"})
+
+
+def test_a_statement_gives_its_jobs_a_priority(db, queue):
+    queue.ensure(fair=True)
+    db.execute(*queue.outbox_statement("low", priority=-1))
+    db.execute(*queue.outbox_batch_statement([NewJob("plain", priority=0), "high"], priority=2))
+    assert {job.json(): job.priority for job in relayed_jobs(db, queue)} == {"low": -1, "plain": 0, "high": 2}

@@ -40,6 +40,7 @@ def test_describe_returns_the_settings_that_were_given(pico, name, method):
         lease=90,
         delay=0.25,
         deduplication=0,
+        fair=True,
         concurrency_max=8,
         key_concurrency_max=3,
         rate_max=100,

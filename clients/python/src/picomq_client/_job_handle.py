@@ -17,6 +17,8 @@ from ._http.messages import JSON_HEADERS, Request
 from ._http.transport import Transport
 from ._json import Document, encode_json
 from ._paths import job_path, query
+from ._priority import priority_of
+from ._records import read_headers
 from ._result_waits import ResultWaits
 
 OUTPUT_WAIT_SECONDS = 20
@@ -79,6 +81,8 @@ class JobStatus:
     children: ChildCounts | None = None
     #: The `first_ref` of the job that has called this one.
     parent: str | None = None
+    #: The `priority` that it was sent with. It is 0 once the job is done.
+    priority: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True)
@@ -295,6 +299,7 @@ def read_job_status(job: Document) -> JobStatus:
         call=job.get("call"),
         children=None if counts is None else ChildCounts(counts["succeeded"], counts["dead"], counts["removed"], counts["open"]),
         parent=job.get("parent"),
+        priority=priority_of(read_headers(job)),
         due_at=optional_seconds(job.get("dueAt")),
         ended_at=optional_seconds(job.get("endedAt")),
     )

@@ -12,6 +12,7 @@ from typing import Any
 from ._durations import DELAY_MAX, Seconds, checked_seconds, to_milliseconds
 from ._json import encode_json
 from ._new_records import Binary, Headers, encode_record, header_list
+from ._priority import priority_headers
 
 #: Adds the headers of the current trace to a dict.
 Inject = Callable[[dict[str, str]], object]
@@ -33,6 +34,7 @@ class NewJob:
     deliver_at: datetime | None = None
     headers: Headers | None = None
     attempts_max: int | None = None
+    priority: int | None = None
     output: bool | None = None
 
 
@@ -42,8 +44,7 @@ def checked_inject(inject: Inject | None) -> Inject | None:
     return inject
 
 
-def encode_job(value: object, options: NewJob, inject: Inject | None = None) -> bytes:
-    job = with_options(value, options)
+def encode_job(job: NewJob, inject: Inject | None) -> bytes:
     return encode_record(job_body(job), job.key, job_headers(job, inject))
 
 
@@ -98,6 +99,7 @@ def _option_headers(job: NewJob) -> list[tuple[str, str]]:
         if type(job.attempts_max) is not int or not 1 <= job.attempts_max <= ATTEMPTS_MAX:
             raise ValueError(f"attempts_max is {job.attempts_max!r}; pass an int from 1 to {ATTEMPTS_MAX}")
         headers.append(("pico-attempts-max", str(job.attempts_max)))
+    headers += priority_headers(job.priority)
     if job.output:
         headers.append(("pico-output", "true"))
     return headers

@@ -14,6 +14,7 @@ from .._http.transport import Transport
 from .._job_handle import JobStatus, read_job_status
 from .._json import Document
 from .._listing import Listing, checked_page_size
+from .._priority import priority_of
 from .._records import Record, sent_id_of
 from .._value_types import Body, Body_co
 from .base import QueueBase
@@ -38,6 +39,7 @@ class DeadLetter(Record[Body_co]):
     Attributes:
         ref: Identifies the job in `Queue.job`, whose `retry` redrives it and whose `cancel` discards it.
         id: The `id` that it was sent with, or None.
+        priority: The `priority` that it was sent with, which a redrive keeps.
         attempts: The attempts that were made.
         error: The error of the last attempt.
         failed_step: The step or call from which that error came, or None.
@@ -48,6 +50,7 @@ class DeadLetter(Record[Body_co]):
         super().__init__(transport, document)
         self.ref: str = document["ref"]
         self.id: str | None = sent_id_of(self.headers)
+        self.priority: int = priority_of(self.headers)
         self.attempts: int = document["attempts"]
         self.error: str = document["error"]
         self.failed_step: str | None = document.get("failedStep")

@@ -35,6 +35,7 @@ class ManagingMethods(QueueBase):
             delay: Delays each job that has no delay of its own.
             deduplication: How long the `id` of a job is remembered, 5 minutes by default.
             ordered: Runs the jobs of each key in order, one at a time.
+            fair: Delivers the job with the highest `priority` first, and among equals one of the key with the fewest running jobs.
             concurrency_max: The most jobs that all workers run at a time.
             key_concurrency_max: The most jobs of one key that they run at a time.
             rate_max: The most deliveries in any `rate_period`.
@@ -71,7 +72,10 @@ class ManagingMethods(QueueBase):
             PicoError: With the code `conflict` for a change of `source`, `start` or `ordered`, which are fixed.
             ValueError: `attempts_max` is None. For endless retries, pass `math.inf`.
         """
-        return self._read_status(self._send_settings("PATCH", self._path, encode_settings(settings, none_removes=True)))
+        response = self._send_settings("PATCH", self._path, encode_settings(settings, none_removes=True))
+        if "fair" in settings:
+            self._sender.forget_source(self.name)
+        return self._read_status(response)
 
     def describe(self) -> QueueStatus:
         """Returns the number of jobs in each state, and the settings."""

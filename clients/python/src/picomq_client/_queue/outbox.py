@@ -26,6 +26,7 @@ class OutboxMethods(QueueBase, Generic[Body]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
         output: bool = False,
         source: str | None = None,
     ) -> OutboxStatement:
@@ -42,6 +43,7 @@ class OutboxMethods(QueueBase, Generic[Body]):
             deliver_at: Holds the job back until this time, as in `send`.
             headers: Texts for the handler. Those that begin with `pico-` are left out, as in `send`.
             attempts_max: Replaces the queue's limit for this job.
+            priority: As in `send`. If the queue lacks `fair`, it has no effect, and the server logs a warning.
             output: Stores what the handler reports and returns.
             source: The queue's source, if it has another name than the queue. It is the full name, with any automatic prefix of a token.
 
@@ -58,6 +60,7 @@ class OutboxMethods(QueueBase, Generic[Body]):
             deliver_at=deliver_at,
             headers=headers,
             attempts_max=attempts_max,
+            priority=priority,
             output=output,
         )
         return to_statement([to_row(self._outbox_source(source), with_options(value, options), self._inject, "the job")])
@@ -71,6 +74,7 @@ class OutboxMethods(QueueBase, Generic[Body]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
         output: bool = False,
         source: str | None = None,
     ) -> OutboxStatement:
@@ -79,7 +83,9 @@ class OutboxMethods(QueueBase, Generic[Body]):
         The options apply to every job. To give a job options of its own, such as an `id`, pass a `NewJob` in place of its value.
         """
         stream = self._outbox_source(source)
-        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, output=output)
+        options = NewJob(
+            None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, priority=priority, output=output
+        )
         jobs = (with_options(value, options) for value in checked_items("outbox_batch_statement", values))
         return to_statement([to_row(stream, job, self._inject, f"job {index}") for index, job in enumerate(jobs)])
 

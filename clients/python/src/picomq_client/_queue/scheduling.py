@@ -33,6 +33,7 @@ class SchedulingMethods(QueueBase, Generic[Body]):
         unique: str | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
         output: bool = False,
     ) -> QueueSchedule[Body]:
         """Creates or replaces a schedule, by which the server sends a job once at each tick.
@@ -51,11 +52,14 @@ class SchedulingMethods(QueueBase, Generic[Body]):
             unique: Drops a job if an earlier one with this name still waits, so that they do not pile up.
             headers: Texts or bytes for the handler, as in `send`.
             attempts_max: Replaces the queue's limit for these jobs.
+            priority: The priority of each job, as in `send`.
             output: Stores what the handler reports and returns, for `JobHandle.result`.
         """
-        job = NewJob(value, key=key, unique=unique, headers=headers, attempts_max=attempts_max, output=output)
+        job = NewJob(value, key=key, unique=unique, headers=headers, attempts_max=attempts_max, priority=priority, output=output)
         body = encode_json({**timing_members(cron, every, time_zone), **job_members(job)})
         request = Request("PUT", schedule_path(self.name, name), body, JSON_HEADERS)
+        if priority:
+            self._sender.require_fair(self.name)
         document = self._transport.call(request, lambda response: response.document("name", "nextTimesMs"))
         if "warning" in document:
             log.warning("queue %s: schedule %s: %s", self.name, name, document["warning"])

@@ -8,7 +8,7 @@ from typing import Generic
 
 from .._concurrency.loops import awaitable
 from .._durations import Seconds
-from .._new_jobs import NewJob, encode_job
+from .._new_jobs import NewJob, encode_job, with_options
 from .._new_records import Headers, checked_items
 from .._value_types import Body
 from .base import QueueBase
@@ -26,6 +26,7 @@ class SendingMethods(QueueBase, Generic[Body]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
         output: bool = False,
     ) -> str:
         """Sends one job, and returns its reference once it is durable. A retry after a lost response creates no duplicate.
@@ -44,10 +45,12 @@ class SendingMethods(QueueBase, Generic[Body]):
             headers: Texts or bytes for the handler, such as a trace's id. Those that begin with `pico-` hold the options of a job, and
                 are left out, so a handler can pass its own headers on.
             attempts_max: Replaces the queue's limit for this job.
+            priority: From -100 to 100, and higher goes first. Any but the default of 0 needs a queue with `fair=True`.
             output: Stores what the handler reports and returns, for `JobHandle.result`.
 
         Raises:
-            PicoError: Its `outcome_unknown` says whether the job may be stored.
+            PicoError: Its `outcome_unknown` says whether the job may be stored. The code is `bad_request` for a priority in a queue
+                without `fair`.
         """
         options = NewJob(
             None,
@@ -58,9 +61,10 @@ class SendingMethods(QueueBase, Generic[Body]):
             deliver_at=deliver_at,
             headers=headers,
             attempts_max=attempts_max,
+            priority=priority,
             output=output,
         )
-        return self._sender.send(self.name, [encode_job(value, options, self._inject)])[0]
+        return self._send([value], options)[0]
 
     def send_many(
         self,
@@ -71,19 +75,31 @@ class SendingMethods(QueueBase, Generic[Body]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
         output: bool = False,
     ) -> list[str]:
         """Sends a job for each value, up to 1,000 in a request, and returns their references in order.
 
         The options apply to every job. To give a job options of its own, such as an `id`, pass a `NewJob` in place of its value. If any
-        value is invalid, none is sent.
+        value is invalid, or has a priority that the queue refuses, none is sent.
 
         Raises:
             PicoError: Its `refs` has the references of the first jobs, which are stored. Its `outcome_unknown` says whether some of the
                 others may be stored too.
         """
-        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, output=output)
-        return self._sender.send(self.name, [encode_job(value, options, self._inject) for value in checked_items("send_many", values)])
+        options = NewJob(
+            None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, priority=priority, output=output
+        )
+        return self._send(checked_items("send_many", values), options)
 
     send_async = awaitable(send)
     send_many_async = awaitable(send_many)
+
+    def _send(self, values: Iterable[object], options: NewJob) -> list[str]:
+        records = []
+        has_priority = False
+        for value in values:
+            job = with_options(value, options)
+            records.append(encode_job(job, self._inject))
+            has_priority = has_priority or bool(job.priority)
+        return self._sender.send(self.name, records, needs_fair=has_priority)

@@ -32,6 +32,7 @@ class QueueSettings:
     delay: float = field(default=0, metadata=DURATION)
     deduplication: float = field(default=300, metadata=DURATION)
     ordered: bool = False
+    fair: bool = False
     concurrency_max: int | None = field(default=None, metadata=LIMIT)
     key_concurrency_max: int | None = field(default=None, metadata=LIMIT)
     rate_max: int | None = field(default=None, metadata=LIMIT)
@@ -58,6 +59,7 @@ class QueueSettingsInput(TypedDict, total=False):
     delay: Seconds | None
     deduplication: Seconds | None
     ordered: bool | None
+    fair: bool | None
     concurrency_max: int | float | None
     key_concurrency_max: int | float | None
     rate_max: int | float | None

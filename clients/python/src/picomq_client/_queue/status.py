@@ -66,6 +66,8 @@ class QueueStatus:
     last_receive_at: float | None = dataclasses.field(default=None, compare=False)
     #: When the queue was last loaded, as it is after a restart, a move or a time without use. None up to server 0.6.0.
     coordinated_since: float | None = dataclasses.field(default=None, compare=False)
+    #: The waiting jobs that a fair queue has not read yet, and so cannot choose, whatever their priority. None without `fair`.
+    out_of_view: int | None = dataclasses.field(default=None, compare=False)
 
 
 def read_status(response: Response) -> QueueStatus:
@@ -86,6 +88,7 @@ def read_status(response: Response) -> QueueStatus:
         settings=read_settings(status),
         last_receive_at=optional_seconds(status.get("lastReceiveAtMs")),
         coordinated_since=optional_seconds(status.get("coordinatedSinceMs")),
+        out_of_view=status.get("outOfView"),
     )
 
 

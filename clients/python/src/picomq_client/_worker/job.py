@@ -16,6 +16,7 @@ from .._json import Document
 from .._new_jobs import NewJob
 from .._new_records import Headers
 from .._paths import REF
+from .._priority import priority_of
 from .._queue.base import QueueBase
 from .._records import Record, sent_id_of
 from .._value_types import Body_co, JsonValue, Value
@@ -36,6 +37,7 @@ class Job(Record[Body_co]):
         queue: The name of its queue.
         ref: Identifies the job in `Queue.job`, until a redrive moves it out of a dead-letter queue.
         id: The `id` that it was sent with, or None. It stays the same through retries and every redrive.
+        priority: The `priority` that it was sent with, or has inherited from its parent. The default is 0.
         attempt: 1 for the first attempt.
         cancelled: Becomes true when the job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes
             to sleep. A handler that takes long should check it, and return.
@@ -53,6 +55,7 @@ class Job(Record[Body_co]):
         super().__init__(transport, message)
         self.queue = lease.queue
         self.id: str | None = sent_id_of(self.headers)
+        self.priority: int = priority_of(self.headers)
         self.ref: str = message["ref"]
         self.attempt: int = message["attempt"]
         self.cancelled = cancellation
@@ -189,6 +192,7 @@ class Job(Record[Body_co]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
     ) -> Any:
         """Sends a child job, sleeps until that has ended, and returns its result. Every later delivery gets the same one.
 
@@ -199,13 +203,22 @@ class Job(Record[Body_co]):
             queue: A queue whose client has the same URL as the worker's.
             id: The default is made from `first_ref` and the name, so that a repeated send is dropped. Your own must be the same in
                 every delivery. If it changes once the call is stored, the job becomes a dead letter.
+            priority: The default is this job's own, which any queue accepts. Any other but 0 needs a queue with `fair=True`.
 
         Raises:
             JobError: As `JobHandle.result` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
                 the next attempt waits for the child again if that has been redriven.
         """
         options = NewJob(
-            None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max
+            None,
+            key=key,
+            id=id,
+            unique=unique,
+            delay=delay,
+            deliver_at=deliver_at,
+            headers=headers,
+            attempts_max=attempts_max,
+            priority=priority,
         )
         ends = calling.call_children(self._open_steps(), name, self._encoder(name, queue, [value], options, is_list=False))
         return calling.only_result(ends)
@@ -223,10 +236,19 @@ class Job(Record[Body_co]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
     ) -> Any:
         """Like `call`, for an `async def` handler. For a timeout, race it with `sleep_async`."""
         options = NewJob(
-            None, key=key, id=id, unique=unique, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max
+            None,
+            key=key,
+            id=id,
+            unique=unique,
+            delay=delay,
+            deliver_at=deliver_at,
+            headers=headers,
+            attempts_max=attempts_max,
+            priority=priority,
         )
         ends = await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, [value], options, is_list=False))
         return calling.only_result(ends)
@@ -242,6 +264,7 @@ class Job(Record[Body_co]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
     ) -> list[Any | JobError]:
         """Like `call`, for up to 10,000 children. It sleeps until all have ended.
 
@@ -252,7 +275,7 @@ class Job(Record[Body_co]):
         Returns:
             Each child's result or `JobError`, in order, as `asyncio.gather` does with `return_exceptions=True`.
         """
-        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, priority=priority)
         return calling.call_children(self._open_steps(), name, self._encoder(name, queue, values, options, is_list=True))
 
     async def call_each_async(
@@ -266,13 +289,15 @@ class Job(Record[Body_co]):
         deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
+        priority: int | None = None,
     ) -> list[Any | JobError]:
         """Like `call_each`, for an `async def` handler."""
-        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max)
+        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, priority=priority)
         return await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, values, options, is_list=True))
 
     def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_list: bool) -> Callable[[], NewChildren]:
-        parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), self.key if self._is_ordered else None)
+        ordered_key = self.key if self._is_ordered else None
+        parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), ordered_key, self.priority)
         return lambda: encode_children(
             parent, name, queue, values, options, is_list=is_list, is_stored=self._open_steps().has_stored_call(name)
         )

@@ -33,7 +33,7 @@ def digest_of_id(child_id: str) -> str:
 
 
 def digest_of_content(job: NewJob, body: bytes) -> str:
-    """Headers and delays often differ between deliveries, and never count."""
+    """Headers, delays and priorities often differ between deliveries, and never count."""
     return _hash([job.key, None, job.unique], body)
 
 

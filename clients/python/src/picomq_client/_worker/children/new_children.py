@@ -23,6 +23,7 @@ class Parent:
     id: str | bytes | None
     #: Its key, if its queue is ordered.
     ordered_key: str | bytes | None
+    priority: int
 
 
 @dataclass(frozen=True)
@@ -31,6 +32,8 @@ class NewChild:
     key: str | bytes | None
     headers: list[tuple[str, str | bytes | None]]
     has_own_id: bool
+    #: Whether the handler has given it a priority. One that is inherited does not count.
+    needs_fair: bool
 
     def to_record(self, default_id: str) -> bytes:
         return encode_record(self.body, self.key, self.headers if self.has_own_id else [*self.headers, ("pico-message-id", default_id)])
@@ -108,14 +111,15 @@ def _checked_list(name: str, values: Iterable[object], options: NewJob) -> list[
 def _checked_child(parent: Parent, queue: QueueBase, job: NewJob, body: bytes) -> NewChild:
     if job.output is False:
         raise ValueError("a child always has output; leave that option out")
-    job = replace(job, output=True)
+    needs_fair = bool(job.priority)
+    job = replace(job, output=True, priority=parent.priority if job.priority is None else job.priority)
     if queue.name == parent.queue:
         if job.key is not None and _bytes_of(job.key) == _bytes_of(parent.ordered_key):
             raise ValueError("it has its parent's key in an ordered queue, so each would wait for the other; use another key or queue")
         if job.id is not None and job.id == parent.id:
             raise ValueError("it has its parent's id, so the parent would wait for itself; use another id, or leave it out")
     headers = [*job_headers(job, queue._inject), ("pico-parent", parent.first_ref)]
-    child = NewChild(body, job.key, headers, has_own_id=job.id is not None)
+    child = NewChild(body, job.key, headers, has_own_id=job.id is not None, needs_fair=needs_fair)
     # This raises for an invalid key or header.
     child.to_record(default_id="")
     return child

@@ -157,6 +157,7 @@ class ChildCalls:
 
     def _send(self, call: ChildCall) -> None:
         queue = call.children.queue.name
+        self._require_fair_if_needed(call)
         if self._checked_queues.get(queue) != "accepted":
             try:
                 self._check(call.name, queue)
@@ -184,6 +185,13 @@ class ChildCalls:
             # The queue may have been deleted, or the token may have lost a right.
             self._checked_queues.pop(queue, None)
             raise sent.failure
+
+    def _require_fair_if_needed(self, call: ChildCall) -> None:
+        """Once some children may be running, a refusal would only keep the others from being sent."""
+        with self._lock:
+            has_begun = self._records.children.has_begun(call.name)
+        if not has_begun and any(child.needs_fair for child in call.children.unsent):
+            call.children.queue._sender.require_fair(call.children.queue.name)
 
     def _store_digests(self, call: ChildCall) -> bool:
         """Returns whether the sends may begin."""
