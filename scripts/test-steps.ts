@@ -71,7 +71,7 @@ const processes: Stage = [
   secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 25),
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
-  tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 460, 10)),
+  tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 480, 10)),
   tuned(
     program(
       "generated handlers in Python",

@@ -32,7 +32,7 @@ const TIMEOUT_MS = 1000 * Number(flags.timeout);
 
 /** Returns the problems. */
 async function runScenario(url: string, worker: WorkerProcess, scenario: Scenario): Promise<string[]> {
-  const { handler, failure, exception, settings, options = {} } = scenario;
+  const { handler, failure, exception, settings, options = {}, priority = 0 } = scenario;
   const { expected } = exception?.language === worker.language ? exception : scenario;
   const name = crypto.randomUUID();
   const client = new PicoClient({ url });
@@ -40,7 +40,7 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
   await queue.create({ leaseMs: failure?.request === "extend" ? EXTENDED_LEASE_MS : LEASE_MS, attemptsMax: 2, backoffMs: 10, ...settings });
   const urgent = options.hasUrgentQueue ? client.queue(`${name}-urgent`) : null;
   await urgent?.create({ leaseMs: LEASE_MS });
-  const job = queue.job(await queue.send(null, { output: true, key: "customer" }));
+  const job = queue.job(await queue.send(null, { output: true, key: "customer", priority }));
   const injector = new Injector(failure, expected.worker !== "throws");
   const proxy = await FaultProxy.start(url, (request) => injector.faultFor(request));
   const leaving = new AbortController();

@@ -54,6 +54,9 @@ export type Action =
       readonly id?: string;
       readonly key?: string;
       readonly queue?: string;
+      /** Calls it in the worker's second queue. */
+      readonly isUrgent?: boolean;
+      readonly priority?: number;
     }
   /** Performs `before` in the first delivery, and `after` in all others. */
   | { readonly do: "change"; readonly before: Action; readonly after: Action }
@@ -61,6 +64,8 @@ export type Action =
   | { readonly do: "call each"; readonly name: string; readonly lists: readonly (readonly Child[])[] }
   /** Notes a child's id, with PARENT in place of its parent's reference. */
   | { readonly do: "note the id" }
+  /** Notes the job's priority, and the text of its header. */
+  | { readonly do: "note the priority" }
   /** Notes the name and the digests of each stored call. */
   | { readonly do: "note the digests" }
   /** Catches everything, keeps the error's text as `caught`, and rethrows it. */
@@ -76,6 +81,7 @@ export interface Child {
   readonly id?: string;
   readonly key?: string;
   readonly unique?: string;
+  readonly priority?: number;
 }
 
 /** What is compared once the worker has ended. */
@@ -136,6 +142,8 @@ export interface Scenario extends Rule {
   readonly name: string;
   readonly handler: readonly Action[];
   readonly options?: WorkerOptions;
+  /** The priority of the job. */
+  readonly priority?: number;
   readonly settings?: Parameters<PicoQueue["create"]>[0];
   readonly failure?: Failure & { readonly request: RequestKind };
 }

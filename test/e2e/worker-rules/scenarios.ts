@@ -8,6 +8,7 @@ import { CALL_SCENARIOS } from "./call-scenarios.ts";
 import { DELIVERED_STEP_SCENARIOS } from "./delivered-step-scenarios.ts";
 import { serverError } from "./injector.ts";
 import { OPTION_SCENARIOS } from "./option-scenarios.ts";
+import { PRIORITY_SCENARIOS } from "./priority-scenarios.ts";
 import type { Action, Failure, RequestKind, Rule, Scenario } from "./scenario.ts";
 
 const MIB = 1024 * 1024;
@@ -261,5 +262,6 @@ export const SCENARIOS: readonly Scenario[] = [
   ...HALTS,
   ...LIMITS,
   ...CALL_SCENARIOS,
+  ...PRIORITY_SCENARIOS,
   ...DELIVERED_STEP_SCENARIOS,
 ];

@@ -138,8 +138,9 @@ class ScenarioWorker:
             case "send":
                 (self.urgent if action["to"] == "urgent" else self.queue).send(action["handler"])
             case "call":
-                queue = self.client.queue(action.get("queue", self.queue.name))
-                self.notes.append(job.call(action["name"], queue, action["handler"], key=action.get("key"), id=action.get("id")))
+                queue = self.urgent if action.get("isUrgent") else self.client.queue(action.get("queue", self.queue.name))
+                options = {name: action.get(name) for name in ("key", "id", "priority")}
+                self.notes.append(job.call(action["name"], queue, action["handler"], **options))
             case "change":
                 self.perform_all(job, [action["before" if self.deliveries == 1 else "after"]])
             case "call each":
@@ -148,6 +149,8 @@ class ScenarioWorker:
                 self.notes.append(f"[{' '.join(end.reason if isinstance(end, JobError) else end for end in ends)}]")
             case "note the id":
                 self.notes.append(job.headers["pico-message-id"].replace(job.headers["pico-parent"], "PARENT"))
+            case "note the priority":
+                self.notes.append(f"{job.priority} (header {job.headers.get('pico-priority', 'none')})")
             case "note the digests":
                 calls = [step for step in self.queue.job(job.ref).steps(calls=True) if step.type == "call"]
                 self.notes.extend(" ".join([call.name, *call.value.get("digests", [])]) for call in calls)

@@ -126,9 +126,8 @@ class ScenarioWorker {
       case "send":
         return (action.to === "urgent" ? this.#urgent : this.#queue).send(action.handler);
       case "call": {
-        const queue = this.#client.queue(action.queue ?? this.#queue.name);
-        const options = { key: action.key ?? null, ...(action.id === undefined ? {} : { id: action.id }) };
-        return this.#notes.push(await job.call<string>(action.name, queue, action.handler, options));
+        const { do: _, name, handler, queue = this.#queue.name, isUrgent, ...options } = action;
+        return this.#notes.push(await job.call<string>(name, isUrgent ? this.#urgent : this.#client.queue(queue), handler, options));
       }
       case "change":
         return this.#performAll(job, [this.#deliveries === 1 ? action.before : action.after]);
@@ -140,6 +139,10 @@ class ScenarioWorker {
       case "note the id": {
         const header = (wanted: string): string => Buffer.from(job.headers.find(({ name }) => name === wanted)?.value ?? []).toString();
         return this.#notes.push(header("pico-message-id").replace(header("pico-parent"), "PARENT"));
+      }
+      case "note the priority": {
+        const header = job.headers.find(({ name }) => name === "pico-priority")?.value;
+        return this.#notes.push(`${job.priority} (header ${header ? Buffer.from(header) : "none"})`);
       }
       case "note the digests":
         for (const step of await this.#queue.job(job.ref).steps({ calls: true })) {
