@@ -1,6 +1,9 @@
 /**
  * Gives the errors of a public method the frames of its caller. They are created when a response arrives, often for a batch of calls, so
  * their own stacks show only the client.
+ *
+ * Invariant: every promise is delayed by exactly one `then`, even if its call records no frames. Otherwise the calls of one batch would
+ * settle out of order. A handler on the original promise would add no delay, but would hide an unhandled rejection.
  */
 import { programFramesOf } from "./stack-frames.ts";
 
@@ -25,11 +28,12 @@ export function withCallerFrames<Wrapped extends Method>(method: Wrapped): Wrapp
     const result: unknown = Reflect.apply(method, this, given);
     if (!(result instanceof Promise)) return isAsyncIterator(result) ? explainFirstItem(result, new Error()) : result;
 
-    const handle: object = Object(this);
-    const recorded = recordedCalls.get(handle) ?? { count: 0 };
-    if (recorded.count >= RECORDED_CALLS_MAX) return result;
     const known = explainedPromises.get(result);
     if (known !== undefined) return known;
+
+    const handle: object = Object(this);
+    const recorded = recordedCalls.get(handle) ?? { count: 0 };
+    if (recorded.count >= RECORDED_CALLS_MAX) return result.then();
 
     recorded.count += 1;
     recordedCalls.set(handle, recorded);
@@ -41,24 +45,30 @@ export function withCallerFrames<Wrapped extends Method>(method: Wrapped): Wrapp
   } as Method as Wrapped;
 }
 
-async function explainRejection<Result>(promise: Promise<Result>, call: Error, onEnd?: () => void): Promise<Result> {
-  try {
-    return await promise;
-  } catch (error) {
-    addFrames(error, call);
-    throw error;
-  } finally {
-    onEnd?.();
-  }
+function explainRejection<Result>(promise: Promise<Result>, call: Error, onEnd: () => void): Promise<Result> {
+  return promise.then(
+    (value) => {
+      onEnd();
+      return value;
+    },
+    (error: unknown) => {
+      onEnd();
+      addFrames(error, call);
+      throw error;
+    },
+  );
 }
 
 function explainFirstItem(iterator: AsyncIterator<unknown>, call: Error): AsyncIterator<unknown> {
   const next = iterator.next.bind(iterator);
-  let isFirst = true;
+  let firstItem: "unrequested" | "pending" | "settled" = "unrequested";
   const value = (): Promise<IteratorResult<unknown>> => {
-    if (!isFirst) return next();
-    isFirst = false;
-    return explainRejection(next(), call);
+    if (firstItem === "settled") return next();
+    if (firstItem === "pending") return next().then();
+    firstItem = "pending";
+    return explainRejection(next(), call, () => {
+      firstItem = "settled";
+    });
   };
   return Object.defineProperty(iterator, "next", { value, configurable: true, writable: true });
 }
