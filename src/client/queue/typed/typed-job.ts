@@ -7,7 +7,7 @@ import { errorText } from "../core/error-text.ts";
 import type { PicoJob, ResultOptions } from "../job.ts";
 import { type Definition, findSignal, subjectOf } from "./definition.ts";
 import type { JobOf, QueueSchemas } from "./types.ts";
-import { checkBeforeSending, parseResult, parseStored } from "./validation.ts";
+import { checkBeforeSending, parseOptional, restoreUndefined } from "./validation.ts";
 
 /** Changes the handle in place, so that it keeps all its other methods. */
 export function toTypedJob(queue: Definition, job: PicoJob, ref: string): JobOf<QueueSchemas> {
@@ -16,12 +16,12 @@ export function toTypedJob(queue: Definition, job: PicoJob, ref: string): JobOf<
     result: acceptingSignal(0, async (options: ResultOptions = {}): Promise<unknown> => {
       const stored = await result.call(job, withParsedReports(queue, ref, options));
       // Unlike a worker's errors, this one reaches the program's own code, so it has a stack.
-      return parseResult(queue.schemas.result, stored, subjectOf(queue, "result"), (message) => new Error(message));
+      return parseOptional(queue.schemas.result, stored, subjectOf(queue, "result"), (message) => new Error(message));
     }),
 
     signal: acceptingSignal(2, async (name: string, value: unknown = null, options: CallOptions = {}): Promise<boolean> => {
       const { schema, subject } = findSignal(queue, name);
-      checkBeforeSending(schema, value, subject);
+      if (restoreUndefined(schema, value, subject) !== undefined) checkBeforeSending(schema, value, subject);
       return signal.call(job, name, value, options);
     }),
   });
@@ -35,7 +35,7 @@ function withParsedReports(queue: Definition, ref: string, options: ResultOption
   const parseAndPassOn = (stored: unknown): unknown => {
     let report: unknown;
     try {
-      report = parseStored(queue.schemas.progress, stored, subjectOf(queue, "progress"));
+      report = parseOptional(queue.schemas.progress, stored, subjectOf(queue, "progress"));
     } catch (error) {
       // A job may have thousands of reports, all with the same mistake.
       if (!hasWarned) printWarning(`skipping the invalid reports of job ${ref}: ${errorText(error)}`);

@@ -5,7 +5,7 @@ import type { QueueMessage } from "../core/message.ts";
 import { checkBody, checkJobs, type Definition, findSignal, subjectOf } from "./definition.ts";
 import { type TypedChildOptions, withHeaderList } from "./options.ts";
 import type { MessageOf, QueueSchemas, TypedChildJob } from "./types.ts";
-import { parseResult, parseStored } from "./validation.ts";
+import { parseOptional, parseStored } from "./validation.ts";
 
 /** A JavaScript program may also pass a queue without schemas, or something that is no queue. The untyped call deals with both. */
 type CalledQueue = ChildQueue & Partial<Definition>;
@@ -25,14 +25,15 @@ export function toTypedMessage(queue: Definition, message: QueueMessage): Messag
     waitFor(name: string, timeoutMs: number): Promise<unknown> {
       const { schema, subject } = findSignal(queue, name);
       const waiting = waitFor.call(message, name, timeoutMs);
-      return convert(waiting, (value) => (value === undefined ? undefined : parseStored(schema, value, subject)));
+      // Only a timeout is undefined, so a signal without a value is null.
+      return convert(waiting, (value) => (value === undefined ? undefined : (parseOptional(schema, value, subject) ?? null)));
     },
 
     call(name: string, child: CalledQueue, value: unknown, options: TypedChildOptions = {}): Promise<unknown> {
       if (!isDefined(child)) return call.call(message, name, child, value, withHeaderList(options));
       checkBody(child, value);
       const calling = call.call(message, name, child, value, withHeaderList(options));
-      return convert(calling, (result) => parseResult(child.schemas.result, result, subjectOf(child, "result")));
+      return convert(calling, (result) => parseOptional(child.schemas.result, result, subjectOf(child, "result")));
     },
 
     callEach(name: string, child: CalledQueue, jobs: readonly TypedChildJob[]): Promise<PromiseSettledResult<unknown>[]> {
@@ -61,7 +62,7 @@ function parseBody(queue: Definition, message: QueueMessage): unknown {
 /** An invalid result throws. As a rejected end, it would make the parent treat finished work as failed. */
 function parseEnd(child: Definition, end: PromiseSettledResult<unknown>, index: number): PromiseSettledResult<unknown> {
   if (end.status === "rejected") return end;
-  return { ...end, value: parseResult(child.schemas.result, end.value, subjectOf(child, `result of job ${index}`)) };
+  return { ...end, value: parseOptional(child.schemas.result, end.value, subjectOf(child, `result of job ${index}`)) };
 }
 
 function convert<Value, Converted>(promise: Promise<Value>, toConverted: (value: Value) => Converted): Promise<Converted> {

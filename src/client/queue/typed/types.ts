@@ -32,7 +32,8 @@ type QueueOrSchemas = QueueSchemas | { readonly schemas: QueueSchemas };
 
 type SignalsOf<S extends QueueSchemas> = "signals" extends keyof S ? NonNullable<S["signals"]> : unknown;
 type SentSignals<Signals> = Signals extends object ? { [Name in keyof Signals]: InputOf<Signals[Name]> } : unknown;
-type ParsedSignals<Signals> = Signals extends object ? { [Name in keyof Signals]: OutputOf<Signals[Name]> } : unknown;
+type ParsedSignals<Signals> = Signals extends object ? { [Name in keyof Signals]: NullIfMissing<OutputOf<Signals[Name]>> } : unknown;
+type NullIfMissing<Value> = Value extends void ? null : Value;
 
 type WithSuffixes<Name> = Name extends `${string}:${string}` ? Name : Name extends string ? Name | `${Name}:${string}` : never;
 
@@ -84,6 +85,7 @@ export interface TypedMessage<Data = unknown, Progress = unknown, Signals = unkn
 
   /**
    * Sleeps until the signal of this name comes, and returns its parsed value, or undefined after `timeoutMs`. See `QueueMessage.waitFor`.
+   * A signal without a value is null.
    *
    * Throws `bad_request` if the queue has no such signal. Rejects in every delivery if an untyped sender has stored a wrong value.
    */

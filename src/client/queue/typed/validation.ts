@@ -12,6 +12,9 @@ import { encodeJson } from "../../core/arguments/json-input.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { type Schema, type SchemaIssue, UNCHECKED } from "./schema.ts";
 
+const JSON_REMEDY = "; the value is sent as JSON, so its schema must accept that form, such as a string for a Date";
+/** What `JSON.stringify` makes of a `Date`. */
+const JSON_DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 const ISSUES_MAX = 3;
 /** Some libraries quote the value in an issue, and it may be large. */
 const ISSUE_CHARACTERS_MAX = 200;
@@ -21,18 +24,24 @@ type Parsed = { readonly value: unknown; readonly problem?: undefined } | { read
 
 /** Returns the schema's output for a stored value. `subject` names the value in an error, as in `body in queue mail`. */
 export function parseStored(schema: Schema | undefined, value: unknown, subject: string, toError: ToError = errorWithoutStack): unknown {
-  const parsed = parse(schema ?? UNCHECKED, value, subject);
-  if (parsed.problem !== undefined) throw toError(parsed.problem);
-  return parsed.value;
+  if (schema === undefined) return value;
+  const parsed = parse(schema, value, subject);
+  if (parsed.problem === undefined) return parsed.value;
+  const expectsDates = parse(schema, withDates(value), subject).problem === undefined;
+  throw toError(expectsDates ? parsed.problem + JSON_REMEDY : parsed.problem);
 }
 
-/** Like `parseStored`. A handler that returns nothing has the result null, so a schema that accepts only undefined gets that instead. */
-export function parseResult(schema: Schema | undefined, value: unknown, subject: string, toError?: ToError): unknown {
-  if (value === null && schema !== undefined && parse(schema, null, subject).problem !== undefined) {
-    const ofNothing = parse(schema, undefined, subject);
-    if (ofNothing.problem === undefined) return ofNothing.value;
-  }
-  return parseStored(schema, value, subject, toError);
+/** Like `parseStored`, for a result, a report or a signal. Each of those may be undefined, which is stored as null. */
+export function parseOptional(schema: Schema | undefined, value: unknown, subject: string, toError?: ToError): unknown {
+  return parseStored(schema, restoreUndefined(schema, value, subject), subject, toError);
+}
+
+/** Takes null for undefined if the schema accepts that, unless it keeps null as it is. Coercion would turn null into 0, or into 1970. */
+export function restoreUndefined(schema: Schema | undefined, value: unknown, subject: string): unknown {
+  if (value !== null || schema === undefined) return value;
+  const ofNull = parse(schema, null, subject);
+  if (ofNull.problem === undefined && ofNull.value === null) return null;
+  return parse(schema, undefined, subject).problem === undefined ? undefined : null;
 }
 
 /** Throws `bad_request` if a reader would reject the value. */
@@ -45,8 +54,15 @@ export function checkBeforeSending(schema: Schema, value: unknown, subject: stri
   const { problem } = parse(schema, JSON.parse(utf8Decoder.decode(encodeJson(value))), subject);
   if (problem === undefined) return;
   const isChangedByJson = parse(schema, value, subject).problem === undefined;
-  const remedy = "; the value is sent as JSON, so its schema must accept that form, such as a string for a Date";
-  throw invalidInput(isChangedByJson ? problem + remedy : problem);
+  throw invalidInput(isChangedByJson ? problem + JSON_REMEDY : problem);
+}
+
+/** Returns a copy of a stored value with a `Date` for each string that may have been one. */
+function withDates(value: unknown): unknown {
+  if (value === undefined) return value;
+  return JSON.parse(JSON.stringify(value), (_name, member) =>
+    typeof member === "string" && JSON_DATE.test(member) ? new Date(member) : member,
+  );
 }
 
 function parse(schema: Schema, value: unknown, subject: string): Parsed {

@@ -73,6 +73,13 @@ const silent = defineQueue(client, "silent", { body: z.object({ at: z.coerce.dat
 await silent.work(async (job) => typeOf(job.data.at).is<Date>(true));
 typeOf(await silent.job("").result()).is<null>(true);
 
+const gated = defineQueue(client, "gated", { body: z.null(), signals: { go: z.void(), note: z.string().optional() } });
+await gated.job("").signal("go", undefined);
+await gated.work(async (job) => {
+  typeOf(await job.waitFor("go", 1)).is<null | undefined>(true);
+  typeOf(await job.waitFor("note", 1)).is<string | null | undefined>(true);
+});
+
 type Json = null | string | Json[] | { [name: string]: Json };
 type Tree = Date | readonly Tree[];
 const nested = defineQueue(client, "nested", { body: unchecked<{ json: Json; tree: Tree; days: Date[]; pair: readonly [Date, number] }>() });
