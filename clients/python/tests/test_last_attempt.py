@@ -3,7 +3,8 @@
 import pytest
 
 from picomq_client import PermanentError, RetryLater
-from picomq_client._worker.leases import Lease
+from picomq_client._records import sent_id_of
+from picomq_client._worker.leases import Lease, Leases
 
 
 def fail(job):
@@ -84,3 +85,29 @@ def test_the_log_says_what_becomes_of_the_job(queue, caplog):
         f"queue {queue.name}: attempt 2 of job {ref} failed, and the job becomes a dead letter",
     ]
     assert "in handler" in caplog.text
+
+
+def test_a_handler_may_store_its_own_values_under_the_names_of_newer_members(queue, caplog):
+    seen = []
+
+    def decorate(job):
+        job.id, job.is_last_attempt = 7, None
+        seen.append((job.id, job.is_last_attempt))
+        fail(job)
+
+    ref = queue.send(1, attempts_max=1)
+    queue.work(decorate, until_empty=True)
+    assert seen == [(7, None)]
+    assert caplog.messages == [f"queue {queue.name}: attempt 1 of job {ref} failed, and the job becomes a dead letter"]
+
+
+def test_only_a_dead_letter_takes_its_id_from_the_headers_of_one():
+    assert sent_id_of({"pico-dead-message-id": "order-1"}) is None
+    assert sent_id_of({"pico-dead-message-id": "order-1", "pico-dead-queue-id": "4"}) == "order-1"
+
+
+@pytest.mark.parametrize(("attempts_max", "fate"), [(2, "may run again"), (1, "may become a dead letter")])
+def test_the_log_of_an_expired_lease_says_what_becomes_of_the_job(attempts_max, fate, caplog):
+    leases = Leases()
+    leases.check(leases.add("q", {"ref": "q-0-0-5", "receipt": "1", "leaseMs": 0, "attempt": 1, "attemptsMax": attempts_max}))
+    assert f"so the job {fate}" in caplog.text

@@ -105,3 +105,51 @@ test.each([
   await server.stop();
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`queue q: attempt 1 of job ${refOf(0)} ${expected}`)]]);
 });
+
+test("a handler may store values of its own under the names of newer members, and the worker does not use them", async () => {
+  using warn = spyOn(console, "warn").mockReturnValue();
+  await using scene = await Scene.withJob({ attemptsMax: 2 });
+  await scene.client.queue("urgent").create();
+  const own = { id: 7, isLastAttempt: "no", priority: "high", queue: scene.queue };
+  const seen: unknown[] = [];
+  const stopping = new AbortController();
+  function decorate(job: QueueMessage): never {
+    if (job.attempt === 2) stopping.abort();
+    const { id, isLastAttempt, priority, queue } = Object.assign(job, own);
+    seen.push({ id, isLastAttempt, priority, queue });
+    throw new RetryLaterError("busy", 0);
+  }
+  await scene.client.work(["urgent", "jobs"], decorate, { signal: stopping.signal });
+
+  const { ref } = await scene.job.describe();
+  expect(seen).toEqual([own, own]);
+  expect(warn.mock.calls).toEqual([
+    [`queue jobs: attempt 1 of job ${ref} failed, and the job will be retried: busy`],
+    [`queue jobs: attempt 2 of job ${ref} failed, and the job becomes a dead letter: busy`],
+  ]);
+});
+
+test("a job that is sent with the headers of a dead letter does not show that letter's id", async () => {
+  await using scene = await Scene.withJob();
+  const [orders, failed, alerts] = ["orders", "failed", "alerts"].map((name) => scene.client.queue(name));
+  await Promise.all([failed.create(), alerts.create()]);
+  await orders.create({ deadLetters: "/failed", attemptsMax: 1 });
+  await orders.send(1, { id: "order-1" });
+  await orders.settle({ reject: (await orders.receive()).map(({ receipt }: QueueMessage) => ({ receipt })) });
+  const [letter] = await failed.receive({ waitMs: 10_000 });
+  await alerts.send(2, { headers: letter.headers.filter(({ name }) => name !== "pico-message-id") });
+  await alerts.send(3, { headers: letter.headers });
+  const sent = await alerts.receive({ max: 2, waitMs: 10_000 });
+  expect([letter, ...sent].map(({ id }) => id === "order-1")).toEqual([true, false, false]);
+});
+
+test.each([
+  [2, "the message may run again"],
+  [1, "that was the last attempt, so the message may become a dead letter"],
+])("the report of an expired lease gives the job's fate if attemptsMax is %d", async (attemptsMax, fate) => {
+  await using scene = await Scene.withJob({ attemptsMax });
+  await scene.deliver(() => {
+    scene.pausedMs += 60_000;
+  });
+  expect(scene.errors).toEqual([expect.stringContaining(`the lease expired before it could be extended: ${fate};`)]);
+});

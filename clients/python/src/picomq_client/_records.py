@@ -63,7 +63,9 @@ def read_headers(document: Document) -> dict[str, str | bytes | None]:
 
 def sent_id_of(headers: dict[str, str | bytes | None]) -> str | None:
     """Returns the id that a job's sender gave it, even if the job has since been moved, or become a job of a dead-letter queue."""
-    sent = headers.get("pico-message-id") or headers.get("pico-dead-message-id")
+    # A job that was sent with the headers of a dead letter may have that letter's id among them, but not the id of its queue.
+    is_dead_letter = headers.get("pico-dead-queue-id") is not None
+    sent = headers.get("pico-message-id") or (headers.get("pico-dead-message-id") if is_dead_letter else None)
     if isinstance(sent, str) and COPY_ID.fullmatch(sent):
         sent = headers.get("pico-first-message-id")
     return sent if isinstance(sent, str) and sent else None

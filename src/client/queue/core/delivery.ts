@@ -156,7 +156,11 @@ export class Delivery {
   #expire(reason: string): void {
     if (this.#leaseLoss !== null) return;
     const remedy = `if a handler blocks the event loop, raise leaseMs above ${this.message.leaseMs}`;
-    this.#loseLease("expired", reason, errorWithoutStack(`${reason}: the message may run again; ${remedy}`));
+    // Neither is certain, because a node that takes the queue over restarts its leases.
+    const fate = QueueMessage.isLastAttemptOf(this.message)
+      ? "that was the last attempt, so the message may become a dead letter"
+      : "the message may run again";
+    this.#loseLease("expired", reason, errorWithoutStack(`${reason}: ${fate}; ${remedy}`));
   }
 
   #loseLease(loss: "expired" | "removed", reason: string, report: Error): void {

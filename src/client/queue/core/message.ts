@@ -32,11 +32,21 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
     return firstRefOf(this.ref, headerText(this, MOVE_HEADERS.firstRef));
   }
 
-  /** The `id` that the job was sent with, or null if it had none. It stays the same through retries and every redrive. */
+  /**
+   * The `id` that the job was sent with, or null if it had none. A scheduled job has a generated one, and so has a child without an `id`.
+   * It stays the same through retries and every redrive.
+   */
   get id(): string | null {
-    const current = headerText(this, MESSAGE_HEADERS.messageId) ?? headerText(this, DEAD_LETTER_HEADERS.messageId);
+    // A job that was sent with the headers of a dead letter has that letter's id among them, but not the id of its queue.
+    const isDeadLetter = headerText(this, DEAD_LETTER_HEADERS.queueId) !== null;
+    const current = headerText(this, MESSAGE_HEADERS.messageId) ?? (isDeadLetter ? headerText(this, DEAD_LETTER_HEADERS.messageId) : null);
     const sent = current !== null && isCopyId(current) ? headerText(this, MOVE_HEADERS.firstMessageId) : current;
     return sent === "" ? null : sent;
+  }
+
+  /** @internal */
+  set id(value: string | null) {
+    shadow(this, "id", value);
   }
 
   /** From -100 to 100, and 0 if the job has none. A fair queue delivers higher ones first. */
@@ -44,9 +54,9 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
     return priorityInHeaders(this.headers);
   }
 
-  /** Programs from before priorities may store a value of their own under this name. @internal */
+  /** @internal */
   set priority(value: number) {
-    Object.defineProperty(this, "priority", { value, writable: true, enumerable: true, configurable: true });
+    shadow(this, "priority", value);
   }
 
   /** Its position in the source, such as `17`, or `2:17` in a topic. It is the same in every attempt. */
@@ -59,6 +69,11 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
   }
 }
 
+/** A program that is older than a member may store a value of its own under that name. So the client itself reads no such member. */
+function shadow(record: QueueRecord, name: string, value: unknown): void {
+  Object.defineProperty(record, name, { value, writable: true, enumerable: true, configurable: true });
+}
+
 function headerText({ headers }: PicoRecord, name: string): string | null {
   const value = headers.findLast((header) => header.name === name)?.value ?? null;
   return value === null ? null : decodeUtf8(value);
@@ -68,6 +83,8 @@ function headerText({ headers }: PicoRecord, name: string): string | null {
 export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /** The name of the queue that has delivered it. */
   readonly queue: string = "";
+  /** A copy of `queue` that the program cannot overwrite. */
+  #queue = "";
   /** Infinite if the job has no limit, and null if the server has not said. */
   #attemptsMax: number | null = null;
   #hasProgressed = false;
@@ -117,8 +134,12 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
    * old to tell, as those up to 0.7.0 are.
    */
   get isLastAttempt(): boolean | null {
-    if (this.#failure === "permanent") return true;
-    return this.#attemptsMax === null ? null : QueueMessage.countedAttemptOf(this) >= this.#attemptsMax;
+    return QueueMessage.isLastAttemptOf(this);
+  }
+
+  /** @internal */
+  set isLastAttempt(value: boolean | null) {
+    shadow(this, "isLastAttempt", value);
   }
 
   /** Whether the job was sent with `output`. */
@@ -207,6 +228,23 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /** Connects steps, waits and calls to the worker. @internal */
   static allowSteps(message: QueueMessage, open: () => StepMethods): void {
     message.#openSteps = open;
+  }
+
+  /** @internal */
+  static noteQueue(message: QueueMessage, queue: string): void {
+    message.#queue = queue;
+    Object.assign(message, { queue });
+  }
+
+  /** @internal */
+  static queueOf(message: QueueMessage): string {
+    return message.#queue;
+  }
+
+  /** @internal */
+  static isLastAttemptOf(message: QueueMessage): boolean | null {
+    if (message.#failure === "permanent") return true;
+    return message.#attemptsMax === null ? null : QueueMessage.countedAttemptOf(message) >= message.#attemptsMax;
   }
 
   /** Takes the member `attemptsMax` of a received message. @internal */

@@ -465,7 +465,8 @@ function readMessage(item: JsonObject, queue: string): QueueMessage {
   );
   QueueMessage.noteAttemptsMax(message, item.attemptsMax);
   keepDeliveredSteps(message, item);
-  return Object.assign(message, { queue });
+  QueueMessage.noteQueue(message, queue);
+  return message;
 }
 
 /** A node of 0.6.0 or older rejects a request that names a failed step, and does nothing. It gets the request again without the names. */

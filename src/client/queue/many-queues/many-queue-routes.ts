@@ -5,7 +5,7 @@
 import { SHARED_RECEIVE_QUEUES_MAX } from "../../../wire/queue-settings.ts";
 import type { ClientClock } from "../../core/environment.ts";
 import { isStreamError, type StreamError } from "../../core/errors/stream-error.ts";
-import type { QueueMessage } from "../core/message.ts";
+import { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes, QueueSettlement, QueueStatus, Received, ReceiveRequest } from "../core/routes.ts";
 import { partOf } from "../core/settlements.ts";
 import { EachQueue } from "./each-queue.ts";
@@ -40,7 +40,8 @@ export class ManyQueueRoutes {
     this.#sharedFromMs = queues.length > SHARED_RECEIVE_QUEUES_MAX ? Number.POSITIVE_INFINITY : Number.NEGATIVE_INFINITY;
   }
 
-  routesOf({ queue }: QueueMessage): QueueRoutes {
+  routesOf(message: QueueMessage): QueueRoutes {
+    const queue = QueueMessage.queueOf(message);
     return this.#byName.get(queue) ?? this.queues[0];
   }
 

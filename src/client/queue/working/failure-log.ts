@@ -10,7 +10,7 @@ export function logWorkerError(queues: string, error: unknown, message: QueueMes
     printWarning(`queue ${queues}: retrying: ${errorText(error)}`);
     return;
   }
-  const line = `queue ${message.queue}: ${headingOf(error, message)}: ${errorText(error)}`;
+  const line = `queue ${QueueMessage.queueOf(message)}: ${headingOf(error, message)}: ${errorText(error)}`;
   printWarning([line, ...programFramesOf(originOf(error))].join("\n"));
 }
 
@@ -19,8 +19,15 @@ function headingOf(error: unknown, message: QueueMessage): string {
   const job = message.ref === "" ? `message ${message.label}` : `job ${message.ref}`;
   if (error instanceof JobWarning || !QueueMessage.hasFailed(message)) return job;
   const failure = `attempt ${message.attempt} of ${job} failed`;
-  if (message.isLastAttempt === null) return failure;
-  return `${failure}, and the job ${message.isLastAttempt ? "becomes a dead letter" : "will be retried"}`;
+  const fate = fateOf(message);
+  return fate === null ? failure : `${failure}, and the job ${fate}`;
+}
+
+/** Says what becomes of a job whose attempt has failed. Returns null if the attempt has not failed, or the server is too old to tell. */
+export function fateOf(message: QueueMessage): "becomes a dead letter" | "will be retried" | null {
+  const isLastAttempt = QueueMessage.isLastAttemptOf(message);
+  if (isLastAttempt === null || !QueueMessage.hasFailed(message)) return null;
+  return isLastAttempt ? "becomes a dead letter" : "will be retried";
 }
 
 /** Returns the error whose stack leads to the fault, or undefined if there is no fault in the program. */

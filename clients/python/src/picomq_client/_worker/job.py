@@ -36,7 +36,8 @@ class Job(Record[Body_co]):
     Attributes:
         queue: The name of its queue.
         ref: Identifies the job in `Queue.job`, until a redrive moves it out of a dead-letter queue.
-        id: The `id` that it was sent with, or None. It stays the same through retries and every redrive.
+        id: The `id` that it was sent with, or None. A scheduled job has a generated one, and so has a child without an `id`. It stays
+            the same through retries and every redrive.
         priority: The `priority` that it was sent with, or has inherited from its parent. The default is 0.
         attempt: 1 for the first attempt.
         cancelled: Becomes true when the job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes
@@ -84,7 +85,13 @@ class Job(Record[Body_co]):
         A stored step gives the job its attempts back, so read it after the failure. In `on_error`, it is also true after a
         `PermanentError`. None if the server is too old to tell, as those up to 0.7.0 are.
         """
-        return self._lease.is_last_attempt()
+        value: bool | None = vars(self).get("is_last_attempt", self._lease.is_last_attempt())
+        return value
+
+    @is_last_attempt.setter
+    def is_last_attempt(self, value: bool | None) -> None:
+        # A program that is older than this property may store a value of its own under its name.
+        vars(self)["is_last_attempt"] = value
 
     def report(self, value: object) -> None:
         """Adds a value to the job's progress, if the job was sent with `output=True`.

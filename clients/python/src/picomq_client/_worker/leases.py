@@ -179,5 +179,7 @@ class Leases:
             lease.warn(f"job {lease.ref} has lost its lease early, probably because it was cancelled or purged", level=logging.INFO)
             return
         remedy = "if the server was up, a call may have held the GIL that long; raise the lease"
-        text = f"the lease of job {lease.ref} has run out after {lease.milliseconds / 1000:g} s, so the job may run again; {remedy}"
+        # Neither is certain, because a node that takes the queue over restarts its leases.
+        fate = "may become a dead letter, since that was its last attempt" if lease.is_last_attempt() else "may run again"
+        text = f"the lease of job {lease.ref} has run out after {lease.milliseconds / 1000:g} s, so the job {fate}; {remedy}"
         lease.report_problem(LeaseLost(text))

@@ -50,12 +50,13 @@ class Reporter:
     def log_failure(self, error: BaseException, job: Job, *, is_removed: bool = False) -> None:
         """A job that was cancelled or purged is neither retried nor a dead letter."""
         subject = (job.queue, job.attempt, job.ref)
-        if isinstance(error, RetryLater) and not job.is_last_attempt:
+        is_last_attempt = job._lease.is_last_attempt()
+        if isinstance(error, RetryLater) and not is_last_attempt:
             log.warning("queue %s: attempt %d of job %s failed, and asks for a retry in %g s: %s", *subject, error.delay, error)
-        elif job.is_last_attempt is None or is_removed:
+        elif is_last_attempt is None or is_removed:
             log.error("queue %s: attempt %d of job %s failed", *subject, exc_info=error)
         else:
-            fate = "becomes a dead letter" if job.is_last_attempt else "will be retried"
+            fate = "becomes a dead letter" if is_last_attempt else "will be retried"
             log.error("queue %s: attempt %d of job %s failed, and the job %s", *subject, fate, exc_info=error)
 
     def report_outage(self, error: PicoError) -> None:
