@@ -3,7 +3,7 @@ import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { SharedReceive } from "../../../src/services/queues/receiving/shared-receive.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries/entries.ts";
-import { KeyTurns } from "../../../src/services/queues/state/entries/key-turns.ts";
+import { KeyLane } from "../../../src/services/queues/state/entries/key-lane.ts";
 import { ClusterReaders } from "../../../src/services/readers/cluster-readers.ts";
 import { patchMethod } from "./patch-method.ts";
 
@@ -58,14 +58,9 @@ export function loseWake(): () => void {
   );
 }
 
-/** A key of a fair queue keeps its place in the line when its jobs start and end. */
-export function skipTurns(): () => void {
-  const restoreStart = patchMethod(KeyTurns.prototype, "noteStart", () => () => {});
-  const restoreEnd = patchMethod(KeyTurns.prototype, "noteEnd", () => () => {});
-  return () => {
-    restoreStart();
-    restoreEnd();
-  };
+/** Each key of a fair queue offers its least urgent job. */
+export function reversePriorities(): () => void {
+  return patchMethod(KeyLane.prototype, "peek", () => KeyLane.prototype.findLeastUrgent);
 }
 
 /** A shared receive reports no receipt as failed, so a worker takes outcomes for stored that are not. */

@@ -52,8 +52,8 @@ import {
   loseWake,
   repeatDeadLetters,
   respondBeforeDurable,
+  reversePriorities,
   skipFailedMessage,
-  skipTurns,
 } from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
@@ -586,11 +586,11 @@ export const VARIANTS: readonly Variant[] = [
     install: skipFailedMessage,
   },
   {
-    name: "keys-take-no-turns",
-    fault: "a fair queue delivers all jobs of one key before those of the next",
+    name: "priorities-reversed",
+    fault: "a fair queue delivers the least urgent job of a key first",
     factory: composeNodeFactory(),
     queues: { fairness: "on", senders: 3, workers: 1, sideQueues: 1 },
-    install: skipTurns,
+    install: reversePriorities,
   },
   {
     name: "failed-receipts-hidden",
