@@ -26,6 +26,12 @@ export function keepDeliveredSteps(message: QueueMessage, { steps: member }: Jso
   stepsByMessage.set(message, { steps, nowMs: readInteger(member, "nowMs") });
 }
 
+/** Returns the records that earlier deliveries have stored, or null if only a read can tell. */
+export function peekEarlierSteps(message: QueueMessage): DeliveredSteps["steps"] | null {
+  const isFirstDelivery = message.attempt === 1 && !message.isRedelivered && message.ref === message.firstRef;
+  return stepsByMessage.get(message)?.steps ?? (isFirstDelivery ? [] : null);
+}
+
 /** Returns null if the message came without steps, if they are too old, or if they have been taken before. */
 export function takeDeliveredSteps({ message, arrivedAtMs }: Delivery, monotonicMs: number): DeliveredSteps | null {
   const delivered = stepsByMessage.get(message) ?? null;

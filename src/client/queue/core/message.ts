@@ -230,6 +230,12 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     message.#openSteps = open;
   }
 
+  /** See `StepMethods.rejectIfNew`. A message from `receive`, or from another copy of the client, simply throws. @internal */
+  static rejectCallIfNew(message: QueueMessage, name: string, error: unknown): void {
+    if (!(#openSteps in message) || message.#openSteps === null) throw error;
+    message.#openSteps().rejectIfNew(name, error);
+  }
+
   /** @internal */
   static noteQueue(message: QueueMessage, queue: string): void {
     message.#queue = queue;

@@ -28,6 +28,11 @@ export interface StepMethods {
   step(name: string, run: () => unknown): Promise<unknown>;
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown>;
   callChildren(method: CallMethod, name: string, queue: ChildQueue, jobs: readonly ChildJob[]): Promise<unknown>;
+  /**
+   * Fails the coming call of this name with `error`, unless an earlier delivery has begun to send its children. Throws the error if it is
+   * already known that none has. Otherwise the call waits for the job's records.
+   */
+  rejectIfNew(name: string, error: unknown): void;
   /** Keeps the job from going to sleep until this call of `message.report` has settled. Resolves or rejects as that call does. */
   trackReport(report: Promise<void>): Promise<void>;
 }

@@ -18,7 +18,9 @@
  */
 import { STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
 import { endsWithin } from "../../core/async/ends-within.ts";
+import { parseSuffix } from "../children/call-names.ts";
 import type { ChildJob, ChildQueue } from "../core/child-jobs.ts";
+import { peekEarlierSteps } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { excuseRejectionsWith } from "../core/excused-rejections.ts";
@@ -83,9 +85,12 @@ export class JobSteps implements StepMethods {
   readonly #failures = new Map<string, unknown>();
   /** The calls of children that have no result. One that a halt has ended stays here, so that no later result overtakes it. */
   readonly #undecidedCalls = new Set<StepCall>();
+  /** The errors that `rejectIfNew` has put off, by the names of their calls. */
+  readonly #rejections = new Map<string, unknown>();
   /** Created on first use. */
   #childCalls: ChildCalls | null = null;
   #loading: Promise<void> | null = null;
+  #isLoaded = false;
   #hasHandlerReturned = false;
   /** Whether the handler has returned before any halt. */
   #isSucceeding = false;
@@ -158,9 +163,17 @@ export class JobSteps implements StepMethods {
     call.hasChildren = true;
     this.#undecidedCalls.add(call);
     return this.#start(call, async () => {
+      if (this.#rejections.has(name) && !this.#records.children.hasBegun(name)) throw this.#rejections.get(name);
       if (running.length > call.ancestors.length && this.#records.find("call", name) === undefined) await this.#requireNoneFailed(running);
       return run(call);
     });
+  }
+
+  rejectIfNew(name: string, error: unknown): void {
+    const isOfCall = (step: { type: string; name: string }) => step.type === "call" && (parseSuffix(step.name)?.name ?? step.name) === name;
+    const hasBegun = this.#isLoaded ? this.#records.children.hasBegun(name) : peekEarlierSteps(this.delivery.message)?.some(isOfCall);
+    if (hasBegun === false) throw error;
+    this.#rejections.set(name, error);
   }
 
   /** Resolves once the children that are being sent are listed in records. It never rejects. */
@@ -244,6 +257,7 @@ export class JobSteps implements StepMethods {
       this.#diagnostics.noteAdmitted(call);
       this.#loading ??= permanentIfRefused(call.name, this.#log.read());
       await this.#loading;
+      this.#isLoaded = true;
       const result = await findOrStore();
       call.hasResult = true;
       this.#undecidedCalls.delete(call);

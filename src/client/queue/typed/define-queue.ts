@@ -4,7 +4,7 @@ import { acceptingSignal } from "../../core/arguments/signal-arguments.ts";
 import type { PicoQueue } from "../queue.ts";
 import type { OutboxSourceOptions } from "../sending/outbox-jobs.ts";
 import type { WorkOptions } from "../working/work-options.ts";
-import { checkBody, checkJobs, checkSchemas } from "./definition.ts";
+import { checkBody, checkJobs, checkSchemas, convertJobs } from "./definition.ts";
 import { type TypedOutboxOptions, type TypedScheduleOptions, type TypedSendOptions, withHeaderList, withOutput } from "./options.ts";
 import { toTypedJob } from "./typed-job.ts";
 import { toTypedMessage } from "./typed-message.ts";
@@ -74,7 +74,8 @@ export function defineQueue(client: { queue(name: string): PicoQueue }, name: st
     },
 
     outboxBatchStatement(jobs: readonly TypedOutboxJob[], options?: OutboxSourceOptions) {
-      return untyped.outboxBatchStatement(checkJobs(definition, jobs, toUntyped), options);
+      checkJobs(definition, jobs);
+      return untyped.outboxBatchStatement(convertJobs(jobs, toUntyped), options);
     },
 
     job: (ref: string) => toTypedJob(definition, untyped.job(ref), ref),

@@ -45,20 +45,17 @@ export function checkBody(queue: Definition, value: unknown, part = "body"): voi
   checkBeforeSending(queue.schemas.body, value, subjectOf(queue, part));
 }
 
-/**
- * Checks the bodies of a list of jobs, and returns the list with each job converted. Whatever is not a list of jobs is passed on, so that
- * the untyped method reports it.
- */
-export function checkJobs<Job extends { readonly value: unknown }, Converted>(
-  queue: Definition,
-  jobs: readonly Job[],
-  convert: (job: Job) => Converted,
-): Converted[] {
-  if (!Array.isArray(jobs)) return jobs as never;
-  return jobs.map((job: Job, index) => {
+/** Checks the bodies of a list of jobs. The untyped method reports whatever is not a list of jobs. */
+export function checkJobs(queue: Definition, jobs: readonly { readonly value: unknown }[]): void {
+  if (!Array.isArray(jobs)) return;
+  for (const [index, job] of jobs.entries()) {
     if (job?.value !== undefined) checkBody(queue, job.value, `body of job ${index}`);
-    return convert(job);
-  });
+  }
+}
+
+/** Whatever is not a list is passed on, so that the untyped method reports it. */
+export function convertJobs<Job, Converted>(jobs: readonly Job[], convert: (job: Job) => Converted): Converted[] {
+  return Array.isArray(jobs) ? jobs.map((job: Job) => convert(job)) : (jobs as never);
 }
 
 /** A name such as `approval:2` has the schema of the part before its first colon. Throws `bad_request` if the queue has no such signal. */

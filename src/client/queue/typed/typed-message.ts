@@ -1,8 +1,8 @@
 /** Gives a delivery its parsed body, and checks what its waits and calls send and get. */
 import type { ChildQueue } from "../core/child-jobs.ts";
 import { errorWithoutStack } from "../core/error-text.ts";
-import type { QueueMessage } from "../core/message.ts";
-import { checkBody, checkJobs, type Definition, findSignal, subjectOf } from "./definition.ts";
+import { QueueMessage } from "../core/message.ts";
+import { checkBody, checkJobs, convertJobs, type Definition, findSignal, subjectOf } from "./definition.ts";
 import { type TypedChildOptions, withHeaderList } from "./options.ts";
 import type { MessageOf, QueueSchemas, TypedChildJob } from "./types.ts";
 import { parseOptional, parseStored } from "./validation.ts";
@@ -31,14 +31,15 @@ export function toTypedMessage(queue: Definition, message: QueueMessage): Messag
 
     call(name: string, child: CalledQueue, value: unknown, options: TypedChildOptions = {}): Promise<unknown> {
       if (!isDefined(child)) return call.call(message, name, child, value, withHeaderList(options));
-      checkBody(child, value);
+      checkNewCall(message, name, () => checkBody(child, value));
       const calling = call.call(message, name, child, value, withHeaderList(options));
       return convert(calling, (result) => parseOptional(child.schemas.result, result, subjectOf(child, "result")));
     },
 
     callEach(name: string, child: CalledQueue, jobs: readonly TypedChildJob[]): Promise<PromiseSettledResult<unknown>[]> {
       if (!isDefined(child)) return callEach.call(message, name, child, jobs as never);
-      const calling = callEach.call(message, name, child, checkJobs(child, jobs, withHeaderList));
+      checkNewCall(message, name, () => checkJobs(child, jobs));
+      const calling = callEach.call(message, name, child, convertJobs(jobs, withHeaderList));
       return convert(calling, (ends) => ends.map((end, index) => parseEnd(child, end, index)));
     },
   }) as MessageOf<QueueSchemas>;
@@ -46,6 +47,15 @@ export function toTypedMessage(queue: Definition, message: QueueMessage): Messag
 
 function isDefined(queue: CalledQueue): queue is CalledQueue & Definition {
   return queue?.schemas !== undefined;
+}
+
+/** Children that are already sent must not fail their parent's replay, if the schema has become stricter or reads the clock. */
+function checkNewCall(message: QueueMessage, name: string, check: () => void): void {
+  try {
+    check();
+  } catch (error) {
+    QueueMessage.rejectCallIfNew(message, name, error);
+  }
 }
 
 function parseBody(queue: Definition, message: QueueMessage): unknown {

@@ -94,7 +94,8 @@ export interface TypedMessage<Data = unknown, Progress = unknown, Signals = unkn
   /**
    * Sends a child job to a defined queue, sleeps until it has ended, and returns its parsed result. See `QueueMessage.call`.
    *
-   * Throws `bad_request` for an invalid value. Rejects for an invalid result, and the child does not run again.
+   * Throws `bad_request` for an invalid value, unless an earlier delivery has sent it. Rejects for an invalid result, and the child does
+   * not run again.
    */
   call<Child extends QueueSchemas>(
     name: string,

@@ -1,7 +1,7 @@
 /** The signals and children of defined queues. */
 import { describe, expect, test } from "bun:test";
 import { z } from "zod";
-import { JobError, PermanentError, type QueueRoute, route, SnoozeError, unchecked } from "../../../../src/client/index.ts";
+import { defineQueue, JobError, PermanentError, type QueueRoute, route, SnoozeError, unchecked } from "../../../../src/client/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { deadErrors, QUIETLY, useSharedNode } from "./shared-node.ts";
 
@@ -119,6 +119,51 @@ describe("children", () => {
     const { parents, children } = await newFamily();
     await run(parents.handler((job) => handle(job, children)));
     expect(await deadErrors(parents)).toEqual([expect.stringContaining(text)]);
+    expect((await children.describe()).ready).toBe(0);
+  });
+
+  test.each([
+    ["call", "comes first", (job, children) => job.call("one", children, 1)],
+    ["callEach", "comes first", (job, children) => job.callEach("many", children, [{ value: 1 }]).then(([end]) => end.value)],
+    ["call", "follows a step", (job, children) => job.step("a", () => 1).then(() => job.call("one", children, 1))],
+  ])("%s does not check a body again once its child is sent, if it %s", async (_method, _place, handle) => {
+    const { parents, children, parent } = await newFamily();
+    let isTooLate = false;
+    const timely = defineQueue(client(), children.name, { body: z.number().refine(() => !isTooLate), result: z.number() });
+    const working = run(parents.handler((job) => handle(job, timely)));
+    await eventually(async () => (await parent.describe()).state === "delayed");
+    isTooLate = true;
+    await Promise.all([working, run(children.handler((job) => job.data))]);
+    expect(await deadErrors(parents)).toEqual([]);
+    expect(await parent.result()).toBe(2);
+  });
+
+  test.each([
+    ["passes a child that is sent", 1, []],
+    ["sends no invalid child", "1", [expect.stringContaining("invalid body in queue")]],
+  ])("a delivery with too many steps to come with its message %s", async (_case, value, errors) => {
+    const { parents, children, parent } = await newFamily();
+    let isTooLate = false;
+    const timely = defineQueue(client(), children.name, { body: z.number().refine(() => !isTooLate) });
+    await parents.updateSettings({ attemptsMax: 2 });
+    const working = run(
+      parents.handler((job) => Promise.all([job.step("large", () => "x".repeat(10_000)), job.call("one", timely, value)]).then(() => 0)),
+    );
+    await eventually(async () => (await parent.describe()).state === "dead" || (await children.describe()).ready === 1);
+    isTooLate = true;
+    await Promise.all([working, run(children.handler((job) => job.data))]);
+    expect(await deadErrors(parents)).toEqual(errors);
+    expect((await children.describe()).succeeded).toBe(1 - errors.length);
+  });
+
+  test.each([
+    ["comes first", (job, children) => job.call("one", children, "1")],
+    ["follows a sleep", (job, children) => job.sleep("a", 1).then(() => job.call("one", children, "1"))],
+  ])("every attempt checks the body of a call that %s", async (_place, handle) => {
+    const { parents, children } = await newFamily();
+    await parents.updateSettings({ attemptsMax: 3 });
+    await run(parents.handler((job) => handle(job, children)));
+    expect(await deadErrors(parents)).toEqual([expect.stringContaining("invalid body in queue")]);
     expect((await children.describe()).ready).toBe(0);
   });
 
