@@ -66,8 +66,14 @@ test("dead jobs name the steps that have failed", async () => {
 
 test("a job of a dead-letter queue has the id that it was first sent with", async () => {
   using stage = await Stage.start();
-  await stage.run(job("a", { "pico-dead-message-id": "order-1" }));
+  await stage.run(job("a", { "pico-dead-message-id": "order-1", "pico-dead-queue-id": "999" }));
   expect(await stage.documents()).toMatchObject([{ id: "order-1" }]);
+});
+
+test("a job that was only sent with the headers of a dead letter does not have that letter's id", async () => {
+  using stage = await Stage.start();
+  await stage.run(job("a", { "pico-dead-message-id": "order-1" }));
+  expect(await stage.documents()).toEqual([expect.not.objectContaining({ id: "order-1" })]);
 });
 
 test("large jobs that end in reverse order are appended in that order", async () => {
