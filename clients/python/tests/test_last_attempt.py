@@ -111,3 +111,20 @@ def test_the_log_of_an_expired_lease_says_what_becomes_of_the_job(attempts_max, 
     leases = Leases()
     leases.check(leases.add("q", {"ref": "q-0-0-5", "receipt": "1", "leaseMs": 0, "attempt": 1, "attemptsMax": attempts_max}))
     assert f"so the job {fate}" in caplog.text
+
+
+def test_a_child_does_not_inherit_what_a_handler_has_stored_as_priority(pico, queue, name):
+    children = pico.queue(f"{name}-children")
+    children.create()
+    priorities = []
+
+    def handle(job):
+        if job.json() == "child":
+            priorities.append(job.priority)
+            return
+        job.priority = 7
+        job.call("one", children, "child")
+
+    queue.send("parent")
+    pico.work({queue.name: handle, children.name: handle}, until_empty=True)
+    assert priorities == [0]

@@ -304,7 +304,9 @@ class Job(Record[Body_co]):
 
     def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_list: bool) -> Callable[[], NewChildren]:
         ordered_key = self.key if self._is_ordered else None
-        parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), ordered_key, self.priority)
+        # A program that is older than `priority` may have stored a value of its own there.
+        priority = priority_of(self.headers)
+        parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), ordered_key, priority)
         return lambda: encode_children(
             parent, name, queue, values, options, is_list=is_list, is_stored=self._open_steps().has_stored_call(name)
         )
