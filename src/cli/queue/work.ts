@@ -1,6 +1,7 @@
 /** `pico queue work`: runs a command for each message. */
 import { resolve } from "node:path";
 import { JobWarning, type QueueMessage } from "../../client/queue/core/message.ts";
+import { fateOf } from "../../client/queue/working/failure-log.ts";
 import { WORK_CONCURRENCY_MAX } from "../../client/queue/working/work-options.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
@@ -72,7 +73,10 @@ async function work(call: CommandCall): Promise<number> {
   const onError = (error: unknown, message: QueueMessage | null): void => {
     // The program cannot be started, which would use up the attempts of every message.
     if (error instanceof PicoError) throw error;
-    if (message !== null) printNote(self, `${headingOf(error, message)}: ${messageOf(error)}`);
+    if (message === null) return;
+    printNote(self, `${headingOf(error, message)}: ${messageOf(error)}`);
+    // A server that has no references has no command for a single job either.
+    if (message.ref !== "") printNote(self, describeJob(error, message));
   };
   const options = {
     concurrency,
@@ -94,6 +98,13 @@ async function work(call: CommandCall): Promise<number> {
 /** Returns what precedes the error in its line. Scripts may match it, so it stays as it was released. */
 function headingOf(error: unknown, { attempt, label }: QueueMessage): string {
   return error instanceof JobWarning ? `message ${label}` : `attempt ${attempt} of message ${label} failed`;
+}
+
+/** Names the job as `pico queue job` takes it. It avoids the words of the heading, so that a script that counts those is not misled. */
+function describeJob(error: unknown, message: QueueMessage): string {
+  const job = `job ${message.ref} of queue ${message.queue}`;
+  const fate = error instanceof JobWarning ? null : fateOf(message);
+  return fate === null ? `that is ${job}` : `${job} ${fate}`;
 }
 
 /** Fails before a message is received, so that a typing error costs no attempts. */

@@ -22,6 +22,8 @@ interface Block {
 }
 
 const OUTPUT_MARK = /^#> ?/;
+/** A reference has the time of its job, so the page shows a placeholder. */
+const JOB_REF = /\bjob [0-9a-z]+(-\d+){3}/g;
 const root = join(import.meta.dir, "../../..");
 const [home = ""] = process.argv.slice(2);
 const page = await Bun.file(join(root, "docs/start/quickstart.md")).text();
@@ -117,6 +119,6 @@ function terminalOf(name: string): Terminal {
 }
 
 function expectOutput(block: Block, actual: readonly string[], expected: readonly string[]): void {
-  if (actual.join("\n") === expected.join("\n")) return;
+  if (actual.join("\n").replaceAll(JOB_REF, "job REF") === expected.join("\n")) return;
   throw new Error(`line ${block.line} of the page says\n${expected.join("\n")}\nbut ${block.target} printed\n${actual.join("\n")}`);
 }
