@@ -78,6 +78,13 @@ export const DEFAULTS: Checks = {
     expect((await pico.queue.describe()).outputTtlMs).toBe(DAY_MS);
   },
 
+  async "the id of a job that is sent without one"(bull, pico) {
+    expect([(await bull.add(1)).id, (await bull.add(2)).id]).toEqual(["1", "2"]);
+    const ref = await pico.queue.send(1);
+    const [job] = await pico.queue.receive();
+    expect([job.id, job.firstRef]).toEqual([null, ref]);
+  },
+
   async "how long an id is taken"(bull, pico) {
     const [theirs, ours] = [new Recorder(), new Recorder()];
     bull.work(theirs.handle);

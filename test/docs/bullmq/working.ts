@@ -1,5 +1,5 @@
 import { expect } from "bun:test";
-import { PermanentError, SnoozeError } from "../../../src/client/index.ts";
+import { JobWarning, PermanentError, SnoozeError } from "../../../src/client/index.ts";
 import { type BullSide, type Checks, fail, HOUR_MS, type PicoSide, Recorder, until } from "./sides.ts";
 
 /** Long enough for a worker to start a job that its limit should hold back. */
@@ -73,7 +73,9 @@ export const WORKING: Checks = {
   async "hear of failures"(bull, pico) {
     const [theirs, ours]: string[][] = [[], []];
     bull.work(fail).on("failed", (job, error) => theirs.push(`${error.message} ${job.attemptsMade === 2}`));
-    void pico.work(fail, { onError: (error, job) => ours.push(`${error.message} ${job?.isLastAttempt}`) });
+    void pico.work(fail, {
+      onError: (error, job) => ours.push(`${error.message} ${job?.isLastAttempt && !(error instanceof JobWarning)}`),
+    });
     await bull.add(1, { attempts: 2 });
     await pico.queue.send(1, { attemptsMax: 2 });
     await until(() => theirs.length === 2 && ours.length === 2);
