@@ -50,6 +50,11 @@ export class EmptyQueues {
 
   constructor(private readonly deps: EmptyQueuesDeps) {}
 
+  /** A node that stops watches no queue, so none counts as empty, and a receive must not go on asking them. */
+  get isStopping(): boolean {
+    return this.deps.stopping.aborted;
+  }
+
   has(queueId: number): boolean {
     return this.#byId.get(queueId)?.isEmpty === true;
   }

@@ -117,7 +117,7 @@ export class SharedReceive {
     for (let roundCount = 1; ; roundCount++) {
       await this.#exchangeAll(ended.aborted ? new Map() : await this.#divide(slots, roundCount === 1));
       const hasNews = this.#messages.length > 0 || this.#failed.length > 0 || this.#isOutdated;
-      if (hasNews || max === 0 || ended.aborted) return;
+      if (hasNews || max === 0 || ended.aborted || empty.isStopping) return;
       const leftMs = untilMs - clock.monotonicMs();
       const lateCounts = this.#lateCounts.splice(0);
       // A receive that does not wait must still find the jobs of a queue that was only being loaded.
