@@ -173,9 +173,14 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   }
 
   /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
-  async append(input: Input, fields?: Fields | CallOptions): Promise<Ack> {
-    const bytes = this.#encode(input, fields);
-    return this.#calls.wait<Ack>(fields, false, (waiter) => this.#enqueue({ bytes, waiter }, null));
+  append(input: Input, fields?: Fields | CallOptions): Promise<Ack> {
+    // It is not `async`, because `withCallerFrames` already adds a promise, and a second one would slow a burst of appends.
+    try {
+      const bytes = this.#encode(input, fields);
+      return this.#calls.wait<Ack>(fields, false, (waiter) => this.#enqueue({ bytes, waiter }, null));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Resolves once all earlier records are durable, without waiting for `lingerMs`. Rejects with the error that failed the producer. */

@@ -182,8 +182,13 @@ export class TopicProducer<Input, Fields = unknown> {
   }
 
   /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
-  async append(input: Input, fields?: Fields | CallOptions): Promise<TopicAck> {
-    return this.#calls.wait<TopicAck>(fields, false, (waiter) => this.#enqueue(input, fields, waiter, null));
+  append(input: Input, fields?: Fields | CallOptions): Promise<TopicAck> {
+    // Like a stream producer's `append`, it is not `async`, which saves a promise for each record.
+    try {
+      return this.#calls.wait<TopicAck>(fields, false, (waiter) => this.#enqueue(input, fields, waiter, null));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Resolves once all earlier records are durable, without waiting for `lingerMs`. Rejects with the error that failed the producer. */

@@ -28,12 +28,11 @@ export function withCallerFrames<Wrapped extends Method>(method: Wrapped): Wrapp
     const result: unknown = Reflect.apply(method, this, given);
     if (!(result instanceof Promise)) return isAsyncIterator(result) ? explainFirstItem(result, new Error()) : result;
 
-    const known = explainedPromises.get(result);
-    if (known !== undefined) return known;
-
     const handle: object = Object(this);
     const recorded = recordedCalls.get(handle) ?? { count: 0 };
     if (recorded.count >= RECORDED_CALLS_MAX) return result.then();
+    const known = explainedPromises.get(result);
+    if (known !== undefined) return known;
 
     recorded.count += 1;
     recordedCalls.set(handle, recorded);
