@@ -13,6 +13,11 @@ import type { MemoryBudgets } from "./memory-budgets.ts";
 const RESIDENT_SHARE_MAX = 5 / 8;
 /** If that much is in use even after a collection, the next one waits for this share of the limit in new memory. */
 const GROWTH_SHARE_MIN = 1 / 16;
+/**
+ * Close to the limit, it waits only for half of the room that is left, but at least for this share. At the limit, the kernel drops the
+ * executable's pages instead of letting the resident memory grow, so a collection that waited for more would never come.
+ */
+const CRAMPED_GROWTH_SHARE_MIN = 1 / 64;
 /** About the highest rate at which a process fills new pages. */
 const GROWTH_BYTES_PER_MS_MAX = MIB;
 const CHECK_INTERVAL_MS_MIN = 5;
@@ -77,6 +82,10 @@ export class MemoryGuard implements Disposable {
 
   /** The resident memory at which the next collection is due. */
   #dueBytes(limitBytes: number): number {
-    return Math.max(limitBytes * RESIDENT_SHARE_MAX, this.#lowestBytes + limitBytes * GROWTH_SHARE_MIN);
+    const roomBytes = limitBytes - this.#lowestBytes;
+    const usualBytes = limitBytes * GROWTH_SHARE_MIN;
+    // Without any room, the limit is one that nothing enforces.
+    const growthBytes = roomBytes <= 0 ? usualBytes : Math.min(usualBytes, Math.max(roomBytes / 2, limitBytes * CRAMPED_GROWTH_SHARE_MIN));
+    return Math.max(limitBytes * RESIDENT_SHARE_MAX, this.#lowestBytes + growthBytes);
   }
 }

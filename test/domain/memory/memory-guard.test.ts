@@ -41,6 +41,11 @@ test("a process that needs most of its memory collects only after it has grown",
   expect(releases).toBeWithin(9, 12);
 });
 
+test("a process that is close to its limit collects before it reaches that", async () => {
+  const { peakMib } = await runFor(640, 512, 485);
+  expect(peakMib).toBeWithin(495, 505);
+});
+
 test("traffic starts a check within one turn of the event loop", () => {
   let residentBytes = 100 * MIB;
   const memory = { residentBytes: () => residentBytes, release: () => (residentBytes = 100 * MIB) };
