@@ -10,7 +10,7 @@ import type { Site, SiteNode } from "./site.ts";
 const QUEUE_COUNT = 20;
 const FIRST_FLOOD_JOBS = 300_000;
 const FLOOD_JOBS = 50_000;
-/** As many as the queues see at least, so that each has to read on. */
+/** Enough that each queue has to read on. */
 const RUN_JOBS = QUEUE_COUNT * QUEUE_LOOKAHEAD;
 const JOBS_PER_REQUEST = 1000;
 const WORKER_COUNT = 20;

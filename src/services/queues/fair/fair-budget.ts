@@ -1,7 +1,13 @@
 /** Divides one node's memory for waiting jobs among its fair queues, each of which would otherwise read its whole backlog. Pure. */
+import { QUEUE_LOOKAHEAD, QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 
 /** The rest of the node's budget for entries stays free for the jobs that become due. */
 const BACKLOG_SHARE = 0.9;
+/**
+ * A queue that is flooded after others have used the budget up may still read `QUEUE_LOOKAHEAD` jobs. Dozens of those would exhaust the
+ * memory, so once the total is this far beyond the budget, a queue reads only as much as its workers need.
+ */
+const OVERDRAFT_SHARE = 1.2;
 /** The queues' caches of records together get this much for each entry of the budget, which is about a tenth of what the entries take. */
 const CACHE_BYTES_PER_ENTRY = 50;
 
@@ -55,6 +61,11 @@ export class FairBudget {
     const { size = 0, isBehind = false } = this.#uses.get(queue) ?? {};
     const sharerCount = this.#behindCount + (isBehind ? 0 : 1);
     return this.#loadCount === 0 && this.#usedSize < this.#sizeMax && size < this.#sizeMax / sharerCount;
+  }
+
+  /** The waiting jobs that each queue may read, although it has no room. */
+  get minimum(): number {
+    return this.#usedSize < this.entriesMax * OVERDRAFT_SHARE ? QUEUE_LOOKAHEAD : QUEUE_RECEIVE_MAX;
   }
 
   get hasRoomForDueJobs(): boolean {

@@ -10,7 +10,7 @@ import type { FairBudget } from "./fair-budget.ts";
 
 /** How long requests wait while a queue that has just been loaded, or made fair, reads its backlog. */
 const FIRST_READ_WAIT_MS = 2000;
-/** Every queue may read `QUEUE_LOOKAHEAD` jobs, and its last page takes it beyond that. One with more than this has a part of the budget. */
+/** Any queue may read `QUEUE_LOOKAHEAD` jobs, and its last page takes it beyond that. One with more than this has a part of the budget. */
 const LARGE_ENTRIES_MIN = 2 * QUEUE_LOOKAHEAD;
 
 export class FairReading implements IntakeBudget {
@@ -44,7 +44,7 @@ export class FairReading implements IntakeBudget {
 
   get #isBelowMinimum(): boolean {
     const { awakeCount, counts } = this.context.state.entries;
-    return awakeCount - counts.leased < QUEUE_LOOKAHEAD;
+    return awakeCount - counts.leased < this.budget.minimum;
   }
 
   /**

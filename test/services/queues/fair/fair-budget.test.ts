@@ -49,3 +49,11 @@ test("the queues that are behind share one size for their caches of records", ()
   for (const queue of flooded) budget.remove(queue);
   expect(budget.cacheBytesEach).toBe(wholeBytes);
 });
+
+test("the minimum of each queue shrinks once the queues are far beyond the budget together", () => {
+  const budget = new FairBudget(300_000);
+  budget.setUse(newQueue(), { size: 359_999, isBehind: true });
+  expect(budget.minimum).toBe(10_000);
+  budget.setUse(newQueue(), { size: 1, isBehind: true });
+  expect(budget.minimum).toBe(1000);
+});

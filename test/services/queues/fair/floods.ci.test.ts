@@ -4,7 +4,7 @@ import { mustRun } from "../../../../src/services/queues/directory.ts";
 import { PayloadCluster, type PayloadNode } from "../../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests } from "../queue-requests.ts";
 
-const ENTRIES_MAX = 30_000;
+const ENTRIES_MAX = 40_000;
 const BUDGET = 0.9 * ENTRIES_MAX;
 const PAGE = 1000;
 
@@ -36,7 +36,7 @@ function expectAbout(count: number, expected: number): void {
 test("a second flood sees 10,000 jobs, also after the first has been idle, and after a restart", async () => {
   await using cluster = new PayloadCluster();
   const node = await start(cluster);
-  const first = await createFlooded(cluster, node, "first", 32_000);
+  const first = await createFlooded(cluster, node, "first", 40_000);
   expectAbout(await inView(first), BUDGET);
   await cluster.clock.advance(600_000);
   expect(mustRun(node.core.metadata.view.streamByName("queue first"))).toBe(true);
@@ -55,7 +55,7 @@ test("a second flood sees 10,000 jobs, also after the first has been idle, and a
 
 test("each key counts like a job, and an urgent job that is out of view goes first once workers have made room", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await createFlooded(cluster, await start(cluster), "jobs", 17_000, String);
+  const queue = await createFlooded(cluster, await start(cluster), "jobs", 21_000, String);
   await queue.call("POST", "/messages", { body: "urgent", priority: 1 });
   expectAbout(await inView(queue), BUDGET / 2);
   let batches = 0;
@@ -70,7 +70,7 @@ test("each key counts like a job, and an urgent job that is out of view goes fir
 test("a worker's search for a free key stays within the budget", async () => {
   await using cluster = new PayloadCluster();
   const node = await start(cluster);
-  await inView(await createFlooded(cluster, node, "first", 28_000));
+  await inView(await createFlooded(cluster, node, "first", 37_000));
   const second = await createFlooded(cluster, node, "second", 20_000);
   await second.call("PATCH", "", { keyConcurrencyMax: 1 });
   expect(await cluster.during(second.receive())).toHaveLength(1);
@@ -83,7 +83,7 @@ test("a delayed job comes into view when it is due, although its queue has used 
   const node = await start(cluster);
   const queue = await createFlooded(cluster, node, "jobs", 0);
   await queue.call("POST", "/messages", { body: "urgent", priority: 100, delayMs: 600_000 });
-  await createFlooded(cluster, node, "jobs", 30_000);
+  await createFlooded(cluster, node, "jobs", 40_000);
   expectAbout(await inView(queue), BUDGET);
   await cluster.clock.advance(600_000);
   expect(bodiesOf(await cluster.during(queue.receive({ max: 1 })))).toEqual(["urgent"]);

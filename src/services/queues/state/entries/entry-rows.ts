@@ -2,6 +2,7 @@
 
 import type { EntriesRow, RangeRow } from "../format/record.ts";
 import { Entry, type Position } from "./entry.ts";
+import { toShared } from "./shared-traits.ts";
 
 export interface LoadedEntry {
   readonly entry: Entry;
@@ -80,7 +81,7 @@ export function fromEntryRow(row: EntriesRow, offset: number): LoadedEntry {
   entry.error = row.error;
   entry.isCrashSuspect = row.isCrashSuspect;
   entry.isSnoozed = row.isSnoozed;
-  entry.traits = row.traits;
+  entry.traits = row.traits === null ? null : toShared(row.traits);
   entry.sentAtMs = row.sentAtMs ?? 0;
   // A row from before version 3 has no traits, so it does not tell whether the job has output.
   const mayHaveOutput = row.sentAtMs === null || row.traits?.hasOutput === true;
