@@ -1,6 +1,7 @@
 import { expect } from "bun:test";
 import { defineQueue, unchecked } from "../../../src/client/index.ts";
-import { type Checks, fail, HOUR_MS, Recorder, until } from "./sides.ts";
+import { eventually } from "../../support/eventually.ts";
+import { type Checks, fail, HOUR_MS, Recorder } from "./sides.ts";
 
 const DAY_MS = 24 * HOUR_MS;
 
@@ -114,7 +115,7 @@ export const DEFAULTS: Checks = {
     running.release();
     await bull.reach(job, "completed");
     await bull.add(1, { deduplication: { id: "a" } });
-    await until(async () => (await bull.queue.getCompletedCount()) === 2);
+    await eventually(async () => (await bull.queue.getCompletedCount()) === 2);
   },
 
   async "a job without a priority"(bull, pico) {

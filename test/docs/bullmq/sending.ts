@@ -1,5 +1,6 @@
 import { expect } from "bun:test";
-import { type Checks, HOUR_MS, Recorder, until } from "./sides.ts";
+import { eventually } from "../../support/eventually.ts";
+import { type Checks, HOUR_MS, Recorder } from "./sides.ts";
 
 const NEW_YEAR = { cron: "0 9 1 1 *", timeZone: "Asia/Tokyo" };
 
@@ -91,7 +92,7 @@ export const SENDING: Checks = {
     bull.work((job) => job.updateProgress(50));
     void pico.work((job) => job.report(50));
     await bull.add(1);
-    await until(() => theirs.length > 0);
+    await eventually(() => theirs.length > 0);
     await pico.queue.job(await pico.queue.send(1)).result({ onProgress: (value) => ours.push(value) });
     expect([theirs, ours]).toEqual([[50], [50]]);
   },

@@ -4,13 +4,9 @@ import { defineQueue, type PicoClient, type QueueHandler, unchecked, type WorkOp
 import { eventually } from "../../support/eventually.ts";
 
 export const HOUR_MS = 3_600_000;
-const WAIT_MS_MAX = 60_000;
 
 /** The checks of a table's rows, by the text of their first cells. */
 export type Checks = Record<string, (bull: BullSide, pico: PicoSide) => Promise<void>>;
-
-export const until = (condition: () => boolean | Promise<boolean>): Promise<unknown> =>
-  eventually(String(condition), condition, WAIT_MS_MAX);
 
 export const fail = (): Promise<never> => Promise.reject(new Error("no luck"));
 
@@ -33,7 +29,7 @@ export class Recorder {
   }
 
   async after(count: number): Promise<unknown[]> {
-    await until(() => this.seen.length >= count);
+    await eventually(() => this.seen.length >= count);
     return this.seen;
   }
 }
@@ -75,7 +71,7 @@ export class BullSide {
 
   /** Waits until the job is in this state, and returns it as it is stored then. */
   async reach(job: { readonly id: string }, state: string) {
-    await until(async () => (await this.queue.getJobState(job.id)) === state);
+    await eventually(async () => (await this.queue.getJobState(job.id)) === state);
     return this.queue.getJob(job.id);
   }
 
@@ -108,7 +104,7 @@ export class PicoSide {
 
   /** Waits until the job is in this state, and returns its status. */
   async reach(ref: string, state: string) {
-    await until(async () => (await this.queue.job(ref).describe()).state === state);
+    await eventually(async () => (await this.queue.job(ref).describe()).state === state);
     return this.queue.job(ref).describe();
   }
 

@@ -1,6 +1,7 @@
 import { expect } from "bun:test";
 import { JobWarning, PermanentError, SnoozeError } from "../../../src/client/index.ts";
-import { type BullSide, type Checks, fail, HOUR_MS, type PicoSide, Recorder, until } from "./sides.ts";
+import { eventually } from "../../support/eventually.ts";
+import { type BullSide, type Checks, fail, HOUR_MS, type PicoSide, Recorder } from "./sides.ts";
 
 /** Long enough for a worker to start a job that its limit should hold back. */
 const QUIET_MS = 500;
@@ -78,7 +79,7 @@ export const WORKING: Checks = {
     });
     await bull.add(1, { attempts: 2 });
     await pico.queue.send(1, { attemptsMax: 2 });
-    await until(() => theirs.length === 2 && ours.length === 2);
+    await eventually(() => theirs.length === 2 && ours.length === 2);
     for (const failures of [theirs, ours]) expect(failures).toEqual(["no luck false", "no luck true"]);
   },
 
