@@ -30,6 +30,16 @@ test("a token neither uses nor lists a queue whose source it does not cover, and
   expect(await statusOf(token, `${queues}/%2Fother%2Fnew`, { method: "PUT", body: { source: "/own/jobs" } })).toBe(403);
 });
 
+test("a receive from many queues names the queue whose source the token does not cover", async () => {
+  const response = await send(await tokenWith([], READ_WRITE), `${node.pico}/_sys/receive`, {
+    method: "POST",
+    body: { queues: ["own", "other"] },
+  });
+  const { message } = await response.json();
+  expect([response.status, message]).toEqual([403, expect.stringContaining('the source of queue "other"')]);
+  expect(message).not.toContain("secret");
+});
+
 test("a worker that covers only the source downloads the payload of a redriven message", async () => {
   const post = (token: string, route: string, body = {}) => ok(token, `${queues}/videos/${route}`, { method: "POST", body });
   await ok(ROOT, `${queues}/videos`, { method: "PUT" });

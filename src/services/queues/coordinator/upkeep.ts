@@ -63,8 +63,8 @@ export class Upkeep {
 
   /** Why the queue cannot ingest jobs, send ticks, track children, or store dead letters or finished jobs, or null if it can. */
   get stall(): string | null {
-    const { intake, deadLetters, ticks, finished, parents } = this.parts;
-    const stall = intake.stall ?? deadLetters.appender.failure ?? ticks.failure ?? parents.stall;
+    const { intake, fairReading, deadLetters, ticks, finished, parents } = this.parts;
+    const stall = intake.stall ?? deadLetters.appender.failure ?? ticks.failure ?? parents.stall ?? fairReading.stall;
     // Finished jobs that wait may be the cause of the other stall, by filling the memory or the disk.
     return stall !== null && finished.stall !== null ? `${finished.stall}. Also, ${stall}` : (stall ?? finished.stall);
   }

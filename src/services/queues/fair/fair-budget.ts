@@ -65,7 +65,11 @@ export class FairBudget {
 
   /** The waiting jobs that each queue may read, although it has no room. */
   get minimum(): number {
-    return this.#usedSize < this.entriesMax * OVERDRAFT_SHARE ? QUEUE_LOOKAHEAD : QUEUE_RECEIVE_MAX;
+    return this.allowsOverdraft ? QUEUE_LOOKAHEAD : QUEUE_RECEIVE_MAX;
+  }
+
+  get allowsOverdraft(): boolean {
+    return this.#usedSize < this.entriesMax * OVERDRAFT_SHARE;
   }
 
   get hasRoomForDueJobs(): boolean {

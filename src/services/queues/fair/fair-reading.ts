@@ -28,11 +28,27 @@ export class FairReading implements IntakeBudget {
     this.noteUse();
   }
 
-  /** This also binds a worker's search past the jobs that wait for their keys, which would otherwise fill the memory in every queue. */
+  /**
+   * A queue whose jobs all wait for their keys may go beyond the budget in search of another key, since workers are idle meanwhile. That
+   * search is bounded too, or it would fill the memory in every queue.
+   */
   get allowsBacklog(): boolean {
     if (!this.context.state.isFair) return true;
     this.noteUse();
-    return this.#isBelowMinimum || this.budget.hasRoom(this.context);
+    return this.#isBelowMinimum || this.budget.hasRoom(this.context) || (this.#hasOnlyBlockedJobs && this.budget.allowsOverdraft);
+  }
+
+  /** Why workers may be idle although a job could run, or null. */
+  get stall(): string | null {
+    if (!this.#hasOnlyBlockedJobs || this.allowsBacklog || !this.intake.isBehind) return null;
+    const { state } = this.context;
+    const problem = `the ${state.entries.counts.blocked} jobs in view wait for their keys, and the node's fair queues have no room to read more`;
+    return `${problem}; let workers finish them, turn fair off in a flooded queue, or give the node more memory`;
+  }
+
+  get #hasOnlyBlockedJobs(): boolean {
+    const { ready, blocked } = this.context.state.entries.counts;
+    return ready === 0 && blocked > 0;
   }
 
   /** A delayed job was sent before those in the backlog, so it does not wait for the queue's share. */

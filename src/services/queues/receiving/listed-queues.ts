@@ -33,7 +33,7 @@ export async function findListedQueues(
   }
   const queueIds = entries.map((entry, queueAt) => {
     if (entry === null) throw noSuchQueue(queues[queueAt] ?? "");
-    access.checkSource(sourceOfQueue(entry));
+    access.checkSource(sourceOfQueue(entry), queues[queueAt]);
     return entry.streamId;
   });
   const settlements = new Map<number, Settlement>();

@@ -67,15 +67,20 @@ test("each key counts like a job, and an urgent job that is out of view goes fir
   expect(batches).toBeLessThan(8);
 });
 
-test("a worker's search for a free key stays within the budget", async () => {
+test.each([
+  ["goes somewhat beyond the budget", 11_000, ["quiet"], null],
+  ["is bounded, and the queue says so", 20_000, [], expect.stringContaining("the node's fair queues have no room to read more")],
+])("a worker's search for a free key %s", async (_, floodCount, found, stalled) => {
   await using cluster = new PayloadCluster();
   const node = await start(cluster);
   await inView(await createFlooded(cluster, node, "first", 37_000));
-  const second = await createFlooded(cluster, node, "second", 20_000);
+  const second = await createFlooded(cluster, node, "second", floodCount);
+  await second.call("POST", "/messages", { key: "quiet", body: "quiet" });
   await second.call("PATCH", "", { keyConcurrencyMax: 1 });
-  expect(await cluster.during(second.receive())).toHaveLength(1);
-  expect(await cluster.during(second.receive({ waitMs: 5000 }))).toEqual([]);
-  expectAbout(await inView(second), 10_000);
+  expect(bodiesOf(await cluster.during(second.receive({ max: 1 })))).toEqual(["flood"]);
+  expect(bodiesOf(await cluster.during(second.receive({ waitMs: 5000 })))).toEqual(found);
+  expect(await inView(second)).toBeLessThanOrEqual(12_000);
+  expect(await cluster.during(second.describe())).toMatchObject({ stalled });
 });
 
 test("a delayed job comes into view when it is due, although its queue has used up its part", async () => {
