@@ -4,6 +4,7 @@ import { type Fetch, PicoClient, type QueueMessage, type WorkOptions } from "../
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const LEASE_MS = 1000;
+const FROZEN_MS = 3_600_000;
 
 /** A receipt is `SEQ.ATTEMPT`. Handlers run until `end` is called with theirs. */
 function startWorker(options: WorkOptions) {
@@ -17,6 +18,8 @@ function startWorker(options: WorkOptions) {
     started: [] as QueueMessage[],
     stale: [] as string[],
     holdsExchanges: false,
+    /** How long the response to each extension takes. The last applies to all later ones. */
+    extensionDelaysMs: [0],
     poll: null as ((messages: object[]) => void) | null,
     async deliver(receipt: string, flags: object = {}): Promise<void> {
       await clock.advance(1);
@@ -32,6 +35,12 @@ function startWorker(options: WorkOptions) {
     },
   };
   const ends = new Map<string, () => void>();
+  const acknowledged = new Set<string>();
+  const delayExtension = async (): Promise<void> => {
+    const delaysMs = worker.extensionDelaysMs;
+    const delayMs = (delaysMs.length > 1 ? delaysMs.shift() : delaysMs[0]) ?? 0;
+    if (delayMs > 0) await new Promise<void>((resolve) => clock.schedule(delayMs, resolve));
+  };
   const fetch: Fetch = async (url, init) => {
     const body = JSON.parse(new TextDecoder().decode(init.body));
     if (body.waitMs > 0) return Response.json({ messages: await new Promise((resolve) => (worker.poll = resolve)) });
@@ -40,7 +49,10 @@ function startWorker(options: WorkOptions) {
       for (const item of body[list] ?? []) worker.outcomes.push(`${list} ${item.receipt ?? item}`);
     for (const { receipt } of body.extend ?? []) worker.extended.push(receipt);
     const extendedAfterAck = body.ack?.filter((receipt: string) => JSON.stringify(body.extend ?? []).includes(`"${receipt}"`)) ?? [];
-    return Response.json({ messages: [], stale: [...worker.stale, ...extendedAfterAck] });
+    const repeatedAcks = body.ack?.filter((receipt: string) => acknowledged.has(receipt)) ?? [];
+    for (const receipt of body.ack ?? []) acknowledged.add(receipt);
+    if (body.extend !== undefined) await delayExtension();
+    return Response.json({ messages: [], stale: [...worker.stale, ...extendedAfterAck, ...repeatedAcks] });
   };
   const handle = (message: QueueMessage) => {
     worker.started.push(message);
@@ -80,6 +92,38 @@ test("leases are extended and outcomes sent while every receive hangs", async ()
   for (const receipt of receipts.slice(1)) await worker.end(receipt);
   await worker.clock.advance(3 * LEASE_MS);
   expect([worker.outcomes, worker.extended.slice(-4), worker.errors]).toEqual([["ack 4.1"], receipts.slice(0, 4), []]);
+});
+
+test.each([
+  ["one extension gets no response", [FROZEN_MS, 0]],
+  ["an extension and its first copy get no response", [FROZEN_MS, FROZEN_MS, 0]],
+  ["every extension takes more than a quarter of it", [0.4 * LEASE_MS]],
+  ["an extension is slow, and its copy gets no response", [0.4 * LEASE_MS, FROZEN_MS, 0]],
+])("a short lease holds if %s", async (_, delaysMs) => {
+  const worker = startWorker({});
+  worker.extensionDelaysMs = [...delaysMs];
+  await worker.deliver("0.1");
+  await worker.clock.advance(20 * LEASE_MS);
+  expect([worker.started[0]?.signal.aborted, worker.errors]).toEqual([false, []]);
+});
+
+test("an ack is not reported as stale because it was copied with an extension", async () => {
+  const worker = startWorker({ concurrency: 5 });
+  const receipts = ["0.1", "1.1", "2.1", "3.1", "4.1"];
+  worker.holdsExchanges = true;
+  worker.extensionDelaysMs = [FROZEN_MS, 0];
+  for (const receipt of receipts) await worker.deliver(receipt);
+  for (const receipt of receipts.slice(1)) await worker.end(receipt);
+  await worker.clock.advance(3 * LEASE_MS);
+  expect([worker.outcomes, worker.errors]).toEqual([["ack 4.1", "ack 4.1"], []]);
+});
+
+test("the extension of a default lease is not copied", async () => {
+  const worker = startWorker({});
+  worker.extensionDelaysMs = [FROZEN_MS];
+  await worker.deliver("0.1", { leaseMs: 30_000 });
+  await worker.clock.advance(18_000);
+  expect(worker.extended).toEqual(["0.1"]);
 });
 
 test("a busy worker releases a message that must run alone, and receives nothing while it runs one", async () => {

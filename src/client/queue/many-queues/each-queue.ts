@@ -20,11 +20,11 @@ export class EachQueue {
   ) {}
 
   /** Sends each outcome to the queue that issued its receipt. Returns the stale receipts. */
-  async settle(outcomes: QueueSettlement): Promise<readonly string[]> {
+  async settle(outcomes: QueueSettlement, signal?: AbortSignal): Promise<readonly string[]> {
     const settleAt = async (queue: QueueRoutes): Promise<readonly string[]> => {
       const own = partOf(outcomes, (receipt) => this.held.queueOfReceipt(receipt) === queue);
       if (Object.keys(own).length === 0) return [];
-      const stale = await queue.settle(own);
+      const stale = await queue.settle(own, signal);
       this.held.remove(own);
       return stale;
     };
@@ -42,7 +42,7 @@ export class EachQueue {
 
   /** Takes messages from the first queue that has any. If none has, it waits at all of them, and the first response ends the other waits. */
   async receive({ max = 1, waitMs, leaseMs, receiverId = "", ...outcomes }: ReceiveRequest, signal?: AbortSignal): Promise<Received> {
-    const stale = await this.settle(outcomes);
+    const stale = await this.settle(outcomes, signal);
     if (max === 0) return { messages: [], stale };
     const failures: unknown[] = [];
     const receiveFrom = async (queue: QueueRoutes, changes: Partial<ReceiveRequest>): Promise<readonly QueueMessage[]> => {

@@ -52,9 +52,9 @@ export class ManyQueueRoutes {
   }
 
   /** Sends each outcome to its own queue, where it waits for a failover if it must. Returns the stale receipts. */
-  settle(outcomes: QueueSettlement): Promise<readonly string[]> {
+  settle(outcomes: QueueSettlement, signal?: AbortSignal): Promise<readonly string[]> {
     this.#held.noteEnds(outcomes);
-    return this.#eachQueue.settle(outcomes);
+    return this.#eachQueue.settle(outcomes, signal);
   }
 
   /** With a `max` of 0, it only settles. The caller must pass the outcomes of the result's `failed` to `settle`. */

@@ -29,11 +29,17 @@ export class Leases {
   readonly #successes = new LruMap<string, number>(2 * WORK_CONCURRENCY_MAX);
   /** One timer serves all leases, because most handlers end long before it fires. */
   #check: { readonly timer: ClientTimer; readonly intervalMs: number } | null = null;
+  #shortestMs = Number.POSITIVE_INFINITY;
 
   constructor(private readonly deps: LeasesDeps) {}
 
   get count(): number {
     return this.#byReceipt.size;
+  }
+
+  /** The length of the shortest lease that the worker has had. */
+  get shortestMs(): number {
+    return this.#shortestMs;
   }
 
   /** Yields the deliveries whose handlers or steps are running, unless the server has said that their leases are over. */
@@ -44,6 +50,7 @@ export class Leases {
   add(message: QueueMessage): Delivery {
     const delivery = new Delivery(this.deps, message);
     this.#byReceipt.set(message.receipt, delivery);
+    this.#shortestMs = Math.min(this.#shortestMs, message.leaseMs);
     this.#checkWithin(message.leaseMs / CHECKS_PER_LEASE);
     return delivery;
   }

@@ -29,6 +29,7 @@ import type { ManyQueueRoutes } from "../many-queues/many-queue-routes.ts";
 import { StepRequests } from "../steps/step-requests.ts";
 import { StepValues } from "../steps/step-values.ts";
 import { Attempt, type AttemptDeps } from "./attempt.ts";
+import { sendWithCopies, type TimedResponse } from "./extension-copies.ts";
 import { Isolation } from "./isolation.ts";
 import { createReportBatches } from "./job-output.ts";
 import { LeaseChecks } from "./lease-checks.ts";
@@ -245,16 +246,16 @@ export class QueueWorker implements WorkerLoop {
     let delivered: QueueSettlement = outcomes;
     let attempts = 0;
     const attempt = async (): Promise<Received> => {
-      const sentAtMs = this.#clock.monotonicMs();
       const isRepeat = ++attempts > 1;
       // A retry only reports the outcomes. The first request may have failed in receiving, which must not hold up the outcomes.
-      const result = await this.#request(outcomes, this.#stoppedAtMs === null && !isRepeat ? slots : 0);
+      const max = this.#stoppedAtMs === null && !isRepeat ? slots : 0;
+      const { result, sentAtMs, wasCopied } = await this.#copyIfExtension(outcomes, (signal) => this.#request(outcomes, max, signal));
       if (result.failed !== undefined && result.failed.length > 0) {
         const failed = new Set(result.failed);
         delivered = partOf(outcomes, (receipt) => !failed.has(receipt));
         void this.#resend(partOf(outcomes, (receipt) => failed.has(receipt)));
       }
-      this.#leases.confirm(delivered, new Set(result.stale), sentAtMs, isRepeat || result.isRepeat === true);
+      this.#leases.confirm(delivered, new Set(result.stale), sentAtMs, isRepeat || wasCopied || result.isRepeat === true);
       return result;
     };
     try {
@@ -266,10 +267,15 @@ export class QueueWorker implements WorkerLoop {
     this.#leases.remove(delivered);
   }
 
-  async #request(outcomes: SettleRequest, max: number): Promise<Received> {
+  /** The shortest lease sets the pace even if it is not in this request, because its extension may be waiting for this one to end. */
+  #copyIfExtension<Result>({ extend }: QueueSettlement, send: (signal?: AbortSignal) => Promise<Result>): Promise<TimedResponse<Result>> {
+    return sendWithCopies(this.#clock, extend === undefined ? Number.POSITIVE_INFINITY : this.#leases.shortestMs, send);
+  }
+
+  async #request(outcomes: SettleRequest, max: number, signal: AbortSignal | undefined): Promise<Received> {
     const routes = this.#routes;
-    if (max === 0 && !("routesOf" in routes)) return { messages: [], stale: await routes.settle(outcomes) };
-    return routes.receive({ ...outcomes, max, waitMs: 0, leaseMs: this.#settings.leaseMs });
+    if (max === 0 && !("routesOf" in routes)) return { messages: [], stale: await routes.settle(outcomes, signal) };
+    return routes.receive({ ...outcomes, max, waitMs: 0, leaseMs: this.#settings.leaseMs }, signal);
   }
 
   /** Sends outcomes again whose queue could not be reached. This may last as long as a failover, so it does not count as an exchange. */
@@ -277,8 +283,8 @@ export class QueueWorker implements WorkerLoop {
     this.#resendCount += 1;
     try {
       await this.#outages.repeat(async () => {
-        const sentAtMs = this.#clock.monotonicMs();
-        this.#leases.confirm(outcomes, new Set(await this.#routes.settle(outcomes)), sentAtMs, true);
+        const { result: stale, sentAtMs } = await this.#copyIfExtension(outcomes, (signal) => this.#routes.settle(outcomes, signal));
+        this.#leases.confirm(outcomes, new Set(stale), sentAtMs, true);
       });
     } catch (error) {
       this.fail(error);

@@ -12,15 +12,19 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
+from typing import TypeVar
 
 from .._concurrency.threads import start_in_thread
 from .._errors import PicoError
 from .._json import Document
 from .._log import log
+from .extension_copies import send_with_copies
 from .leases import Lease, Leases
 from .queues.shared_route import Refused, SharedRoute
 from .retry_rules import RetryRules
 from .routes import Routes
+
+T = TypeVar("T")
 
 CHECK_INTERVAL_SECONDS = 1.0
 RECEIPTS_MAX = 10_000
@@ -99,9 +103,8 @@ class Keeper:
         leases = self._due_without_request()[:RECEIPTS_MAX]
         if not leases or not self._shared.is_usable():
             return
-        sent_at = time.monotonic()
         try:
-            reply = self._shared.send(_extension_of(leases))
+            reply, sent_at = self._send_extension(self._shared.send, leases)
         except Refused:
             self._start_separate_extensions(leases)
             return
@@ -116,9 +119,12 @@ class Keeper:
         leases = [lease for lease in self._leases.due_for_extension() if lease.queue == queue][:RECEIPTS_MAX]
         if not leases:
             return
-        sent_at = time.monotonic()
-        response = self._queues[queue].settle(_extension_of(leases))
+        response, sent_at = self._send_extension(self._queues[queue].settle, leases)
         self._leases.confirm_extensions(leases, set(response["stale"]), sent_at)
+
+    def _send_extension(self, send: Callable[[Document], T], leases: list[Lease]) -> tuple[T, float]:
+        """The shortest lease sets the pace even if it is not in this request, because its extension may be waiting for this one to end."""
+        return send_with_copies(self._leases.shortest_seconds, partial(send, _extension_of(leases)))
 
     def _start_due_checks(self, watched: list[Lease]) -> None:
         now = time.monotonic()

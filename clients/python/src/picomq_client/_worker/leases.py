@@ -7,6 +7,7 @@ late in every attempt.
 from __future__ import annotations
 
 import logging
+import math
 import threading
 import time
 from collections import OrderedDict
@@ -83,6 +84,8 @@ class Leases:
         self._held: set[Lease] = set()
         #: The attempt in which each job has succeeded, by its reference.
         self._successes: OrderedDict[str, int] = OrderedDict()
+        #: The length of the shortest lease that the worker has had.
+        self.shortest_seconds = math.inf
 
     def __len__(self) -> int:
         return len(self._held)
@@ -91,6 +94,7 @@ class Leases:
         lease = Lease(queue, message)
         with self._lock:
             self._held.add(lease)
+            self.shortest_seconds = min(self.shortest_seconds, lease.milliseconds / 1000)
         return lease
 
     def remove(self, leases: Iterable[Lease]) -> None:
