@@ -1,6 +1,6 @@
 /** What a handler, `onError` and the default log say about a job that fails. */
 import { expect, spyOn, test } from "bun:test";
-import { PermanentError, type QueueHandler, type QueueMessage, RetryLaterError } from "../../../src/client/index.ts";
+import { JobError, PermanentError, type QueueHandler, type QueueMessage, RetryLaterError } from "../../../src/client/index.ts";
 import { refOf, ScriptedQueue } from "./scripted-queue.ts";
 import { fail, Scene } from "./step-scene.ts";
 
@@ -48,6 +48,16 @@ test("an attempt that stores a step is no longer the last, but one that only rea
   expect(await failOnce(scene, failAfterStep)).toEqual(DIES);
 });
 
+test("a last attempt that stores a step still ends the job with a permanent error", async () => {
+  await using scene = await Scene.withJob({ attemptsMax: 2 });
+  async function giveUp(job: QueueMessage): Promise<never> {
+    if (!job.isLastAttempt) throw new Error("declined");
+    await job.step("mark failed", scene.does("mark failed"));
+    throw new PermanentError("giving up");
+  }
+  expect([await failOnce(scene, giveUp), await failOnce(scene, giveUp), scene.ran]).toEqual([RETRIED, DIES, ["mark failed"]]);
+});
+
 test("a permanent error makes any attempt the last", async () => {
   await using scene = await Scene.withJob();
   expect(await failOnce(scene, () => Promise.reject(new PermanentError("refused")))).toEqual([false, true, "dead"]);
@@ -86,6 +96,22 @@ test("the log names the job's own queue, its reference and its fate, with only t
   expect(warn.mock.calls.map(([text]) => text.split("\n"))).toEqual([
     [`queue jobs: attempt 1 of job ${ref} failed, and the job will be retried: no template`, frame],
     [`queue jobs: attempt 2 of job ${ref} failed, and the job becomes a dead letter: no template`, frame],
+  ]);
+});
+
+test("the log of a child's error has only the program's frames, and none that is cut off", async () => {
+  using warn = spyOn(console, "warn").mockReturnValue();
+  const ownFrame = "    at charge (/app/payments.js:3:9)";
+  const clientFrame = `    at #handle (${Bun.resolveSync("../../../src/client/queue/working/attempt.ts", import.meta.dir)}:1:1)`;
+  const stored = ["declined", "by the bank", ownFrame, clientFrame, "    at run (node:internal/timers:1:1)", "    at async #run (/ap"];
+  const error = new JobError({ type: "dead", error: stored.join("\n") }, { queue: "payments", ref: "p" });
+  const server = new ScriptedQueue().work(() => Promise.reject(error), { onError: undefined as never });
+  await server.deliver("0.1");
+  await server.stop();
+  expect(warn.mock.calls[0]?.[0].split("\n").filter((line: string) => !line.includes(import.meta.file))).toEqual([
+    `queue q: attempt 1 of job ${refOf(0)} failed: JobError: child p in queue payments: declined`,
+    "by the bank",
+    ownFrame,
   ]);
 });
 

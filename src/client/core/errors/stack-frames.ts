@@ -3,6 +3,8 @@
 /** A line of a stack in Bun, Node and Chrome, or in Firefox and Safari. */
 const FRAME = /^\s+at |^[^@]*@.*:\d+$/;
 const RUNTIME_FRAME = /(?:\(|at |async )(?:node:|native[:)]|<anonymous>\)|index \d+\)|unknown\)?$)/;
+/** A frame that has been cut off lacks its position. */
+const FRAME_END = /:\d+\)?$/;
 /** Matches a frame of this file, and captures the directory of the client. */
 const OWN_FRAME = /([^\s(@]+[/\\])core[/\\]errors[/\\]stack-frames\.[jt]s\b/;
 
@@ -22,7 +24,17 @@ export function framesOf(error: unknown): string[] {
 
 /** Like `framesOf`, without the frames of the client and the runtime. In a bundle, the client's cannot be told apart, and so they stay. */
 export function programFramesOf(error: unknown): string[] {
+  return framesOf(error).filter(isProgramFrame);
+}
+
+/** Takes a text that ends with a stack, which may be cut off. Removes the frames that are incomplete or not the program's. */
+export function withProgramFrames(text: string): string {
+  const [heading, ...lines] = text.split("\n");
+  const kept = lines.filter((line) => !FRAME.test(line) || (FRAME_END.test(line) && isProgramFrame(line)));
+  return [heading, ...kept].join("\n");
+}
+
+function isProgramFrame(frame: string): boolean {
   if (clientDirectory === undefined) clientDirectory = OWN_FRAME.exec(framesOf(new Error())[0] ?? "")?.[1] ?? null;
-  const directory = clientDirectory;
-  return framesOf(error).filter((frame) => !RUNTIME_FRAME.test(frame) && (directory === null || !frame.includes(directory)));
+  return !RUNTIME_FRAME.test(frame) && (clientDirectory === null || !frame.includes(clientDirectory));
 }

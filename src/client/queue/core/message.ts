@@ -130,8 +130,8 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
 
   /**
    * True if the job becomes a dead letter when this attempt fails, by the limit that applied at its delivery. A stored step gives the job
-   * its attempts back, so read it after the failure. In `onError`, it is also true after a `PermanentError`. Null if the server is too
-   * old to tell, as those up to 0.7.0 are.
+   * its attempts back, so read it after the failure, and throw `PermanentError` if you then store a step. In `onError`, it is also true
+   * after a `PermanentError`. Null if the server is too old to tell, as those up to 0.7.0 are.
    */
   get isLastAttempt(): boolean | null {
     return QueueMessage.isLastAttemptOf(this);

@@ -6,6 +6,7 @@ import type { CallOptions } from "../../core/options.ts";
 import { errorText } from "../core/error-text.ts";
 import type { PicoJob, ResultOptions } from "../job.ts";
 import { type Definition, findSignal, subjectOf } from "./definition.ts";
+import { checkUndefined } from "./false-nulls.ts";
 import type { JobOf, QueueSchemas } from "./types.ts";
 import { checkBeforeSending, parseOptional, restoreUndefined } from "./validation.ts";
 
@@ -19,8 +20,10 @@ export function toTypedJob(queue: Definition, job: PicoJob, ref: string): JobOf<
       return parseOptional(queue.schemas.result, stored, subjectOf(queue, "result"), (message) => new Error(message));
     }),
 
-    signal: acceptingSignal(2, async (name: string, value: unknown = null, options: CallOptions = {}): Promise<boolean> => {
+    signal: acceptingSignal(2, async (name: string, given: unknown, options: CallOptions = {}): Promise<boolean> => {
       const { schema, subject } = findSignal(queue, name);
+      if (given === undefined) checkUndefined(schema, subject);
+      const value = given ?? null;
       if (restoreUndefined(schema, value, subject) !== undefined) checkBeforeSending(schema, value, subject);
       return signal.call(job, name, value, options);
     }),

@@ -1,8 +1,11 @@
 /** Gives a delivery its parsed body, and checks what its waits and calls send and get. */
 import type { ChildQueue } from "../core/child-jobs.ts";
 import { errorWithoutStack } from "../core/error-text.ts";
+import { JobError } from "../core/job-error.ts";
 import { QueueMessage } from "../core/message.ts";
+import { setOutputCheck } from "../core/output-check.ts";
 import { checkBody, checkJobs, convertJobs, type Definition, findSignal, subjectOf } from "./definition.ts";
+import { checkOutput } from "./false-nulls.ts";
 import { type TypedChildOptions, withHeaderList } from "./options.ts";
 import type { MessageOf, QueueSchemas, TypedChildJob } from "./types.ts";
 import { parseOptional, parseStored } from "./validation.ts";
@@ -18,6 +21,7 @@ type CalledQueue = ChildQueue & Partial<Definition>;
  */
 export function toTypedMessage(queue: Definition, message: QueueMessage): MessageOf<QueueSchemas> {
   const data = parseBody(queue, message);
+  setOutputCheck(message, (part, value) => checkOutput(queue.schemas[part], value, subjectOf(queue, part)));
   const { waitFor, call, callEach } = message;
   return Object.assign(message, {
     data,
@@ -33,7 +37,15 @@ export function toTypedMessage(queue: Definition, message: QueueMessage): Messag
       if (!isDefined(child)) return call.call(message, name, child, value, withHeaderList(options));
       checkNewCall(message, name, () => checkBody(child, value));
       const calling = call.call(message, name, child, value, withHeaderList(options));
-      return convert(calling, (result) => parseOptional(child.schemas.result, result, subjectOf(child, "result")));
+      const subject = subjectOf(child, "result");
+      return convert(
+        calling,
+        (result) => parseOptional(child.schemas.result, result, subject),
+        (reason) => {
+          checkResultIsStored(child, reason, subject);
+          throw reason;
+        },
+      );
     },
 
     callEach(name: string, child: CalledQueue, jobs: readonly TypedChildJob[]): Promise<PromiseSettledResult<unknown>[]> {
@@ -71,12 +83,24 @@ function parseBody(queue: Definition, message: QueueMessage): unknown {
 
 /** An invalid result throws. As a rejected end, it would make the parent treat finished work as failed. */
 function parseEnd(child: Definition, end: PromiseSettledResult<unknown>, index: number): PromiseSettledResult<unknown> {
-  if (end.status === "rejected") return end;
-  return { ...end, value: parseOptional(child.schemas.result, end.value, subjectOf(child, `result of job ${index}`)) };
+  const subject = subjectOf(child, `result of job ${index}`);
+  if (end.status === "fulfilled") return { ...end, value: parseOptional(child.schemas.result, end.value, subject) };
+  checkResultIsStored(child, end.reason, subject);
+  return end;
 }
 
-function convert<Value, Converted>(promise: Promise<Value>, toConverted: (value: Value) => Converted): Promise<Converted> {
-  const converted = promise.then(toConverted);
+/** A result that a child owes but has not stored is an invalid one. Parents take a `JobError` to mean that the work was not done. */
+function checkResultIsStored(child: Definition, reason: unknown, subject: string): void {
+  if (child.schemas.result === undefined || !(reason instanceof JobError) || reason.outcome !== "succeeded") return;
+  throw errorWithoutStack(`missing ${subject}`, { cause: reason });
+}
+
+function convert<Value, Converted>(
+  promise: Promise<Value>,
+  toConverted: (value: Value) => Converted,
+  rethrow?: (reason: unknown) => never,
+): Promise<Converted> {
+  const converted = promise.then(toConverted, rethrow);
   // Of two calls that are started together and awaited in turn, the second may never be awaited.
   converted.catch(() => {});
   return converted;

@@ -20,9 +20,9 @@ import type { InputOf, OutputOf, Schema } from "./schema.ts";
 export interface QueueSchemas {
   /** What is sent. Senders and workers both check it. */
   readonly body: Schema;
-  /** What the handler returns. Only its readers check it, so a wrong result never repeats finished work. */
+  /** What the handler returns. A wrong result fails its readers, and never repeats finished work. */
   readonly result?: Schema;
-  /** What the handler reports. Its readers skip a wrong report, with a warning. */
+  /** What the handler reports. A wrong report is skipped, with a warning. */
   readonly progress?: Schema;
   /** The value of each signal, by its name. The signal `approval:2` has the schema of `approval`. */
   readonly signals?: Readonly<Record<string, Schema>>;
@@ -80,7 +80,7 @@ export interface TypedMessage<Data = unknown, Progress = unknown, Signals = unkn
   /** The body, as its schema has parsed it in this delivery. `json()` returns what was sent. */
   readonly data: Data;
 
-  /** Appends a value to the job's output, as `QueueMessage.report` does. Only its readers check it. */
+  /** Appends a value to the job's output, as `QueueMessage.report` does. A wrong one is skipped, with a warning. */
   report(value: Progress, options?: CallOptions): Promise<void>;
 
   /**
@@ -94,8 +94,8 @@ export interface TypedMessage<Data = unknown, Progress = unknown, Signals = unkn
   /**
    * Sends a child job to a defined queue, sleeps until it has ended, and returns its parsed result. See `QueueMessage.call`.
    *
-   * Throws `bad_request` for an invalid value, unless an earlier delivery has sent it. Rejects for an invalid result, and the child does
-   * not run again.
+   * Throws `bad_request` for an invalid value, unless an earlier delivery has sent it. Rejects with a plain `Error` if the child has
+   * succeeded but its result is invalid or was not stored, and the child does not run again.
    */
   call<Child extends QueueSchemas>(
     name: string,

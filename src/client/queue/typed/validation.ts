@@ -65,7 +65,7 @@ function withDates(value: unknown): unknown {
   );
 }
 
-function parse(schema: Schema, value: unknown, subject: string): Parsed {
+export function parse(schema: Schema, value: unknown, subject: string): Parsed {
   let validation: ReturnType<Schema["~standard"]["validate"]>;
   try {
     validation = schema["~standard"].validate(value);

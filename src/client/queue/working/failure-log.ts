@@ -1,7 +1,8 @@
 /** What a worker prints if it has no `onError`. */
 import { printWarning } from "../../core/environment.ts";
-import { programFramesOf } from "../../core/errors/stack-frames.ts";
+import { programFramesOf, withProgramFrames } from "../../core/errors/stack-frames.ts";
 import { errorText } from "../core/error-text.ts";
+import { JobError } from "../core/job-error.ts";
 import { JobWarning, PermanentError, QueueMessage, RetryLaterError } from "../core/message.ts";
 
 /** `queues` names all of the worker's queues, for an outage, which has no message. */
@@ -10,8 +11,11 @@ export function logWorkerError(queues: string, error: unknown, message: QueueMes
     printWarning(`queue ${queues}: retrying: ${errorText(error)}`);
     return;
   }
-  const line = `queue ${QueueMessage.queueOf(message)}: ${headingOf(error, message)}: ${errorText(error)}`;
-  printWarning([line, ...programFramesOf(originOf(error))].join("\n"));
+  const origin = originOf(error);
+  // The message of a `JobError` is the error of a dead letter, which ends with a whole stack.
+  const text = origin instanceof JobError ? withProgramFrames(errorText(error)) : errorText(error);
+  const line = `queue ${QueueMessage.queueOf(message)}: ${headingOf(error, message)}: ${text}`;
+  printWarning([line, ...programFramesOf(origin)].join("\n"));
 }
 
 function headingOf(error: unknown, message: QueueMessage): string {

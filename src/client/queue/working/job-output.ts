@@ -22,6 +22,7 @@ import type { Delivery } from "../core/delivery.ts";
 import { errorText, withBigInts } from "../core/error-text.ts";
 import { JobBatches } from "../core/job-batches.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
+import { type OutputPart, outputCheckOf } from "../core/output-check.ts";
 import type { QueueRoutes, ReportStatus } from "../core/routes.ts";
 
 const BATCH_REPORTS = 1000;
@@ -126,7 +127,7 @@ export class JobOutput {
     const { transport } = this.deps;
     const signal = checkSignal(options);
     if (signal?.aborted) throw transport.abortReason(signal, false);
-    const text = this.#takesReports ? this.#encode(value, "reportLost") : null;
+    const text = this.#takesReports ? this.#encode(value, "progress") : null;
     if (text === null) return;
     this.#batchFor(text.bytes).progress.push(text.json);
     const waited: Promise<unknown> = this.#unwrittenBytes > UNWRITTEN_BYTES_MAX ? this.#written : this.flush();
@@ -141,7 +142,7 @@ export class JobOutput {
 
   async #writeResult(result: unknown): Promise<Written> {
     this.#takesReports = false;
-    const text = this.#encode(result, "resultLost");
+    const text = this.#encode(result, "result");
     if (text !== null) {
       this.#batchFor(text.bytes).result = text.json;
       const written = await this.#written;
@@ -179,8 +180,9 @@ export class JobOutput {
   }
 
   /** Returns null, after a warning, if the value cannot be stored. */
-  #encode(value: unknown, consequence: Consequence): { readonly json: string; readonly bytes: number } | null {
+  #encode(value: unknown, part: OutputPart): { readonly json: string; readonly bytes: number } | null {
     try {
+      outputCheckOf(this.delivery.message)?.(part, value);
       const json = JSON.stringify(value, (name, member) => this.#encodeMember(name, member)) ?? "null";
       const bytes = utf8Encoder.encode(json).length;
       if (bytes <= VALUE_BYTES_MAX) return { json, bytes };
@@ -189,7 +191,7 @@ export class JobOutput {
         `the value has ${bytes} bytes, and the limit is ${VALUE_BYTES_MAX}; store it as a payload instead`,
       );
     } catch (error) {
-      this.#warn(consequence, error);
+      this.#warn(part === "result" ? "resultLost" : "reportLost", error);
       return null;
     }
   }

@@ -37,7 +37,7 @@ export interface WorkOptions<Value = unknown> {
   readonly sleepAfterMs?: number;
   /**
    * Called when a handler fails or a lease runs out, with a `JobWarning` for what is not a failure, and with a null message when an outage
-   * begins. If it throws, the worker stops and rejects.
+   * begins. If it throws or rejects, the worker stops and rejects. It is not awaited.
    * @default prints the job, what becomes of it, the error and its stack with `console.warn`
    */
   readonly onError?: (error: unknown, message: QueueMessage<Value> | null) => void;

@@ -18,8 +18,9 @@
 import { MIB } from "../../../lib/units.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
-import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import { type ClientClock, type ClientTimer, printWarning } from "../../core/environment.ts";
 import type { Transport } from "../../http/transport.ts";
+import { errorText } from "../core/error-text.ts";
 import type { QueueMessage } from "../core/message.ts";
 import { Outages, type OutagesDeps } from "../core/outages.ts";
 import type { QueueRoutes, QueueSettlement, Received, SettleRequest } from "../core/routes.ts";
@@ -95,6 +96,7 @@ export class QueueWorker implements WorkerLoop {
   #isPumpDue = false;
   #stoppedAtMs: number | null = null;
   #failure: { readonly reason: unknown } | null = null;
+  #hasEnded = false;
   #finish: () => void = () => {};
 
   constructor(
@@ -159,6 +161,7 @@ export class QueueWorker implements WorkerLoop {
     signal?.removeEventListener("abort", stop);
     this.#leases.close();
     this.#leaseChecks.close();
+    this.#hasEnded = true;
     if (this.#failure !== null) throw this.#failure.reason;
   }
 
@@ -369,9 +372,15 @@ export class QueueWorker implements WorkerLoop {
 
   report(error: unknown, message: QueueMessage | null): void {
     try {
-      this.#settings.onError(error, message);
+      // It is not awaited, because one that never settles would keep the worker from ending.
+      Promise.resolve(this.#settings.onError(error, message)).catch((failure: unknown) => this.#failInOnError(failure));
     } catch (failure) {
-      this.fail(failure);
+      this.#failInOnError(failure);
     }
+  }
+
+  #failInOnError(failure: unknown): void {
+    if (this.#hasEnded) printWarning(`onError failed after its worker had ended: ${errorText(failure)}`);
+    else this.fail(failure);
   }
 }
