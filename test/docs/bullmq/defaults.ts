@@ -100,6 +100,15 @@ export const DEFAULTS: Checks = {
       await pico.work(ours.handle, { untilEmpty: true });
     }
     expect([ours.seen, (await pico.queue.describe()).deduplicationMs]).toEqual([[1], 300_000]);
+
+    await pico.queue.job(await pico.queue.send(2, { id: "b" })).cancel();
+    await pico.queue.send(3, { id: "b" });
+    await pico.work(ours.handle, { untilEmpty: true });
+    await pico.queue.send(4, { id: "c" });
+    await pico.queue.purge();
+    await pico.queue.send(5, { id: "c" });
+    await pico.work(ours.handle, { untilEmpty: true });
+    expect(ours.seen).toEqual([1, 3, 5]);
   },
 
   async "how long a unique name is taken"(bull, pico) {
@@ -137,6 +146,12 @@ export const DEFAULTS: Checks = {
     expect(await (await bull.add(1, { delay: 3650 * DAY_MS })).getState()).toBe("delayed");
     await pico.queue.send(1, { delayMs: 30 * DAY_MS });
     await expect(pico.queue.send(1, { delayMs: 30 * DAY_MS + 1 })).rejects.toThrow("30 days");
+  },
+
+  async "a negative delay"(bull, pico) {
+    bull.work(async () => {});
+    expect((await bull.reach(await bull.add(1, { delay: -500 }), "completed")).data).toBe(1);
+    await expect(pico.queue.send(1, { delayMs: -500 })).rejects.toMatchObject({ code: "bad_request" });
   },
 
   "the time zone of a cron expression": (bull, pico) =>
