@@ -55,6 +55,7 @@ describe("a queue", () => {
     { setting: "rateMax", to: 5 },
     { setting: "ratePeriodMs", to: 5000 },
     { setting: "paused", to: true },
+    { setting: "fair", to: true },
     { setting: "protected", to: true, also: ["trim"] },
     { setting: "protected", from: true, to: false, also: ["trim", "delete"] },
     { setting: "labels", to: { team: "billing" }, sqs: { MaximumMessageSize: "2048" } },
