@@ -9,7 +9,7 @@ const URGENT_ENTRY = '{"version":6,"entries":[[7,10,2,0,0,0,0,0,900,-33,null,800
 
 const decode = (text: string) => QUEUE_RECORD.decode(JSON.parse(text));
 
-/** The version is chosen anew from the record's members. */
+/** The version is chosen again from the record's members. */
 function rewrite(text: string): string {
   const { version: _version, ...record } = decode(text);
   return Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
