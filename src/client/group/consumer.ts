@@ -1,5 +1,6 @@
 /** The loop of a group's consumer: joins, yields batches, joins again if the member is removed, and leaves at the end. */
 import { Deadline } from "../core/async/deadline.ts";
+import { eitherSignal } from "../core/errors/abort.ts";
 import { StreamError } from "../core/errors/stream-error.ts";
 import { type GroupBatch, toGroupBatch } from "./batch.ts";
 import { type Joined, Member, type MemberDeps } from "./member.ts";
@@ -11,10 +12,12 @@ const JOIN_GRACE_MS = 2000;
 
 export async function* consumeBatches<Item extends { readonly seq: number }>(
   deps: MemberDeps<Item>,
-  settings: ConsumerSettings,
+  given: ConsumerSettings,
 ): AsyncGenerator<GroupBatch<Item>, void, undefined> {
   const { random } = deps.transport.seams;
   const instanceId = Array.from({ length: 3 }, () => Math.floor(random.fraction() * 2 ** 32).toString(36)).join("-");
+  const listenerFailed = new AbortController();
+  let settings = given;
   for (;;) {
     settings.signal?.throwIfAborted();
     const member = new Member(deps, settings, await join(deps, settings, instanceId));
@@ -24,7 +27,12 @@ export async function* consumeBatches<Item extends { readonly seq: number }>(
       if (!isMembershipLost(error)) throw error;
       const problem = `the consumer of ${settings.names.join(", ")} was removed from its group, so uncommitted records are read again`;
       const remedy = `if it blocks the event loop, raise sessionTimeoutMs above ${settings.sessionTimeoutMs}`;
-      settings.onError(new StreamError("conflict", `${problem}; ${remedy}`, { cause: error }));
+      const returned: unknown = settings.onError(new StreamError("conflict", `${problem}; ${remedy}`, { cause: error }));
+      // An async listener is not awaited, because it may wait for the loop. Its rejection ends the loop, as a throw does.
+      if (returned instanceof Promise) {
+        returned.catch((failure: unknown) => listenerFailed.abort(failure));
+        settings = { ...given, signal: eitherSignal(given.signal, listenerFailed.signal) };
+      }
     } finally {
       await member.leave();
     }

@@ -46,7 +46,8 @@ export interface ConsumerOptions extends CallOptions {
    */
   readonly rebalanceTimeoutMs?: number;
   /**
-   * Called if the member finds that it was removed from the group, before it joins again. If it throws, the loop ends with that error.
+   * Called if the member finds that it was removed from the group, before it joins again. If it throws or rejects, the loop ends with
+   * that error. It is not awaited.
    * @default prints one line with `console.warn`
    */
   readonly onError?: (error: StreamError) => void;

@@ -450,6 +450,22 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: an onError that rejects ends the loop with its error",
+    async run({ server, pico, name }) {
+      await pico.stream(name).create({ body: "0" });
+      const failure = new Error("the log is down");
+      const batches = pico.group(name).consume([name], { onError: () => Promise.reject(failure) });
+      const { signal } = await nextBatch(batches);
+      for (const { memberId } of (await pico.group(name).describe()).members) {
+        await fetch(`${server.picoUrl}/_groups/${encodeURIComponent(name)}/members/${encodeURIComponent(memberId)}`, { method: "DELETE" });
+      }
+      await eventually(() => signal.aborted, WAIT_MS_MAX);
+      const outcome = await batches.next().catch((error: unknown) => error);
+      await batches.return();
+      equal(outcome === failure, true, "whether the loop has thrown that error");
+    },
+  },
+  {
     name: "group: a batch's signal aborts when the member is cut off, and the batch is then not committed",
     async run({ server, pico, name }) {
       await pico.stream(name).create({ body: "0" });

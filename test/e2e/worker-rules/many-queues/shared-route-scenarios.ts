@@ -229,7 +229,7 @@ const FAILURES: readonly StagedScenario[] = [
     },
   },
   {
-    name: "many queues: a failed acknowledgement that was stored after all is no lost lease",
+    name: "many queues: a failed acknowledgement that was stored after all is not reported as a lost lease",
     async play(stage) {
       stage.rule = async (request) => {
         if (!isShared(request) || !isAck(request)) return PASS;
