@@ -117,7 +117,7 @@ const processes: Stage = [
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
   tuned(program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 8, 8)),
-  secondTierTests("executable and its archive", ["test/e2e/binary", "test/e2e/release"], 1, 3),
+  secondTierTests("executable, its archive and its wheel", ["test/e2e/binary", "test/e2e/release"], 1, 6),
 ];
 
 /** These run in the background of `processes`, so each simulator step uses a single process. */

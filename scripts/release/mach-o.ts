@@ -1,4 +1,4 @@
-/** Reads and removes the code signature of a 64-bit executable for macOS. */
+/** Reads the load commands of a 64-bit executable for macOS, and removes its code signature. */
 
 const MAGIC = 0xfeedfacf;
 const HEADER_BYTES = 32;
@@ -6,6 +6,9 @@ const COMMAND_COUNT_AT = 16;
 const COMMANDS_BYTES_AT = 20;
 const LC_SEGMENT_64 = 0x19;
 const LC_CODE_SIGNATURE = 0x1d;
+const LC_BUILD_VERSION = 0x32;
+/** Offsets of the oldest version of macOS, in the command with the build's versions. */
+const MINIMUM_OS = { minor: 13, major: 14 };
 /** Offsets in a segment's command. */
 const SEGMENT = { name: 8, fileOffset: 40, fileSize: 48 };
 /** Offsets in the signature's command. */
@@ -18,6 +21,13 @@ const SHA256_BYTES = 32;
 interface LoadCommand {
   readonly type: number;
   readonly bytes: Buffer;
+}
+
+/** Returns the oldest version of macOS that starts the executable. */
+export function minimumMacOs(file: Buffer): { major: number; minor: number } {
+  const command = loadCommands(file).find(({ type }) => type === LC_BUILD_VERSION);
+  if (command === undefined) throw new Error("the executable names no minimum version of macOS");
+  return { major: command.bytes.readUInt16LE(MINIMUM_OS.major), minor: command.bytes.readUInt8(MINIMUM_OS.minor) };
 }
 
 /** `valid` means that the signature has the hash of every page before it. */

@@ -1,6 +1,6 @@
 /**
- * Makes a release in `dist/release/`: an archive for each platform, both npm packages, the Python client's wheel, and their checksums.
- * It publishes nothing.
+ * Makes a release in `dist/release/`: an archive and a wheel for each platform, both npm packages, the Python client's wheel, and their
+ * checksums. It publishes nothing.
  *
  *   npm run release
  *
@@ -13,6 +13,7 @@ import { hasOrderedBytecode } from "./bytecode.ts";
 import { signatureState } from "./mach-o.ts";
 import { describedBunVersion } from "./notices.ts";
 import { builtExecutable, CHECKSUMS_NAME, PLATFORMS, RELEASE_DIRECTORY, ROOT } from "./platforms.ts";
+import { writeServerWheel } from "./server-wheel.ts";
 import { buildWheel } from "./wheel.ts";
 
 function fail(problem: string): never {
@@ -60,6 +61,7 @@ mkdirSync(unfinished);
 await run("node", "scripts/pack.mjs", unfinished);
 await buildWheel(unfinished).catch((error: Error) => fail(error.message));
 await Promise.all(PLATFORMS.map((platform) => writeArchive(platform, unfinished)));
+await Promise.all(PLATFORMS.map((platform) => writeServerWheel(platform, unfinished))).catch((error: Error) => fail(error.message));
 const checksums = checksumsOf(unfinished);
 writeFileSync(join(unfinished, CHECKSUMS_NAME), checksums);
 renameSync(unfinished, RELEASE_DIRECTORY);

@@ -16,6 +16,7 @@ import urllib3
 
 from picomq_client import PermanentError, PicoError
 from picomq_client.testing import start_pico, start_pico_async
+from picomq_client.testing._executable import find_executable
 from support.dead_letters import send_dead_letters
 from support.node import PICO, ROOT, is_listening
 from support.waiting import wait_until
@@ -135,6 +136,41 @@ def test_an_editor_on_the_path_is_named_in_the_error_even_if_it_never_exits(tmp_
     with pytest.raises(FileNotFoundError, match=r"(?s)set PICO_EXECUTABLE.*text editor") as caught:
         start_pico(timeout=0.2)
     assert f"skipped {editor}" in str(caught.value)
+
+
+@pytest.fixture
+def wheel_prefix(tmp_path, monkeypatch):
+    """A directory outside the environment, as with `pip install --user`, that has the server's wheel but not yet its executable."""
+    info = tmp_path / "lib/packages/picomq_server-1.2.3.dist-info"
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text("Name: picomq-server\nVersion: 1.2.3\n")
+    (info / "RECORD").write_text(f"{info.name}/METADATA,,\n../../bin/pico,,\n")
+    monkeypatch.syspath_prepend(info.parent)
+    monkeypatch.delenv("PICO_EXECUTABLE", raising=False)
+    return tmp_path
+
+
+def test_the_wheel_comes_before_the_path_and_after_the_variable(wheel_prefix, monkeypatch):
+    installed = write_pico(wheel_prefix / "bin", "echo pico 1.2.3")
+    other = write_pico(wheel_prefix / "other", "echo pico 1.0.0")
+    monkeypatch.setenv("PATH", str(other.parent))
+    assert find_executable(None, 60) == str(installed)
+    monkeypatch.setenv("PICO_EXECUTABLE", str(other))
+    assert find_executable(None, 60) == str(other)
+
+
+def test_the_wheel_is_found_in_a_target_directory_of_pip(wheel_prefix):
+    write_pico(wheel_prefix / "bin", EDITOR)
+    moved = write_pico(wheel_prefix / "lib/packages/bin", "echo pico 1.2.3")
+    assert find_executable(None, 60) == str(moved)
+
+
+def test_a_wheel_that_does_not_work_is_reported_with_its_remedy(wheel_prefix):
+    with pytest.raises(FileNotFoundError, match="its pico is missing; install the wheel"):
+        start_pico()
+    write_pico(wheel_prefix / "bin", "echo 'Error loading shared library libstdc++.so.6: No such file or directory' >&2; exit 127")
+    with pytest.raises(FileNotFoundError, match=r"does not start.*apk add libstdc"):
+        start_pico()
 
 
 def test_a_wrong_executable_is_reported_with_its_origin(tmp_path, monkeypatch):

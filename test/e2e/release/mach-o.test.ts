@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { signatureState, withoutSignature } from "../../../scripts/release/mach-o.ts";
+import { minimumMacOs, signatureState, withoutSignature } from "../../../scripts/release/mach-o.ts";
 
 const PAGE_BYTES = 4096;
 const CODE_BYTES = PAGE_BYTES + 512;
@@ -42,4 +42,11 @@ test("removing the signature gives the file that was never signed", () => {
   const unsigned = withoutSignature(makeExecutable(true));
   expect(unsigned).toEqual(makeExecutable(false));
   expect(signatureState(unsigned)).toBe("none");
+});
+
+test("the minimum version of macOS is read from its load command, and is not that of the SDK", () => {
+  const file = makeExecutable(false);
+  expect(() => minimumMacOs(file)).toThrow("no minimum version");
+  file.set(new Uint8Array(Uint32Array.of(0x32, 24, 1, 0x0d_03_00, 0x1a_05_00, 0).buffer), 32);
+  expect(minimumMacOs(file)).toEqual({ major: 13, minor: 3 });
 });

@@ -1,5 +1,6 @@
 /**
- * Unpacks the archives in `dist/release/`, and runs the smoke test on each one that Debian on x64 can run.
+ * Unpacks the archives in `dist/release/`, and runs the smoke test on each one that Debian on x64 can run. The target `wheels` checks
+ * the wheels of all platforms.
  *
  *   npm run release:smoke [-- TARGET...]
  */
@@ -10,6 +11,7 @@ import { unpackArchive } from "../../../scripts/release/archive.ts";
 import { hasOrderedBytecode } from "../../../scripts/release/bytecode.ts";
 import { CHECKSUMS_NAME, type Platform, RELEASE_DIRECTORY } from "../../../scripts/release/platforms.ts";
 import * as launchers from "./launchers.ts";
+import { checkWheels } from "./wheels.ts";
 
 interface Target {
   readonly name: string;
@@ -48,7 +50,11 @@ async function passes({ platform, prepare }: Target): Promise<boolean> {
   return isOrdered;
 }
 
-const known = TARGETS.map(({ name }) => name);
+const checks = [
+  ...TARGETS.map((target) => ({ name: target.name, run: () => passes(target) })),
+  { name: "wheels", run: () => checkWheels().then(() => true) },
+];
+const known = checks.map(({ name }) => name);
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : known;
 const unknown = chosen.find((name) => !known.includes(name));
 if (unknown !== undefined) refuse(`unknown target "${unknown}"; choose from ${known.join(", ")}`);
@@ -59,13 +65,13 @@ if ((await Bun.$`dpkg --status ${launchers.DEBIAN_PACKAGES}`.quiet().nothrow()).
 await Bun.$`sha256sum --check --quiet ${CHECKSUMS_NAME}`.cwd(RELEASE_DIRECTORY);
 
 const verdicts: string[] = [];
-for (const target of TARGETS.filter(({ name }) => chosen.includes(name))) {
-  console.log(`\n${target.name}`);
-  const hasPassed = await passes(target).catch((error: unknown) => {
+for (const check of checks.filter(({ name }) => chosen.includes(name))) {
+  console.log(`\n${check.name}`);
+  const hasPassed = await check.run().catch((error: unknown) => {
     console.log(error);
     return false;
   });
-  verdicts.push(`${hasPassed ? "ok    " : "FAILED"} ${target.name}`);
+  verdicts.push(`${hasPassed ? "ok    " : "FAILED"} ${check.name}`);
   if (!hasPassed) process.exitCode = 1;
 }
 console.log(`\n${verdicts.join("\n")}`);

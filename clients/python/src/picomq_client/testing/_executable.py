@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.metadata
 import os
 import re
 import shutil
@@ -12,6 +13,8 @@ from ._launcher import kill_with_children
 from ._process import node_environment
 
 VARIABLE = "PICO_EXECUTABLE"
+SERVER_PACKAGE = "picomq-server"
+FILE_NAME = "pico.exe" if os.name == "nt" else "pico"
 VERSION = re.compile(r"^pico \d+\.\d+\.\d+", re.MULTILINE)
 OUTPUT_BYTES_MAX = 4096
 QUOTED_CHARACTERS_MAX = 200
@@ -22,13 +25,38 @@ CHECK_SECONDS_MAX = 60
 
 
 def find_executable(argument: str | os.PathLike[str] | None, timeout: float) -> str:
-    """Takes the argument, or else the variable, or else the first `pico` on the PATH that is PicoMQ."""
+    """Takes the argument, or else the variable, or else the installed wheel, or else the first `pico` on the PATH that is PicoMQ."""
     if argument is not None:
         return _checked("executable", os.fspath(argument))
     if os.environ.get(VARIABLE):
         return _checked(VARIABLE, os.environ[VARIABLE])
+    return _find_in_wheel() or _find_on_path(timeout)
 
-    lines = [f"PicoMQ's executable is not on the PATH; install the server, and set {VARIABLE} to the path of its pico"]
+
+def _find_in_wheel() -> str | None:
+    """Asks the installer's list of files, because the environment's scripts are on the PATH only while it is activated."""
+    try:
+        package = importlib.metadata.distribution(SERVER_PACKAGE)
+    except importlib.metadata.PackageNotFoundError:
+        return None
+    listed = [file.locate() for file in package.files or [] if file.name == FILE_NAME]
+    # `pip install --target` moves the scripts here without correcting that list, whose entry may then be another program.
+    moved = package.locate_file(f"bin/{FILE_NAME}")
+    path = next((os.path.realpath(str(file)) for file in [moved, *listed] if os.path.isfile(str(file))), None)
+    remedy = f"install the wheel for this platform again, or set {VARIABLE} to the path of another pico"
+    if path is None:
+        raise FileNotFoundError(f"{SERVER_PACKAGE} is installed, but its {FILE_NAME} is missing; {remedy}")
+    problem = _find_problem(path, CHECK_SECONDS_MAX, diagnosis="does not start")
+    if problem is None:
+        return path
+    if "libstdc++" in problem:
+        remedy = "install the C++ library, on Alpine with `apk add libstdc++ libgcc`"
+    raise FileNotFoundError(f"{SERVER_PACKAGE} has installed {path}, which {problem}; {remedy}")
+
+
+def _find_on_path(timeout: float) -> str:
+    remedy = f"install the file picomq_server-*.whl of a release for this platform, or set {VARIABLE} to the path of its pico"
+    lines = [f"PicoMQ's executable is not on the PATH; {remedy}"]
     found = (shutil.which("pico", path=directory) for directory in os.get_exec_path())
     for path in dict.fromkeys(filter(None, found)):
         problem = _find_problem(path, min(timeout, SEARCH_SECONDS_MAX))
@@ -46,7 +74,7 @@ def _checked(origin: str, name: str) -> str:
     return path
 
 
-def _find_problem(path: str, timeout: float) -> str | None:
+def _find_problem(path: str, timeout: float, diagnosis: str = "may be another program, such as the text editor") -> str | None:
     """Returns None if the program is PicoMQ. It gets no input and a session of its own, so that an editor cannot take the terminal."""
     try:
         process = subprocess.Popen(
@@ -73,4 +101,4 @@ def _find_problem(path: str, timeout: float) -> str | None:
     if VERSION.search(output):
         return None
     printed = repr(output[:QUOTED_CHARACTERS_MAX]) if output else f"nothing within {timeout:g} s"
-    return f"may be another program, such as the text editor (--version printed {printed})"
+    return f"{diagnosis} (--version printed {printed})"

@@ -96,7 +96,8 @@ def start_pico(
         flags: Flags of `pico serve`, one word to an element, such as `["--kafka-partitions", "4"]`. They override the defaults.
         token: The token of `client`, for a node whose flags require one.
         timeout: How long the node may take to become ready.
-        executable: The path of `pico`. The default is the variable `PICO_EXECUTABLE`, or else the first `pico` on the PATH that is PicoMQ.
+        executable: The path of `pico`. The default is the variable `PICO_EXECUTABLE`, or else that of the installed wheel
+            `picomq-server`, or else the first `pico` on the PATH that is PicoMQ.
 
     Raises:
         FileNotFoundError: The executable is missing, or is another program.
