@@ -121,7 +121,9 @@ function additionSections(): string[] {
   return bunAdditions().map(({ licence, projects, terms }) =>
     section(`Further software in Bun ${ADDITIONS_BUN_VERSION} (${licence})`, [
       origin,
-      projects.map((name) => `  ${name}`).join("\n"),
+      Object.entries(projects)
+        .flatMap(([name, copyrights]) => [`  ${name}`, ...copyrights.map((line) => `    ${line}`)])
+        .join("\n"),
       terms,
     ]),
   );

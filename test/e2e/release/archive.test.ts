@@ -80,7 +80,8 @@ test("the notices list what Bun has added since its statement, with the terms of
   expect(notices).toContain(`/blob/${Bun.revision}/LICENSE.md`);
   expect(notices).not.toContain("missing from these notices");
   expect(notices).toMatch(/^Further software in Bun \S+ \(MIT\)$.*?^ {2}Prettier$.*?^Permission is hereby granted/ms);
-  const expected = bunAdditions().flatMap(({ projects, terms }) => [...projects.map((name) => `  ${name}\n`), terms]);
+  expect(notices).toContain("  Prettier\n    Copyright © James Long and contributors\n");
+  const expected = bunAdditions().flatMap(({ projects, terms }) => [...Object.keys(projects).map((name) => `  ${name}\n`), terms]);
   expect(expected.filter((text) => !notices.includes(text))).toEqual([]);
 });
 
