@@ -2,6 +2,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import threading
 import uuid
 from pathlib import Path
 
@@ -48,6 +49,14 @@ def queue(pico, name):
     queue = pico.queue(name)
     queue.create(lease=600, backoff=0.01, attempts_max=3)
     return queue
+
+
+@pytest.fixture
+def may_end():
+    """Releases the handlers that wait for it, at the latest after the test."""
+    event = threading.Event()
+    yield event
+    event.set()
 
 
 @pytest.fixture(scope="session")

@@ -179,3 +179,38 @@ def test_gevent_can_patch_in_a_conftest(project):
 def test_gevent_can_patch_before_pytest_starts(project):
     (project / "test_it.py").write_text(GEVENT_TEST)
     assert " 3 passed in " in run_pytest(project, "test_it.py", "test_mail.py", launcher=["gevent.monkey", "--module"])
+
+
+# Each handler raises the alarm itself, so that pytest-timeout fires inside it on a machine of any speed.
+HUNG_HANDLER_TESTS = """
+import asyncio, contextlib, signal, threading, time, pytest
+
+def raise_alarm():
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGALRM)
+
+def hang(job):
+    raise_alarm()
+    time.sleep(3600)
+
+async def hang_async(job):
+    raise_alarm()
+    await asyncio.sleep(3600)
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("options", [{}, {"around": contextlib.nullcontext}, {"concurrency": 2}])
+@pytest.mark.parametrize(
+    "handler", [hang, hang_async, lambda job: job.step("hang", hang, job), lambda job: job.step_async("hang", hang_async, job)]
+)
+def test_hung(picomq, handler, options, tmp_path):
+    queue = picomq.client.queue(tmp_path.name)
+    queue.create(attempts_max=1, lease=600)
+    queue.send(1)
+    queue.work(handler, until_empty=True, **options)
+"""
+
+
+def test_pytest_timeout_fails_a_test_whose_handler_hangs(project):
+    (project / "test_hung.py").write_text(HUNG_HANDLER_TESTS)
+    output = run_pytest(project, "test_hung.py", "--tb=line", exit_code=pytest.ExitCode.TESTS_FAILED)
+    assert " 12 failed in " in output
+    assert output.count("from pytest-timeout") >= 12

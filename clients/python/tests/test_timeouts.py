@@ -8,7 +8,7 @@ import anyio
 import pytest
 
 from picomq_client import Client, LeaseLost
-from picomq_client._worker import attempt
+from picomq_client._worker import lease_hold
 from support.proxy import DROP, PASS
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -18,15 +18,8 @@ SPARE_ATTEMPTS = 100
 
 
 @pytest.fixture
-def may_end():
-    event = threading.Event()
-    yield event
-    event.set()
-
-
-@pytest.fixture
 def short_hold(monkeypatch):
-    monkeypatch.setattr(attempt, "HOLD_SECONDS_MAX", 0.2)
+    monkeypatch.setattr(lease_hold, "TERM_SECONDS_MAX", 0.2)
 
 
 def noting_errors(errors):
@@ -42,7 +35,7 @@ def noting_errors(errors):
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
-def test_hung_threads_prevent_neither_other_jobs_nor_a_stop(queue, may_end, caplog, monkeypatch, concurrency):
+def test_hung_threads_prevent_neither_other_jobs_nor_a_stop(queue, may_end, short_hold, caplog, monkeypatch, concurrency):
     monkeypatch.setattr("picomq_client._worker.overruns.COUNTED_SECONDS", 1)
     hung = queue.send_many([True] * 4, attempts_max=1)
     quick = queue.job(queue.send(False, attempts_max=SPARE_ATTEMPTS))
@@ -126,7 +119,7 @@ def test_a_timeout_ends_the_handler_and_its_hook_sees_that(queue, start_worker, 
     assert wait_until(lambda: errors)[0] is TimeoutError
 
 
-def test_a_coroutine_that_blocks_its_loop_times_out(queue, may_end):
+def test_a_coroutine_that_blocks_its_loop_times_out(queue, may_end, short_hold):
     async def handler(job):
         may_end.wait()
 
@@ -136,7 +129,7 @@ def test_a_coroutine_that_blocks_its_loop_times_out(queue, may_end):
 
 
 @pytest.mark.parametrize(("concurrency", "around"), [(1, None), (3, None), (3, contextlib.nullcontext)])
-def test_a_blocked_loop_costs_the_other_jobs_no_attempt(queue, start_worker, may_end, caplog, concurrency, around):
+def test_a_blocked_loop_costs_the_other_jobs_no_attempt(queue, start_worker, may_end, short_hold, caplog, concurrency, around):
     started = []
 
     async def handler(job):

@@ -21,6 +21,8 @@ const TIMEOUTS: readonly Scenario[] = [
   {
     name: "timeout: a hung handler fails its attempt, and frees its slot",
     options: TIMEOUT,
+    // Python holds the job of a thread that it cannot end for this long.
+    settings: { leaseMs: 15_000 },
     handler: [HANG],
     expected: { ...TIMES_OUT, deliveries: 2, reported: "failure, failure" },
   },

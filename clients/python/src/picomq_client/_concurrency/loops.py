@@ -124,18 +124,22 @@ class LoopCall:
         except Aborted:
             self._cancel()
             self._serve()
-        return self._ending.unwrap()
+        ending = self._ending
+        # The frames in an error's traceback refer to this object, which would make a cycle.
+        del self._ending
+        return ending.unwrap()
 
     async def on_waiting_thread(self, function: Callable[[], T]) -> T:
         """Calls `function` with the task's context variables. The task gets those that it sets."""
         context = contextvars.copy_context()
         endings: asyncio.Queue[Ending[T]] = asyncio.Queue()
 
-        def call() -> None:
-            ending = Ending.of(lambda: context.run(function))
+        # A closure would keep `function`, and any error among its arguments, for as long as that error's traceback has this frame.
+        def call(function: Callable[[], T]) -> None:
+            ending = Ending.of(functools.partial(context.run, function))
             schedule_unless_closed(self._loop, lambda: endings.put_nowait(ending))
 
-        self._work.put(call)
+        self._work.put(functools.partial(call, function))
         ending = await endings.get()
         for variable, value in context.items():
             variable.set(value)

@@ -30,7 +30,8 @@ class WorkingMethods(QueueBase, Generic[Body]):
                 calling thread.
             until_empty: Stops once the queue has no ready, leased or delayed job.
             timeout: Fails an attempt that takes longer, with `TimeoutError`. That cancels a coroutine, and sets `job.cancelled`. The next
-                job starts even if the handler still runs, unless more than `concurrency` such handlers do. The default is no limit.
+                job starts even if the handler still runs, unless more than `concurrency` such handlers do. A handler that runs on keeps
+                its lease for 10 to 60 s, and succeeds if it completes in that time without having noticed. The default is no limit.
             cancel_coroutines: Also cancels a handler's coroutine if its job is cancelled or its lease is lost. By default, those only set
                 `job.cancelled`.
             lease: If this worker dies, its jobs wait this long at most. The default is the queue's.

@@ -4,21 +4,25 @@ Invariants:
 - A coroutine is run to its end before its job succeeds.
 - A job with output is acknowledged only after its result is stored, or if it never can be. Its lease is kept until then.
 - A handler that has timed out gives up its slot, although it may still run. `Overruns` bounds the number of such handlers.
-- Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
+- Such a handler keeps its lease for a while, so that its next attempt does not run beside it. If it returns meanwhile, it may succeed.
+- A handler's local variables are freed only after `on_error` has seen them, and not at all if the worker is going to raise an error.
 """
 
 from __future__ import annotations
 
+import itertools
 import time
 from collections.abc import Callable
 from functools import partial
 
 from .._concurrency.background_loop import LoopUnavailable
+from .._concurrency.frames import clear_finished_frames
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
 from .._json import Document
 from .handling import Abandoned, AttemptDeps, Handling, NeverStarted
 from .invocation import UnusableHook
 from .job import Job
+from .lease_hold import hold_lease
 from .leases import Lease
 from .outcomes import Outcome, describe_failure, only_error_of
 from .output import Output
@@ -31,10 +35,6 @@ START_DELAY_SECONDS = 0.1
 START_WAIT_SECONDS_MAX = 10
 #: The outcome of a failed attempt waits this long for its reports. The server takes none afterwards.
 FLUSH_SECONDS_MAX = 10
-#: A handler that has timed out may keep its lease for as long again as that lasts, within these bounds.
-HOLD_SECONDS_MIN = 10
-HOLD_SECONDS_MAX = 60
-HOLD_CHECK_SECONDS = 0.05
 OUTPUT_HEADER = {"name": "pico-output", "value": "true"}
 
 
@@ -49,6 +49,9 @@ class Attempt:
         self._message = message
         self._job: Job | None = None
         self._created_at = time.monotonic()
+        #: Their tracebacks have the handler's local variables.
+        self._errors: list[BaseException] = []
+        self._leaving_threads = itertools.count(1)
 
     def report_start_if_due(self) -> None:
         if self.output is not None and time.monotonic() - self._created_at >= START_DELAY_SECONDS:
@@ -64,41 +67,31 @@ class Attempt:
         self._job = self.handling.create_job(self._message)
         self.lease.on_problem = partial(self._deps.reporter.report_soon, job=self._job)
         try:
-            return self._conclude(self._run_unless_finished)
-        except Abandoned:
+            outcome = self._conclude(self._run_unless_finished)
+        except Abandoned as error:
+            self._errors.append(error)
+            self._leave_abandoned_attempt()
             return None
+        self._free_locals()
+        self._close_output(outcome)
+        return outcome
 
-    def take_over(self) -> Outcome:
-        return self._conclude(lambda _: self._succeed(self.handling.take_over()))
+    def take_over(self, free_slot: Callable[[], None]) -> Outcome:
+        """Reports the timeout and calls `free_slot` immediately, but returns only when the lease should no longer be held."""
+        outcome = self._conclude(lambda _: self.handling.take_over())
+        self._leave_abandoned_attempt()
+        free_slot()
+        if outcome.kind != "release":
+            hold_lease(self.lease, self._message, self.handling, lambda: self._deps.routes.retries.stopped_at is not None)
+        if (late_return := self.handling.take_late_return()) is not None:
+            outcome = self._succeed(late_return.value)
+        self._close_output(outcome)
+        return outcome
 
-    def must_hold_lease(self) -> bool:
-        return any(self._message.get(limit) for limit in ("ordered", "holdsKey", "holdsSlot"))
-
-    def hold_lease(self) -> None:
-        """Waits while an abandoned handler is still running.
-
-        Under `key_concurrency_max`, it waits until the handler ends, the job is cancelled or the worker stops. With only `ordered` or
-        `concurrency_max`, the wait is bounded, so that a handler that never returns cannot block its key or the whole queue permanently.
-        """
-        term = min(max(self.lease.milliseconds / 1000, HOLD_SECONDS_MIN), HOLD_SECONDS_MAX)
-        has_warned = False
-        while not self._ends_within(term):
-            if not self._message.get("holdsKey") or self._deps.routes.retries.stopped_at is not None:
-                return
-            if self.lease.is_refused:
-                # The queue keeps the key of a cancelled job busy until it gets the outcome, but only for a limited time.
-                self._ends_within(term)
-                return
-            if not has_warned:
-                has_warned = True
-                problem = f"the handler of job {self.lease.ref} still runs {term:g} s after its timeout, and keeps its key until it ends"
-                self.lease.warn(f"{problem}; make it check job.cancelled; to free the key, cancel the job or restart the worker")
-
-    def _ends_within(self, seconds: float) -> bool:
-        deadline = time.monotonic() + seconds
-        while not self.handling.has_ended and time.monotonic() < deadline:
-            time.sleep(HOLD_CHECK_SECONDS)
-        return self.handling.has_ended
+    def _leave_abandoned_attempt(self) -> None:
+        """The handler's thread calls it at its end, and the thread that has taken over after `on_error`. Either may be the second."""
+        if next(self._leaving_threads) == 2:
+            self._free_locals()
 
     def _conclude(self, succeed: Callable[[Job], Outcome]) -> Outcome:
         job = self._job
@@ -113,10 +106,27 @@ class Attempt:
             self._deps.on_exit(error)
             outcome = Outcome("release", self.lease)
         except BaseException as error:
+            self._errors.append(error)
             outcome = self._fail(job, only_error_of(error))
-        if self.output is not None:
-            self.output.close()
         return outcome
+
+    def _close_output(self, outcome: Outcome) -> None:
+        if self.output is None:
+            return
+        if outcome.kind not in ("ack", "release"):
+            self._deps.leases.end_handler(self.lease)
+            # The readers of the output see each attempt that has failed.
+            if outcome.kind != "snooze":
+                self.output.start()
+            self.output.flush(FLUSH_SECONDS_MAX)
+        self.output.close()
+
+    def _free_locals(self) -> None:
+        """A debugger, such as that of `pytest --pdb`, sees an error only after `work` has raised it."""
+        errors = [*self._errors, *self.handling.take_step_errors()]
+        self._errors = []
+        if errors and not self._deps.is_exiting():
+            clear_finished_frames(errors)
 
     def _run_unless_finished(self, job: Job) -> Outcome:
         return Outcome("ack", self.lease) if self._has_stored_result() else self._succeed(self.handling.run(job))
@@ -154,12 +164,6 @@ class Attempt:
         # Once the lease is over, the queue ignores the rejection, and counts the attempt like any other.
         self.lease.is_rejected = isinstance(error, PermanentError) and not self.lease.is_refused
         self._report(job, error)
-        if self.output is not None:
-            self._deps.leases.end_handler(self.lease)
-            # The readers of the output see each attempt that has failed.
-            if not isinstance(error, Snooze):
-                self.output.start()
-            self.output.flush(FLUSH_SECONDS_MAX)
         if isinstance(error, Snooze):
             return Outcome("snooze", self.lease, delay=error.delay)
         failed_step = self.handling.failed_step_of(error)
@@ -175,4 +179,4 @@ class Attempt:
             # `on_error` has had a warning. A handler that ends because its job was cancelled has not failed.
             self._deps.reporter.log_failure(error, job, is_removed=True)
         else:
-            self._deps.reporter.report_failure(error, job)
+            self._deps.reporter.report_failure(error, job, may_still_succeed=self.handling.may_still_succeed())

@@ -21,14 +21,14 @@ def check_handler(subject: str, handler: object) -> None:
         raise TypeError(f"{subject} is {handler!r}; pass a function that takes a job")
     if _is_generator(handler):
         raise TypeError(f"{subject} is a generator, which nothing would run; replace yield with job.report")
-    if mismatch := _mismatch_of(handler, argument_count=1):
+    if mismatch := mismatch_of(handler, argument_count=1):
         raise TypeError(f"{subject} cannot be called with a job as its only argument: {mismatch}")
 
 
 def check_error_listener(on_error: object) -> None:
     if not callable(on_error) or _is_generator(on_error):
         raise TypeError(f"on_error is {on_error!r}; pass a function that takes an error and a job, and does not yield")
-    if mismatch := _mismatch_of(on_error, argument_count=2):
+    if mismatch := mismatch_of(on_error, argument_count=2):
         raise TypeError(f"on_error cannot be called with an error and a job: {mismatch}")
 
 
@@ -50,7 +50,7 @@ def check_hook(around: object) -> None:
             raise TypeError(f"around is the generator {function!r}; decorate it with @contextlib.{needed}")
     elif decorator is not None or is_async(function):
         raise TypeError(f"around is {function!r}, which does not yield; use @contextlib.{needed}, and yield where the handler should run")
-    if mismatch := _mismatch_of(around, argument_count=1, follow_wrapped=decorator is not None):
+    if mismatch := mismatch_of(around, argument_count=1, follow_wrapped=decorator is not None):
         raise TypeError(f"around cannot be called with a job as its only argument: {mismatch}; {HOOK_REMEDY}")
 
 
@@ -74,7 +74,8 @@ def _contextlib_decorator_of(function: Any) -> str | None:
     return None
 
 
-def _mismatch_of(function: Callable[..., object], argument_count: int, follow_wrapped: bool = False) -> str | None:
+def mismatch_of(function: Callable[..., object], argument_count: int, follow_wrapped: bool = False) -> str | None:
+    """Returns why the function cannot be called with this many arguments, or None if it can."""
     try:
         signature = inspect.signature(function, follow_wrapped=follow_wrapped)
     except ValueError:

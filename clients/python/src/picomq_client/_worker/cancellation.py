@@ -39,7 +39,8 @@ class Cancellation:
         """Returns whether the handler should stop."""
         # After a call that has held the GIL, the handler may go on before the worker's threads do.
         self._check_lease()
-        self.was_seen = self._event.is_set()
+        if self._event.is_set():
+            self.was_seen = True
         return self.was_seen
 
     def wait(self, timeout: Seconds | None = None) -> bool:

@@ -3,10 +3,12 @@
 Python cannot end a thread. So at a timeout, or if the event loop has closed, another thread takes the attempt over.
 
 Invariants:
-- Either `run` or `take_over` gives the result, never both.
+- Either `run` or `take_late_return` gives the result, never both.
 - A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
 - It lasts until the steps that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
-- An abandoned handler starts no step and stores no result. The value of a step that is running is still stored, unless it was cancelled.
+- An abandoned handler starts no step. The value of a step that is running is still stored, unless it was cancelled.
+- It succeeds only if it has done all its work: nothing has told it to stop, and its hook has ended normally while the lease was held.
+- If it cannot succeed, its hook sees the timeout, and so does not commit.
 """
 
 from __future__ import annotations
@@ -16,8 +18,9 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NoReturn
 
-from .._concurrency.loops import LOOP_CLOSED
+from .._concurrency.loops import LOOP_CLOSED, Ending
 from .._errors import LeaseLost
 from .._json import Document
 from .._log import log
@@ -47,6 +50,8 @@ class AttemptDeps:
     loop: HandlerLoop
     #: Stops the worker, which then raises this.
     on_exit: Callable[[BaseException], None]
+    #: Whether the worker is going to raise an error.
+    is_exiting: Callable[[], bool]
 
 
 class Abandoned(BaseException):
@@ -72,6 +77,9 @@ class Handling:
         #: What the steps raise once the worker has interrupted the handler.
         self._halt: LeaseLost | None = None
         self._abandoned_for: Exception | None = None
+        self._late_return: Ending[object] | None = None
+        #: Whether the attempt has its outcome, so that a return is too late.
+        self._is_decided = False
 
     def create_job(self, message: Document) -> Job:
         """Call it on the thread that will call `run`."""
@@ -85,17 +93,22 @@ class Handling:
     def run(self, job: Job) -> object:
         """Returns the job's result, or raises what decides its outcome."""
         self._started_at = time.monotonic()
-        try:
-            return self._invocation.run(job, self._with_steps, self._note_hook_error)
-        finally:
-            self._warn_of_late_return()
-            with self._lock:
-                self.has_ended = True
-                if self._abandoned_for is not None:
-                    raise Abandoned
+        ending = Ending.of(lambda: self._invocation.run(job, self._conclude, self._note_hook_error))
+        with self._lock:
+            if ending.error is None and self.may_still_succeed():
+                self._late_return = ending
+            self.has_ended = True
+        if self._abandoned_for is None:
+            return ending.unwrap()
+        self._warn_of_late_return(has_returned=ending.error is None or self._invocation.has_returned_late)
+        raise Abandoned from ending.error
 
     def failed_step_of(self, error: BaseException) -> str | None:
         return None if self._steps is None else self._steps.failed_step_of(error)
+
+    def take_step_errors(self) -> list[BaseException]:
+        """Call it once the outcome is known. It also returns the errors that the handler has caught."""
+        return [] if self._steps is None else self._steps.take_errors()
 
     def cancel_if_lease_is_lost(self) -> None:
         """This does not follow `job.cancelled`, which also becomes true when the job goes to sleep."""
@@ -121,8 +134,8 @@ class Handling:
             self._abandoned_for = reason
             return True
 
-    def take_over(self) -> object:
-        """Like `run`, for a handler that is abandoned."""
+    def take_over(self) -> NoReturn:
+        """Tells an abandoned handler to stop, and raises what decides its outcome, unless it still returns."""
         reason = self._abandoned_for
         assert reason is not None
         if self.uses_loop():
@@ -134,8 +147,7 @@ class Handling:
         if self._steps is not None:
             self._steps.note_timeout(reason)
         traceback = self._invocation.current_traceback()
-        # The handler's thread gets a copy, because raising an exception changes its traceback.
-        overruling = type(reason)(*reason.args)
+        overruling = _copy_of(reason)
         self._invocation.overrule(overruling)
         is_waiting_for_loop = self.uses_loop() and not self._invocation.has_task_started
         self._invocation.cancel(overruling, self._interrupt)
@@ -146,16 +158,37 @@ class Handling:
             raise NeverStarted
         raise reason.with_traceback(traceback)
 
-    def _warn_of_late_return(self) -> None:
+    def may_still_return(self) -> bool:
+        """Whether an abandoned handler, or its hook, runs on although the worker has done what it can to end it."""
+        return isinstance(self._abandoned_for, TimeoutError) and not self.has_ended and not self._invocation.has_failed()
+
+    def may_still_succeed(self) -> bool:
+        """Whether an abandoned handler would succeed if it returned now."""
+        if not self.may_still_return() or self._is_decided or self._cancellation.was_seen:
+            return False
+        self._deps.leases.check(self._lease)
+        return self._lease.loss is None and (self._steps is None or not self._steps.has_refused_call)
+
+    def take_late_return(self) -> Ending[object] | None:
+        """Returns the result of an abandoned handler that has succeeded. It cannot succeed afterwards."""
+        with self._lock:
+            self._is_decided = True
+            return self._late_return
+
+    def _warn_of_late_return(self, *, has_returned: bool) -> None:
         """This goes to the log, because the worker may have ended, and `on_error` must not be called then."""
-        if isinstance(self._abandoned_for, TimeoutError) and self._invocation.has_returned_late and not self._cancellation.was_seen:
-            log.warning(
-                "queue %s: the handler of job %s has returned after its timeout, in %.1f s; the attempt has failed all the same, so a "
-                "retry repeats what it did outside steps; raise the timeout, or check job.cancelled before an effect such as a commit",
-                self._lease.queue,
-                self._lease.ref,
-                time.monotonic() - self._started_at,
+        if self._late_return is not None:
+            consequence = "the job succeeds all the same; raise the timeout if it is normal to take this long"
+        elif has_returned and isinstance(self._abandoned_for, TimeoutError) and not self._cancellation.was_seen:
+            consequence = (
+                "the attempt has failed all the same, so a retry repeats what it did outside steps; "
+                "raise the timeout, or check job.cancelled before an effect such as a commit"
             )
+        else:
+            return
+        seconds = time.monotonic() - self._started_at
+        text = "queue %s: the handler of job %s has returned after its timeout, in %.1f s; %s"
+        log.warning(text, self._lease.queue, self._lease.ref, seconds, consequence)
 
     def _has_lost_loop(self) -> bool:
         """Its tasks, and the steps in them, will then never end."""
@@ -175,6 +208,18 @@ class Handling:
                 self._steps.interrupt(self._halt)
         self._lease.stop_handler.set()
 
+    def _conclude(self, get_result: Callable[[], object]) -> object:
+        """Returns or raises what the hook sees."""
+        try:
+            result = self._with_steps(get_result)
+        except BaseException as error:
+            if self._abandoned_for is None:
+                raise
+            raise _copy_of(self._abandoned_for) from error
+        if self._abandoned_for is not None and not self.may_still_succeed():
+            raise _copy_of(self._abandoned_for)
+        return result
+
     def _with_steps(self, get_result: Callable[[], object]) -> object:
         try:
             result = get_result()
@@ -185,11 +230,15 @@ class Handling:
             # A halt would take this exception's place.
             if is_request_to_exit(error):
                 self._deps.on_exit(error)
+                # The signal has interrupted only the wait for a coroutine, whose steps would hold up the exit.
+                self._invocation.cancel(LeaseLost("the worker was interrupted"), self._interrupt)
             raise
         finally:
             if self._steps is not None:
                 halt = self._steps.halt if self._has_lost_loop() else self._steps.drain()
-                if halt is not None:
+                # The handler knows nothing of the worker's halt unless that has refused one of its calls.
+                is_unnoticed = halt is self._halt and self.may_still_succeed()
+                if halt is not None and not is_unnoticed:
                     raise halt
         if self._cancellation.was_seen:
             raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
@@ -219,3 +268,8 @@ class Handling:
                 if self._halt is not None:
                     self._steps.interrupt(self._halt)
             return self._steps
+
+
+def _copy_of(reason: Exception) -> Exception:
+    """The handler's thread raises a copy, because raising an exception changes its traceback."""
+    return type(reason)(*reason.args)

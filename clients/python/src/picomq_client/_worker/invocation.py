@@ -15,6 +15,8 @@ Invariants:
 - The handler's result counts only once the hook has been left without an error, since the hook may commit the handler's work.
 - The hook is left only after the handler's steps have ended, since they too may depend on it.
 - A task is cancelled at most once, and not while it leaves the hook. The handler then fails, even if it catches that.
+
+An `Ending` is passed on with `partial`, and never in a closure. A cleared frame keeps its closure, so the error would be in a cycle.
 """
 
 from __future__ import annotations
@@ -96,12 +98,17 @@ class Invocation:
         """Returns how the handler has ended, if only the hook is still running."""
         return self._ending
 
+    def has_failed(self) -> bool:
+        """Whether `run` is certain to raise, although it has not ended yet. Any thread may call it."""
+        ending = self._ending
+        return self._is_task_cancelled or (ending is not None and ending.error is not None)
+
     def current_traceback(self) -> TracebackType | None:
         """Returns where the handler is, if it is running. Any thread may call it."""
         return traceback_of_coroutine(self._awaitable) or traceback_of_thread(self._thread_id, Invocation._call_function.__code__)
 
     def overrule(self, reason: BaseException) -> None:
-        """The handler does not start anymore. If it is running, the hook sees `reason` in place of its result or error."""
+        """The handler does not start anymore. If its task is cancelled, the hook sees `reason` in place of its result or error."""
         self._overruling = reason
 
     def cancel(self, reason: BaseException, on_cancel: Callable[[BaseException], None]) -> None:
@@ -109,8 +116,8 @@ class Invocation:
 
         def cancel_task() -> None:
             if self._task is not None and not self._is_task_cancelled:
-                self._is_task_cancelled = True
                 self.overrule(reason)
+                self._is_task_cancelled = True
                 on_cancel(reason)
                 self._task.cancel(str(reason))
 
@@ -142,12 +149,16 @@ class Invocation:
             return call_on_loop(self._use_loop(), lambda: self._await(returned))
         return _checked_result(returned)
 
+    def _result_of_call(self, call: Ending[object]) -> object:
+        return self._result_of(call.unwrap())
+
     async def _await(self, returned: object) -> object:
         self.has_task_started = True
         self._task = asyncio.current_task()
         try:
             with task_cancels.watching_handler(self._task):
-                while inspect.isawaitable(returned) and self._overruling is None:
+                while inspect.isawaitable(returned):
+                    self._raise_if_overruled()
                     returned = await returned
                     self._note_return(returned)
             return _checked_result(returned)
@@ -156,7 +167,8 @@ class Invocation:
             # Python would warn of a coroutine that was overruled before its start.
             if inspect.iscoroutine(returned):
                 returned.close()
-            self._raise_if_overruled()
+            if self._is_task_cancelled:
+                self._raise_if_overruled()
 
     def _call_in_hook(self, job: Job) -> None:
         if is_async(self._handler):
@@ -170,7 +182,7 @@ class Invocation:
                 # Only the call shows that a decorator or a lambda stands for an `async def`, which needs the hook's async half.
                 needs_async_half = self._awaitable is not None and isinstance(manager, AbstractAsyncContextManager)
                 if not needs_async_half:
-                    self._end(Ending.of(lambda: self._result_of(call.unwrap())))
+                    self._end(Ending.of(functools.partial(self._result_of_call, call)))
             if needs_async_half:
                 self._run_task_in_hook(job, call.unwrap)
             return
@@ -194,7 +206,7 @@ class Invocation:
     ) -> None:
         async def run_to_end() -> None:
             ending = await Ending.of_awaited(start)
-            await loop_call.on_waiting_thread(lambda: self._end(ending))
+            await loop_call.on_waiting_thread(functools.partial(self._end, ending))
 
         self.has_task_started = True
         self._raise_if_overruled()
@@ -220,7 +232,7 @@ class Invocation:
         """Call it on the slot's thread. It raises the error that decides the outcome, so that the hook sees it."""
         assert self._conclude is not None
         ending = Ending.of(functools.partial(self._conclude, handler_ending.unwrap))
-        if self._overruling is not None:
+        if self._is_task_cancelled:
             ending.error = self._overruling
         self._ending = ending
         ending.unwrap()

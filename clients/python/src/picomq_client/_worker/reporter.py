@@ -40,14 +40,14 @@ class Reporter:
     def is_idle(self) -> bool:
         return not self._waiting
 
-    def report_failure(self, error: BaseException, job: Job) -> None:
+    def report_failure(self, error: BaseException, job: Job, *, may_still_succeed: bool) -> None:
         """The caller holds no lock. It waits for `on_error`, so that one that raises stops the worker before the job's next attempt."""
         if self._on_error is None:
-            self.log_failure(error, job)
+            self.log_failure(error, job, may_still_succeed=may_still_succeed)
         else:
             self._context.copy().run(self._call, error, job)
 
-    def log_failure(self, error: BaseException, job: Job, *, is_removed: bool = False) -> None:
+    def log_failure(self, error: BaseException, job: Job, *, is_removed: bool = False, may_still_succeed: bool = False) -> None:
         """A job that was cancelled or purged is neither retried nor a dead letter."""
         subject = (job.queue, job.attempt, job.ref)
         is_last_attempt = job._lease.is_last_attempt()
@@ -57,6 +57,8 @@ class Reporter:
             log.error("queue %s: attempt %d of job %s failed", *subject, exc_info=error)
         else:
             fate = "becomes a dead letter" if is_last_attempt else "will be retried"
+            if may_still_succeed:
+                fate += ", unless its handler still completes"
             log.error("queue %s: attempt %d of job %s failed, and the job %s", *subject, fate, exc_info=error)
 
     def report_outage(self, error: PicoError) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import sys
 import threading
 import traceback
 from collections.abc import Callable, Iterator
@@ -15,6 +16,7 @@ from types import FrameType
 from typing import Any
 
 from .._concurrency.per_process import PerProcess
+from .supervisor_link import current_link
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
@@ -55,10 +57,16 @@ def stopping_on_signals(stop: Callable[[], None], is_enabled: bool) -> Iterator[
 
 def is_request_to_exit(error: BaseException) -> bool:
     """Whether a signal has raised this in the middle of a job's handler. The handler's own `sys.exit`, as in `argparse`, is a failure."""
-    if not isinstance(error, SystemExit):
+    if not isinstance(error, SystemExit) and not _is_failure_of_test(error):
         return isinstance(error, KeyboardInterrupt)
     signal_handlers = {getattr(_function_of(signal.getsignal(number)), "__code__", None) for number in signal.valid_signals()}
     return any(frame.f_code in signal_handlers for frame, _ in traceback.walk_tb(error.__traceback__))
+
+
+def _is_failure_of_test(error: BaseException) -> bool:
+    """pytest-timeout raises this from a signal. Any other exception from a signal may be a program's own timeout for one job."""
+    pytest = sys.modules.get("pytest")
+    return pytest is not None and isinstance(error, pytest.fail.Exception)
 
 
 def _function_of(handler: object) -> object:
@@ -89,8 +97,12 @@ def _restore() -> None:
 def _on_signal(_number: int, _frame: FrameType | None) -> None:
     for stop in list(_listeners.get().stops):
         stop()
-    # A second signal has its usual effect.
-    _restore()
+    if (link := current_link()) is not None:
+        # systemd signals all processes of a service, and the supervisor passes its own signal on. That is not a second request.
+        link.has_had_stop_signal = True
+    else:
+        # A second signal has its usual effect.
+        _restore()
 
 
 def _block_before_fork() -> None:

@@ -42,6 +42,7 @@ from .queues.queue_set import QueueSet
 from .queues.replies import ReceivedJob, Reply
 from .queues.shared_route import SharedRoute
 from .reporter import Reporter
+from .retirement import Retirement
 from .retry_rules import RetryRules
 from .routes import Routes
 from .slots import Slots
@@ -84,7 +85,7 @@ class Worker:
         self._queues = QueueSet(self._routes, shared_route, is_fair=settings.fair)
         self._keeper = Keeper(self._routes, shared_route, self._retries, self._leases, self._fail)
         self._attempt_deps = {
-            name: AttemptDeps(routes, self._leases, self._reporter, settings, self._loop, self._fail)
+            name: AttemptDeps(routes, self._leases, self._reporter, settings, self._loop, self._fail, lambda: self._failure is not None)
             for name, routes in self._routes.items()
         }
         self._is_stop_requested = False
@@ -93,6 +94,7 @@ class Worker:
         self._lock = threading.Lock()
         self._isolation = Isolation()
         self._overruns = Overruns(settings.concurrency)
+        self._retirement = Retirement(settings, self._overruns)
         #: Those that have no outcome yet.
         self._attempts: set[Attempt] = set()
         #: It includes the threads of abandoned handlers, which have no slot.
@@ -163,6 +165,8 @@ class Worker:
                 self._fail(RuntimeError(LOOP_CLOSED))
             self._loop.warn_if_blocked()
             with self._lock:
+                if self._retirement.advance(self._attempts) == "stop":
+                    self.request_stop()
                 self._advance()
                 attempts = list(self._attempts)
                 warning = self._overruns.take_warning()
@@ -203,7 +207,7 @@ class Worker:
         return self._poll is None and self._is_idle() and self._reporter.is_idle() and not is_cleaning_up
 
     def _is_held_up(self) -> bool:
-        return self._loop.is_blocked() or self._overruns.are_too_many()
+        return self._loop.is_blocked() or self._overruns.are_too_many() or self._retirement.has_begun()
 
     def _takes_jobs(self) -> bool:
         return not self._is_stopping() and self._loop.is_running() and not self._is_held_up()
@@ -376,17 +380,15 @@ class Worker:
                     self._end_attempt(attempt, outcome)
 
     def _take_over(self, attempt: Attempt) -> None:
-        outcome = attempt.take_over()
-        with self._lock:
-            self._cleanup_ends_at = time.monotonic() + CLEANUP_SECONDS
-            if not attempt.handling.has_ended:
-                self._overruns.add(attempt)
-            self._free_slot(attempt)
-            if outcome.kind == "release" or not attempt.must_hold_lease():
-                self._end_attempt(attempt, outcome)
-                return
-            self._advance()
-        attempt.hold_lease()
+        def free_slot() -> None:
+            with self._lock:
+                self._cleanup_ends_at = time.monotonic() + CLEANUP_SECONDS
+                if not attempt.handling.has_ended:
+                    self._overruns.add(attempt)
+                self._free_slot(attempt)
+                self._advance()
+
+        outcome = attempt.take_over(free_slot)
         with self._lock:
             self._end_attempt(attempt, outcome)
 

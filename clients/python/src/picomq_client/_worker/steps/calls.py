@@ -8,7 +8,9 @@ import threading
 from dataclasses import dataclass
 from typing import Literal, get_args
 
+from ..._concurrency.frames import clear_callers_after
 from ..._concurrency.loops import schedule_unless_closed
+from ..._errors import Snooze
 from ..._json import Document
 from ..children.new_children import NewChildren
 
@@ -105,7 +107,11 @@ class Call:
                 continue
 
     async def next_reply_async(self) -> Reply:
-        return await self._async_replies.get()
+        reply = await self._async_replies.get()
+        if isinstance(reply, Snooze) and isinstance(self.caller, asyncio.Task):
+            # A branch may unwind only after its handler has ended, and the attempt has freed the other frames.
+            clear_callers_after(self.caller)
+        return reply
 
 
 class ChildCall(Call):

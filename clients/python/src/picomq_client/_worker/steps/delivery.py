@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
 
@@ -30,12 +31,16 @@ from .calls import Call, ChildCall, current_caller
 from .scheduler import Scheduler
 from .state import DeliveryDeps, DeliveryState
 
+RETRIED_ERRORS_MAX = 10
+
 
 class Delivery:
     def __init__(self, deps: DeliveryDeps) -> None:
         self._state = DeliveryState(deps, self._tick, self._end_request, self._end_calling)
         self._scheduler = Scheduler(self._state, self._tick)
         self._used_names: set[str] = set()
+        #: The state forgets the error of a step that is tried again, but its traceback still has the handler's frames.
+        self._retried_errors: deque[BaseException] = deque(maxlen=RETRIED_ERRORS_MAX)
         #: Whether the handler has reached a skipped call after work of its own.
         self._had_late_call = False
         #: Whether the worker has told the handler to stop, at a timeout or through `cancel_coroutines`.
@@ -68,7 +73,8 @@ class Delivery:
                 state.refuse(call, error)
                 return
             self._used_names.add(call.name)
-            state.raised.pop(call.name, None)
+            if call.name in state.raised:
+                self._retried_errors.append(state.raised.pop(call.name))
             for ancestor in call.ancestors:
                 ancestor.inner_names.append(call.name)
             if follows_own_work and state.order.was_skipped(call.name):
@@ -144,6 +150,15 @@ class Delivery:
                     state.failures[call.name] = error
                 state.raised.setdefault(call.name, error)
                 call.reply(error)
+
+    def refuse(self, call: Call, reason: BaseException) -> None:
+        """Call it if a step's function must not run."""
+        with self._event():
+            self._state.refuse(call, reason)
+
+    def note_blocked_loop(self, call: Call, function: object, seconds: float) -> None:
+        with self._state.changed:
+            self._state.warnings.blocked_loop(call.name, function, seconds)
 
     def note_cancel(self, call: Call, *, is_timeout: bool = False) -> None:
         """Call it as soon as a call is cancelled. A race's loser loses in every delivery, but a slow step may be in time in the next."""
@@ -250,7 +265,21 @@ class Delivery:
             unresolved = next(iter(state.failures), None)
             return next((name for name, raised in state.raised.items() if raised is error), unresolved)
 
+    def take_errors(self) -> list[BaseException]:
+        """Call it when the attempt is over. Returns what the handler's calls have raised, and forgets all but the halt."""
+        state = self._state
+        with state.changed:
+            errors = [*state.raised.values(), *state.failures.values(), *self._retried_errors]
+            self._retried_errors.clear()
+            state.raised.clear()
+            state.failures.clear()
+            return errors
+
     # What the worker's timeout needs.
+
+    @property
+    def has_refused_call(self) -> bool:
+        return self._state.has_refused_call
 
     def note_timeout(self, error: BaseException) -> None:
         """Blames the oldest running step that is not waiting for a step within it."""

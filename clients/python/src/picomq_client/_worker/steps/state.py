@@ -71,6 +71,7 @@ class DeliveryState:
         self.is_succeeding = False
         #: The calls of children that have no result, and are not cancelled. One that a halt has ended stays, so that nothing overtakes it.
         self.undecided_calls: set[Call] = set()
+        self.has_refused_call = False
         self.waited_until = -math.inf
 
     def has_stored_call(self, name: str) -> bool:
@@ -117,6 +118,7 @@ class DeliveryState:
 
     def refuse(self, call: Call, reason: BaseException) -> None:
         """Ends the call with an error that halts the delivery."""
+        self.has_refused_call = True
         # The error may be about the name itself, which the server would reject too.
         if checks.is_name(call.name):
             self.raised.setdefault(call.name, reason)
