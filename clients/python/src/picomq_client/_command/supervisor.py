@@ -1,0 +1,132 @@
+"""Keeps a number of worker processes running. It takes no part in their jobs: each is an ordinary worker, with leases of its own.
+
+- A process that dies is replaced after a backoff. One that retires is replaced immediately, while it finishes its other jobs.
+- A process whose work has ended by itself is not replaced.
+- If the work of every process raises an exception, as with a wrong token, the command fails as a single worker would.
+- The first SIGTERM or Ctrl-C lets all running jobs finish, and a second one kills the processes.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from types import FrameType
+
+from .._log import log
+from .._worker.signals import STOP_SIGNALS
+from .worker_process import WorkerProcess
+
+TICK_SECONDS = 0.1
+BACKOFF_SECONDS_MIN = 0.25
+BACKOFF_SECONDS_MAX = 10
+#: Once a process has run this long, the failures of its predecessors are forgotten.
+STABLE_SECONDS = 10
+
+
+@dataclass(eq=False)
+class _Position:
+    """One of the processes that were asked for, through all its replacements."""
+
+    process: WorkerProcess | None = None
+    starts_at: float = 0
+    backoff_seconds: float = BACKOFF_SECONDS_MIN
+    has_failed: bool = False
+
+
+class Supervisor:
+    def __init__(self, command: Sequence[str], count: int) -> None:
+        self._command = command
+        self._count = count
+        self._positions = [_Position() for _ in range(count)]
+        #: It includes those that are retiring.
+        self._running: list[WorkerProcess] = []
+        self._signals: list[int] = []
+
+    def run(self) -> int:
+        """Returns the exit code once no process is left."""
+        previous = {number: signal.signal(number, self._on_signal) for number in STOP_SIGNALS}
+        try:
+            log.info("starting worker processes: %d", self._count)
+            while (self._positions or self._running) and not self._signals and not self._have_all_failed():
+                self._start_due_processes()
+                self._tick()
+                for position in list(self._positions):
+                    self._check(position)
+            if self._have_all_failed():
+                log.error("every worker process has failed, so the command ends; see their errors above")
+            exit_code = self._stop()
+            return 1 if self._have_all_failed() else exit_code
+        finally:
+            for process in self._running:
+                process.kill()
+            for number, handler in previous.items():
+                signal.signal(number, handler)
+
+    def _on_signal(self, number: int, _frame: FrameType | None) -> None:
+        self._signals.append(number)
+
+    def _have_all_failed(self) -> bool:
+        return bool(self._positions) and all(position.has_failed for position in self._positions)
+
+    def _tick(self) -> None:
+        """Silence is counted in ticks, so a pause of the whole machine does not look like a hung process."""
+        time.sleep(TICK_SECONDS)
+        for process in self._running:
+            process.poll(TICK_SECONDS)
+        self._running = [process for process in self._running if process.exit_code is None]
+
+    def _start_due_processes(self) -> None:
+        for position in self._positions:
+            if position.process is not None or time.monotonic() < position.starts_at:
+                continue
+            try:
+                position.process = WorkerProcess(self._command)
+                self._running.append(position.process)
+            except OSError as error:
+                self._replace_later(position, f"a worker process cannot be started: {error}", has_failed=True)
+
+    def _check(self, position: _Position) -> None:
+        process = position.process
+        if process is None:
+            return
+        if time.monotonic() - process.started_at >= STABLE_SECONDS:
+            position.backoff_seconds = BACKOFF_SECONDS_MIN
+            position.has_failed = False
+        if process.state == "retiring":
+            log.warning("worker process %d has a handler that hangs, so it is replaced, and exits after its other jobs", process.id)
+            position.process = None
+        elif process.exit_code is not None and process.state == "done":
+            self._positions.remove(position)
+        elif process.exit_code is not None:
+            self._replace_later(position, f"worker process {process.id} {process.describe_exit()}", has_failed=process.state == "failed")
+
+    def _replace_later(self, position: _Position, problem: str, *, has_failed: bool) -> None:
+        position.process = None
+        position.has_failed = has_failed
+        if not self._signals and not self._have_all_failed():
+            log.warning("%s; starting another in %g s", problem, position.backoff_seconds)
+        elif has_failed:
+            log.warning("%s", problem)
+        position.starts_at = time.monotonic() + position.backoff_seconds
+        position.backoff_seconds = min(2 * position.backoff_seconds, BACKOFF_SECONDS_MAX)
+
+    def _stop(self) -> int:
+        stopping = list(self._running)
+        if self._signals:
+            log.info("stopping after the running jobs; a second signal kills the worker processes")
+        for process in stopping:
+            process.stop()
+        while self._running:
+            if len(self._signals) > 1:
+                for process in self._running:
+                    process.kill()
+            self._tick()
+        if len(self._signals) > 1:
+            return 128 + self._signals[-1]
+        # SIGTERM ends a process that has no worker yet, and so no jobs.
+        failed = [each for each in stopping if each.state in ("working", "failed") and each.exit_code not in (0, -signal.SIGTERM)]
+        for process in failed:
+            log.error("worker process %d %s during the stop", process.id, process.describe_exit())
+        return 1 if failed else 0

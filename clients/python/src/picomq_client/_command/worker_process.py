@@ -1,0 +1,105 @@
+"""One worker process, as its supervisor sees it.
+
+It leads a process group of its own. So a Ctrl-C does not reach the programs that its handlers run, and those can be killed with it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from typing import cast
+
+from .._log import log
+from .._worker.supervisor_link import ProcessState
+
+#: Tells a worker process the id of its supervisor, and the pipe for its reports.
+SUPERVISOR_VARIABLE = "PICOMQ_WORKER_SUPERVISOR"
+#: More than a pipe holds, so a read never ends within a report.
+READ_BYTES = 1024 * 1024
+
+
+class WorkerProcess:
+    def __init__(self, command: Sequence[str]) -> None:
+        """Raises `OSError` if the process cannot be started."""
+        self.state: ProcessState = "working"
+        self.exit_code: int | None = None
+        self.started_at = time.monotonic()
+        self._silent_seconds_left = math.inf
+        with contextlib.ExitStack() as own_ends, contextlib.ExitStack() as passed_ends:
+            self._reports, report_writer = os.pipe()
+            own_ends.callback(os.close, self._reports)
+            passed_ends.callback(os.close, report_writer)
+            os.set_blocking(self._reports, False)
+            os.set_blocking(report_writer, False)
+
+            lifeline_reader, lifeline_writer = os.pipe()
+            own_ends.callback(os.close, lifeline_writer)
+            passed_ends.callback(os.close, lifeline_reader)
+
+            self._process = subprocess.Popen(
+                command,
+                env={**os.environ, SUPERVISOR_VARIABLE: f"{os.getpid()} {report_writer}"},
+                stdin=subprocess.DEVNULL,
+                pass_fds=(report_writer, lifeline_reader),
+                start_new_session=True,
+            )
+            self.id = self._process.pid
+            _kill_group_when_closed(lifeline_reader, self.id)
+            self._pipes = own_ends.pop_all()
+
+    def poll(self, elapsed_seconds: float) -> None:
+        """Updates `state` and `exit_code`. Do not call it again once there is an exit code."""
+        self.exit_code = self._process.poll()
+        self._silent_seconds_left -= elapsed_seconds
+        self._read_reports()
+        if self.exit_code is not None:
+            # A program that a handler has started would otherwise run beside its job's next attempt.
+            self.kill()
+            self._pipes.close()
+        elif self._silent_seconds_left < 0:
+            problem = "is still blocked long after its timeout" if self.state == "working" else "does not exit"
+            log.warning("worker process %d %s, so it is killed", self.id, problem)
+            self._silent_seconds_left = math.inf
+            self.kill()
+
+    def stop(self) -> None:
+        self._process.terminate()
+
+    def kill(self) -> None:
+        # macOS denies the permission if only zombies are left.
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self.id, signal.SIGKILL)
+
+    def describe_exit(self) -> str:
+        assert self.exit_code is not None
+        if self.exit_code >= 0:
+            return f"has exited with code {self.exit_code}"
+        return f"was ended by signal {-self.exit_code} ({signal.strsignal(-self.exit_code)})"
+
+    def _read_reports(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            if reports := os.read(self._reports, READ_BYTES).decode().splitlines():
+                state, seconds = reports[-1].split()
+                self.state = cast(ProcessState, state)
+                self._silent_seconds_left = float(seconds)
+
+
+def _kill_group_when_closed(reader: int, group_id: int) -> None:
+    """Asks Linux to kill the group once the pipe is readable. Nothing is ever written to it, so that happens when the supervisor dies.
+
+    Unlike the thread that watches the supervisor on all systems, this works while a handler holds the GIL.
+    """
+    if sys.platform == "linux":
+        import fcntl
+
+        # Some sandboxes lack these calls.
+        with contextlib.suppress(OSError):
+            fcntl.fcntl(reader, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(reader, fcntl.F_SETOWN, -group_id)
+            fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)

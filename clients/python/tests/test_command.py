@@ -1,0 +1,197 @@
+"""The command `picomq-worker`, with real processes."""
+
+import os
+import re
+import signal
+import subprocess
+
+import pytest
+
+from support.waiting import WAIT_SECONDS_MAX, wait_until
+
+HANDLERS = "command_jobs:handlers"
+
+
+@pytest.fixture
+def start_command(start_python):
+    return lambda *arguments, **options: start_python("-m", "picomq_client", *arguments, **options)
+
+
+@pytest.fixture
+def read_log(capfd):
+    parts = []
+
+    def read():
+        parts.append(capfd.readouterr().err)
+        return "".join(parts)
+
+    return read
+
+
+def next_process_of(command, action):
+    """Returns the id of the next process that announces the action."""
+    return next(int(line.split()[1]) for line in command.stdout if line.split()[0] == action)
+
+
+def has_ended(process_id):
+    state = subprocess.run(["ps", "-o", "stat=", "-p", str(process_id)], capture_output=True, text=True).stdout.strip()
+    return state == "" or state.startswith("Z")
+
+
+def run_quick_job(queue):
+    return queue.job(queue.send({"do": "return"}, output=True, attempts_max=100)).result(timeout=WAIT_SECONDS_MAX)
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        [HANDLERS, "--until-empty", "--concurrency", "2", "--fair"],
+        [HANDLERS, "--until-empty", "--processes", "2"],
+        ["command_jobs:main"],
+        ["command_jobs:main_async", "--processes", "2"],
+    ],
+    ids=" ".join,
+)
+def test_it_runs_each_job_once_and_exits_when_its_work_has_ended(queue, start_command, arguments):
+    queue.send_many([{"do": "return"}] * 5)
+    command = start_command(*arguments)
+    assert (len(command.stdout.readlines()), command.wait()) == (5, 0)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "exit_code", "message"),
+    [
+        (["command_jobs"], 2, "as in shop.jobs:handlers"),
+        ([HANDLERS, "--timeout", "5m"], 2, "invalid value '5m'; pass a number of seconds"),
+        ([HANDLERS, "--processes", "0"], 2, "invalid value '0'; pass a whole number"),
+        (["command_jobs.py:handlers"], 1, "without .py"),
+        (["missing:handlers", "--processes", "2"], 1, "the module 'missing' was not found"),
+        (["command_jobs:missing"], 1, "has no attribute 'missing'"),
+        (["command_jobs:handle"], 1, "name a dict such as"),
+        (["command_jobs:make_handlers"], 1, "has returned a dict"),
+        (["command_jobs:by_name"], 1, "use the queue's handle"),
+        (["command_jobs:of_two_clients"], 1, "belong to 2 clients"),
+        (["command_jobs:main", "--concurrency", "4"], 1, "pass concurrency=4 there"),
+        ([HANDLERS, "--processes", "2"], 1, "create it first"),
+    ],
+)
+def test_a_mistake_ends_it_with_the_remedy(start_command, read_log, arguments, exit_code, message):
+    assert start_command(*arguments).wait() == exit_code
+    assert message in read_log()
+    assert "Traceback" not in read_log()
+
+
+def test_a_module_that_cannot_be_imported_shows_its_own_error(start_command, read_log, tmp_path):
+    (tmp_path / "jobs.py").write_text("import not_installed")
+    assert start_command("jobs:handlers", "--processes", "1", cwd=tmp_path).wait() == 1
+    assert "No module named 'not_installed'" in read_log()
+
+
+@pytest.mark.parametrize("action", ["crash", "exit"])
+def test_a_process_that_dies_is_replaced_and_costs_no_other_job_an_attempt(queue, start_command, tmp_path, action):
+    neighbour = queue.job(queue.send({"do": "wait", "for": str(tmp_path / "end")}, output=True, attempts_max=1))
+    command = start_command(HANDLERS, "--processes", "2")
+    survivor = next_process_of(command, "wait")
+    queue.send({"do": action, "with a program": True})
+    dead = next_process_of(command, action)
+    program = next_process_of(command, "program")
+    assert run_quick_job(queue) not in (survivor, dead)
+    wait_until(lambda: has_ended(program))
+    (tmp_path / "end").touch()
+    assert neighbour.result() == survivor
+
+
+def test_the_backoff_grows_while_processes_keep_dying(start_command, read_log, tmp_path):
+    (tmp_path / "jobs.py").write_text("import os\nos._exit(3)")
+    command = start_command("jobs:handlers", "--processes", "1", cwd=tmp_path)
+    wait_until(lambda: "another in 1 s" in read_log())
+    command.terminate()
+    command.wait()
+    assert "0.25 0.5 1" in " ".join(re.findall(r"exited with code 3; starting another in (\S+) s", read_log()))
+
+
+def test_a_process_that_is_stopped_alone_is_replaced(queue, start_command):
+    start_command(HANDLERS, "--processes", "1")
+    first = run_quick_job(queue)
+    os.kill(first, signal.SIGTERM)
+    wait_until(lambda: has_ended(first))
+    assert run_quick_job(queue) != first
+
+
+@pytest.mark.parametrize(
+    ("action", "settings"), [("hang", {}), ("hang", {"key_concurrency_max": 1}), ("hang-in-pool", {}), ("hold-gil", {})], ids=str
+)
+def test_a_process_with_a_hung_handler_is_replaced(pico, name, start_command, monkeypatch, action, settings):
+    monkeypatch.setenv("TERM_SECONDS", "1")
+    monkeypatch.setenv("EXIT_SECONDS", "0.5")
+    queue = pico.queue(name)
+    queue.create(lease=2, backoff=0.01, **settings)
+    # A stall of the machine can cost the job an attempt before its handler starts.
+    job = queue.job(queue.send({"do": action, "with a program": True}, key="customer", attempts_max=100))
+    command = start_command(HANDLERS, "--processes", "1", "--timeout", "1")
+    hung = next_process_of(command, action)
+    program = next_process_of(command, "program")
+    wait_until(lambda: has_ended(hung) and has_ended(program))
+    job.cancel()
+    assert run_quick_job(queue) != hung
+
+
+def test_a_process_is_replaced_before_it_has_finished_its_other_jobs(pico, name, start_command, read_log, monkeypatch, tmp_path):
+    monkeypatch.setenv("TERM_SECONDS", "0.1")
+    monkeypatch.setenv("ONLY_HANGS_TIME_OUT", "true")
+    queue = pico.queue(name)
+    queue.create(lease=600, attempts_max=1, key_concurrency_max=1)
+    neighbour = queue.job(queue.send({"do": "wait", "for": str(tmp_path / "end")}, key="a", output=True))
+    hung = queue.job(queue.send({"do": "hang"}, key="b"))
+    command = start_command(HANDLERS, "--processes", "1", "--concurrency", "3", "--timeout", "600")
+    retiring = next_process_of(command, "hang")
+    wait_until(lambda: "so it is replaced" in read_log())
+    assert run_quick_job(queue) != retiring
+    assert hung.describe().state == "leased"
+    (tmp_path / "end").touch()
+    assert neighbour.result() == retiring
+    wait_until(lambda: has_ended(retiring))
+    assert "timed out" in hung.describe().error
+
+
+@pytest.mark.parametrize(("number", "reaches_all"), [(signal.SIGTERM, False), (signal.SIGTERM, True), (signal.SIGINT, False)])
+def test_a_signal_lets_the_jobs_of_all_processes_finish(queue, start_command, read_log, tmp_path, number, reaches_all):
+    refs = queue.send_many([{"do": "wait", "for": str(tmp_path / "end")}] * 2)
+    command = start_command(HANDLERS, "--processes", "2")
+    processes = {next_process_of(command, "wait") for _ in refs}
+    for process_id in processes if reaches_all else ():
+        os.kill(process_id, number)
+    command.send_signal(number)
+    wait_until(lambda: "stopping after the running jobs" in read_log())
+    (tmp_path / "end").touch()
+    assert command.wait() == 0
+    assert [queue.job(ref).describe().outcome for ref in refs] == ["succeeded"] * 2
+    assert [has_ended(process_id) for process_id in processes] == [True, True]
+
+
+def test_a_second_signal_kills_the_processes(queue, start_command, read_log):
+    queue.send({"do": "hang"})
+    command = start_command(HANDLERS, "--processes", "1")
+    process_id = next_process_of(command, "hang")
+    command.terminate()
+    wait_until(lambda: "stopping after the running jobs" in read_log())
+    command.terminate()
+    assert (command.wait(), has_ended(process_id)) == (128 + signal.SIGTERM, True)
+
+
+WITHOUT_HELP_OF_LINUX = """
+from picomq_client._command import main, worker_process
+worker_process._kill_group_when_closed = lambda *arguments: None
+main.main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("action", "launcher"), [("hold-gil", ["-m", "picomq_client"]), ("hang", ["-c", WITHOUT_HELP_OF_LINUX])], ids=["Linux", "other systems"]
+)
+def test_no_process_outlives_a_supervisor_that_is_killed(queue, start_python, action, launcher):
+    queue.send({"do": action, "with a program": True})
+    command = start_python(*launcher, HANDLERS, "--processes", "1")
+    processes = [next_process_of(command, action), next_process_of(command, "program")]
+    command.kill()
+    wait_until(lambda: all(map(has_ended, processes)))
