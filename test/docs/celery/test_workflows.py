@@ -60,8 +60,8 @@ def test_run_side_by_side(start_celery):
 def test_go_on_if_all_succeed(start_celery):
     start_celery()
     assert chord(signatures(GOOD))(total.s()).get(WAIT_SECONDS_MAX) == 3
-    with pytest.raises(ChordError):
-        chord(signatures(ONE_BAD))(total.s()).get(WAIT_SECONDS_MAX)
+    # With `propagate`, the error is the child's or the chord's, whichever Celery sees first.
+    assert isinstance(chord(signatures(ONE_BAD))(total.s()).get(WAIT_SECONDS_MAX, propagate=False), ChordError)
     assert len(noted("total")) == 1
 
     def parent(job):
