@@ -1,26 +1,21 @@
-"""Sends a job to the queue "reports", and prints its progress and its result."""
+"""Enqueues a task for each number in its arguments, as a view would, and prints their results."""
 
-import argparse
 import os
 import sys
+import time
 
-from picomq_client import Client, JobError, PicoError
+import django
+from django.tasks import TaskResultStatus
 
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")
+django.setup()
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("pages", type=int, help="the report's pages, each of which takes a second")
-    pages = parser.parse_args().pages
+from primes.tasks import count_primes  # noqa: E402
 
-    pico = Client(os.environ.get("PICO_ENDPOINT", "http://127.0.0.1:4437"), os.environ.get("PICO_TOKEN"))
-    reports = pico.queue("reports")
-    ref = reports.send({"pages": pages}, output=True)
-    result = reports.job(ref).result(on_progress=lambda progress: print("progress", progress))
-    print("result", result)
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except (JobError, PicoError) as error:
-        sys.exit(f"send: {error}")
+for result in [count_primes.enqueue(int(argument)) for argument in sys.argv[1:]]:
+    while not result.is_finished:
+        time.sleep(0.2)
+        result.refresh()
+    if result.status == TaskResultStatus.FAILED:
+        sys.exit(result.errors[-1].traceback)
+    print(f"{result.return_value} primes below {result.args[0]}")

@@ -4,11 +4,14 @@ import importlib.metadata
 import importlib.resources
 import json
 import re
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
 from support.node import ROOT
-from support.waiting import WAIT_SECONDS_MAX, wait_until
+from support.waiting import WAIT_SECONDS_MAX
 
 EXAMPLE = ROOT / "examples/python-worker"
 GUIDES_WITH_OWN_TESTS = {"python-django.md", "python-testing.md"}
@@ -45,17 +48,22 @@ def test_the_fastapi_app_of_the_guide_shuts_down_if_its_worker_fails(node, queue
     assert "the worker has stopped" in capfd.readouterr().err
 
 
-def test_the_example_prints_the_progress_and_the_result_and_stops_cleanly(own_node, start_python):
-    own_node.request("PUT", "/_sys/queues/reports")
-    worker = start_python("worker.py", url=own_node.url, cwd=EXAMPLE)
-    sender = start_python("send.py", "2", url=own_node.url, cwd=EXAMPLE)
-    assert sender.stdout.read() == "progress {'percent': 50}\nprogress {'percent': 100}\nresult {'file': 'report-2.pdf'}\n"
-
-    own_node.request("POST", "/reports", {"title": "no pages"})
-    [letter] = wait_until(lambda: own_node.request("GET", "/_sys/queues/reports/dead").json()["messages"])
-    assert (letter["attempts"], letter["error"].startswith("expected a body such as")) == (1, True)
+def test_the_example_prints_its_results_and_stops_cleanly(own_node, start_python):
+    pytest.importorskip("django.tasks")
+    worker = start_python("manage.py", "picomq_worker", "--processes", "2", url=own_node.url, cwd=EXAMPLE)
+    sender = start_python("send.py", "100", "1000", url=own_node.url, cwd=EXAMPLE)
+    assert sender.stdout.read() == "25 primes below 100\n168 primes below 1000\n"
     worker.terminate()
     assert worker.wait() == 0
+
+
+def test_the_installed_command_runs_the_module_of_the_guide(own_node, tmp_path):
+    [block] = [block for block in blocks_of("docs/guides/python-workers.md") if block.startswith("# jobs.py")]
+    (tmp_path / "jobs.py").write_text(block.replace("http://127.0.0.1:4437", own_node.url))
+    own_node.request("PUT", "/_sys/queues/thumbnails")
+    own_node.request("POST", "/thumbnails", {"width": 64})
+    command = [Path(sys.executable).with_name("picomq-worker"), "jobs:handlers", "--processes", "2", "--until-empty"]
+    assert subprocess.check_output(command, cwd=tmp_path, text=True) == "resizing {'width': 64}\n"
 
 
 def test_the_installed_package_has_its_types_and_the_version_of_the_server():
