@@ -244,3 +244,38 @@ def test_a_handler_gets_a_field_under_its_serialization_alias(queue):
 def test_the_package_does_not_import_pydantic():
     program = "import sys, picomq_client; print([name for name in sys.modules if name.startswith('pydantic')])"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+
+
+class Square(BaseModel):
+    side: int = Field(alias="Side")
+
+    @pydantic.computed_field
+    def area(self) -> int:
+        return self.side**2
+
+
+@pytest.mark.parametrize(
+    ("annotation", "given"),
+    [
+        (pydantic.Json, '{"a":[1]}'),
+        (pydantic.Json, "null"),
+        (pydantic.Json[str], '"text"'),
+        (pydantic.Json[Square], '{"Side":3}'),
+        (dict[str, list[pydantic.Json[int] | None]], {"a": ["1", None]}),
+    ],
+)
+def test_a_json_field_validates_back_and_computed_fields_stay(annotation, given):
+    model = pydantic.create_model("WithJson", __base__=Square, data=(annotation, ...))(Side=2, data=given)
+    encoded = encode_json(model)
+    assert json.loads(encoded) == {"Side": 2, "area": 4, "data": given}
+    assert type(model).model_validate_json(encoded) == model
+
+
+def test_a_secret_in_a_json_field_is_still_a_loss():
+    with pytest.raises(ValueError, match="is a secret"):
+        encode_json(RootModel[pydantic.Json[Login]]('{"password": "x"}'))
+
+
+def test_a_serializer_with_a_form_for_round_trips_keeps_its_usual_form():
+    serializer = PlainSerializer(lambda value, info: "7" if info.round_trip else "seven")
+    assert encode_json(RootModel[Annotated[int, serializer]](7)) == b'"seven"'

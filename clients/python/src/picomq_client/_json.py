@@ -14,6 +14,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from ._errors import JobError
+from ._lazy_text import is_lazy_text, resolve_keys, resolve_text
+from ._model_json_fields import with_json_fields_as_text
 from ._model_losses import MASK, first_loss, is_secret, with_nulls
 from ._value_paths import Path, describe, find
 
@@ -33,7 +35,7 @@ def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None, 
     """
     converter = _Converter(value, masks_secrets=on_loss is not None, takes_job_errors=takes_job_errors)
     try:
-        text = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=converter.convert).encode(value)
+        text = converter.encode()
     except RecursionError:
         raise ValueError("the value is nested too deeply for JSON; flatten it") from None
     except ValueError as error:
@@ -68,6 +70,17 @@ class _Converter:
         self._root = root
         self._masks_secrets = masks_secrets
         self._takes_job_errors = takes_job_errors
+        #: Each model with its dump, by its id. A second dump would find an `Iterable` field used up.
+        self._dumps: dict[int, tuple[object, object]] = {}
+
+    def encode(self) -> str:
+        try:
+            return _to_text(self._root, self.convert)
+        except TypeError:
+            if self.converting is not None:
+                raise
+        # The `json` module has rejected a key, for which it has no hook. Looking for lazy keys first would slow every other value.
+        return _to_text(resolve_keys(self._root), lambda part: resolve_keys(self.convert(part)))
 
     def place_of(self, is_invalid: Callable[[object], bool]) -> str:
         """Names the part whose conversion has failed, or else the first invalid one."""
@@ -90,6 +103,8 @@ class _Converter:
             return value.isoformat()
         if isinstance(value, uuid.UUID | decimal.Decimal):
             return str(value)
+        if is_lazy_text(value):
+            return resolve_text(value)
         if isinstance(value, enum.Enum):
             return value.value
         if isinstance(value, os.PathLike):
@@ -99,7 +114,9 @@ class _Converter:
         if dataclasses.is_dataclass(value) and not isinstance(value, type):
             return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
         if _is_model(value):
-            return self._dump_model(value)
+            if id(value) not in self._dumps:
+                self._dumps[id(value)] = (value, self._dump_model(value))
+            return self._dumps[id(value)][1]
         if isinstance(value, JobError) and self._takes_job_errors:
             members = {"name": "JobError", "message": str(value), "reason": value.reason, "outcome": value.outcome, "child": value.child}
             return {name: member for name, member in members.items() if member is not None}
@@ -124,7 +141,7 @@ class _Converter:
         dumped = model.model_dump(mode="json", by_alias=True)
         if self.loss is None and (loss := first_loss(model, dumped)) is not None:
             self.loss = f"{describe(self._path_of(model) + loss.path)} {loss.problem}"
-        return dumped if self.loss is None else with_nulls(dumped)
+        return with_json_fields_as_text(model, dumped if self.loss is None else with_nulls(dumped))
 
     def _path_of(self, part: object) -> Path:
         return self._first_path(lambda each: each is part)
@@ -138,6 +155,10 @@ class _Converter:
             return ()
 
 
+def _to_text(value: object, convert: Callable[[object], object]) -> str:
+    return json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=convert).encode(value)
+
+
 def _is_model(value: object) -> bool:
     return callable(getattr(value, "model_dump", None))
 
@@ -147,7 +168,7 @@ def _is_not_finite(value: object) -> bool:
 
 
 def _has_invalid_key(value: object) -> bool:
-    return isinstance(value, Mapping) and not all(isinstance(key, str | int | float | None) for key in value)
+    return isinstance(value, Mapping) and not all(isinstance(key, str | int | float | None) or is_lazy_text(key) for key in value)
 
 
 def _array_to_list(array: Any) -> object:

@@ -11,6 +11,7 @@ from typing import Any
 
 from ._durations import DELAY_MAX, Seconds, checked_seconds, to_milliseconds
 from ._json import encode_json
+from ._lazy_text import resolve_text
 from ._new_records import Binary, Headers, encode_record, header_list
 from ._priority import priority_headers
 
@@ -36,6 +37,15 @@ class NewJob:
     attempts_max: int | None = None
     priority: int | None = None
     output: bool | None = None
+
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            object.__setattr__(self, "key", resolve_text(self.key))
+
+
+def current_time() -> float:
+    """The clock on which delays count. A test node keeps it real only in the modules that are loaded by its start, as this one is."""
+    return time.time()
 
 
 def checked_inject(inject: Inject | None) -> Inject | None:
@@ -70,12 +80,12 @@ def job_headers(job: NewJob, inject: Inject | None) -> list[tuple[str, str | byt
     return [*given, *injected.items(), *_option_headers(job)]
 
 
-def _injected_headers(inject: Inject | None) -> dict[str, str]:
+def _injected_headers(inject: Inject | None) -> dict[str, str | bytes]:
     headers: dict[str, str] = {}
     if inject is not None:
         inject(headers)
     # A hook may assign None while no trace is active.
-    return {name: value for name, value in headers.items() if value is not None}
+    return {name: value for name, value in header_list(headers) if value is not None}
 
 
 def _own_headers(headers: Headers | None) -> list[tuple[str, str | bytes | None]]:
@@ -110,7 +120,7 @@ def _end_of_delay_ms(delay: Seconds) -> int:
         raise TypeError(f"delay is the time {delay}; pass it as deliver_at")
     seconds = checked_seconds("delay", delay, 0, DELAY_MAX)
     # No delay must not become one if this machine's clock is ahead.
-    return 0 if seconds == 0 else to_milliseconds(time.time() + seconds)
+    return 0 if seconds == 0 else to_milliseconds(current_time() + seconds)
 
 
 def _deliver_at_ms(deliver_at: datetime) -> int:
@@ -121,7 +131,7 @@ def _deliver_at_ms(deliver_at: datetime) -> int:
         raise ValueError(f"deliver_at is {deliver_at}, which has no time zone; {remedy}")
     # Compare timestamps, because the difference of two datetimes in one zone ignores a change to or from summer time.
     timestamp = deliver_at.timestamp()
-    if timestamp > time.time() + DELAY_MAX:
+    if timestamp > current_time() + DELAY_MAX:
         remedy = "pass an earlier time, and let the handler wait for the rest with job.sleep"
         raise ValueError(f"deliver_at is {deliver_at}, which is more than 30 days (720 hours) from now; {remedy}")
     # The header cannot hold a time before 1970.
@@ -129,6 +139,7 @@ def _deliver_at_ms(deliver_at: datetime) -> int:
 
 
 def _checked_name(option: str, name: str) -> str:
+    name = resolve_text(name)
     if not isinstance(name, str):
         raise TypeError(f"{option} is {name!r}; pass a str")
     if not 1 <= len(name.encode()) <= NAME_BYTES_MAX:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from ._lazy_text import is_lazy_text, resolve_text
+
 Binary = bytes | bytearray | memoryview
 Headers = Mapping[str, str | bytes | None]
 
@@ -17,7 +19,7 @@ NULL_LENGTH = -1
 
 
 def encode_record(body: bytes, key: str | bytes | None, headers: Sequence[tuple[str, str | bytes | None]]) -> bytes:
-    parts = [_encode_field("the key", key), struct.pack(">I", len(headers))]
+    parts = [_encode_field("the key", resolve_text(key)), struct.pack(">I", len(headers))]
     for name, value in headers:
         if not isinstance(name, str):
             raise TypeError(f"the name of a header is {name!r}; pass a str")
@@ -48,13 +50,13 @@ def split_into_batches(records: Iterable[bytes]) -> Iterator[list[bytes]]:
 def header_list(headers: Headers | None) -> list[tuple[str, str | bytes | None]]:
     if headers is not None and not isinstance(headers, Mapping):
         raise TypeError(f"headers is of type {type(headers).__name__}; pass a dict")
-    return list((headers or {}).items())
+    return [(resolve_text(name), resolve_text(value)) for name, value in (headers or {}).items()]
 
 
 def checked_items(name: str, items: Iterable[object]) -> Iterable[object]:
     """A single value is often iterable too, and would be sent as its characters, bytes, keys, fields or the names of its columns."""
     is_model_or_table = hasattr(items, "model_dump") or hasattr(items, "columns")
-    if isinstance(items, str | Binary | Mapping) or is_model_or_table:
+    if isinstance(items, str | Binary | Mapping) or is_lazy_text(items) or is_model_or_table:
         raise TypeError(f"{name} got one value of type {type(items).__name__}; pass a list of values")
     return items
 
