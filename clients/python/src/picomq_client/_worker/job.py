@@ -26,6 +26,7 @@ from .leases import Lease
 from .output import Output
 from .steps import calling
 from .steps.delivery import Delivery
+from .steps.guard import NO_GUARD
 
 P = ParamSpec("P")
 
@@ -65,6 +66,8 @@ class Job(Record[Body_co]):
         self._lease = lease
         self._output = output
         self._open_steps = open_steps
+        #: A hook may replace it.
+        self._step_guard = NO_GUARD
 
     def __repr__(self) -> str:
         return f"<Job {self.ref}, attempt {self.attempt}>"
@@ -141,7 +144,7 @@ class Job(Record[Body_co]):
             The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text. Its static type
             is the function's if JSON preserves that and the job has a type, as in `Job[Email]`. Otherwise it is `Any`.
         """
-        return calling.step(self._open_steps(), name, function, args, kwargs)
+        return calling.step(self._open_steps(), self._step_guard, name, function, args, kwargs)
 
     @overload
     async def step_async(self: Job[NoReturn], name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
@@ -162,7 +165,7 @@ class Job(Record[Body_co]):
 
         A step that is cancelled has failed, unless it has lost a race. To go on after a timeout, put that inside the function.
         """
-        return await calling.step_async(self._open_steps(), name, function, args, kwargs)
+        return await calling.step_async(self._open_steps(), self._step_guard, name, function, args, kwargs)
 
     def sleep(self, name: str, seconds: Seconds) -> None:
         """Gives the job back to the queue for this long, by raising `Snooze`. That uses no attempt and no worker.

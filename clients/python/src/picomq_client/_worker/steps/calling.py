@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -13,21 +14,25 @@ from ..._concurrency.loops import Ending
 from ..._durations import Seconds
 from ..._errors import JobError
 from ..children.new_children import NewChildren
-from . import checks, task_cancels
+from . import checks, task_cancels, warnings
 from .calls import Call, CallType, ChildCall, Reply, Result, current_caller
 from .delivery import Delivery
+from .guard import NO_GUARD, StepGuard, StepRefused
 
 #: The step whose function is running.
 current_step: contextvars.ContextVar[Call | None] = contextvars.ContextVar("picomq_step", default=None)
 
 
-def step(delivery: Delivery, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
+def step(
+    delivery: Delivery, guard: StepGuard, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+) -> Any:
     call = Call("step", name, None)
     delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
     reply = _next_reply(delivery, call)
     if reply == "run":
         with _running_function(delivery, call):
-            value = function(*args, **kwargs)
+            with _guard_of(call, guard).around_step(name):
+                value = function(*args, **kwargs)
             checks.check_not_awaitable(name, value)
             delivery.store_value(call, value)
         reply = _next_reply(delivery, call)
@@ -35,7 +40,7 @@ def step(delivery: Delivery, name: str, function: Callable[..., object], args: t
 
 
 async def step_async(
-    delivery: Delivery, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+    delivery: Delivery, guard: StepGuard, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
 ) -> Any:
     call = Call("step", name, asyncio.get_running_loop())
     delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
@@ -43,11 +48,12 @@ async def step_async(
         reply = await _next_reply_async(delivery, call)
         if reply == "run":
             with _running_function(delivery, call):
-                if await _confirm_start(delivery, call):
-                    value = function(*args, **kwargs)
-                    while inspect.isawaitable(value):
-                        value = await value
-                    delivery.store_value(call, value)
+                async with _guard_of(call, guard).around_async_step(name):
+                    if await _confirm_start(delivery, call):
+                        value = _call_and_warn_if_slow(delivery, call, function, args, kwargs)
+                        while inspect.isawaitable(value):
+                            value = await value
+                        delivery.store_value(call, value)
             reply = await _next_reply_async(delivery, call)
     return _unwrap(reply)
 
@@ -121,6 +127,22 @@ async def _confirm_start(delivery: Delivery, call: Call) -> bool:
     return delivery.confirm_start(call)
 
 
+def _guard_of(call: Call, guard: StepGuard) -> StepGuard:
+    return NO_GUARD if call.ancestors else guard
+
+
+def _call_and_warn_if_slow(
+    delivery: Delivery, call: Call, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+) -> object:
+    started_at = time.monotonic()
+    try:
+        return function(*args, **kwargs)
+    finally:
+        seconds = time.monotonic() - started_at
+        if seconds >= warnings.BLOCKING_SECONDS and not inspect.iscoroutinefunction(function):
+            delivery.note_blocked_loop(call, function, seconds)
+
+
 @contextlib.contextmanager
 def _running_function(delivery: Delivery, call: Call) -> Iterator[None]:
     """If the block raises, the call's next reply says what its caller gets."""
@@ -131,6 +153,8 @@ def _running_function(delivery: Delivery, call: Call) -> Iterator[None]:
     except (asyncio.CancelledError, GeneratorExit):
         delivery.cancel(call)
         raise
+    except StepRefused as refusal:
+        delivery.refuse(call, refusal)
     except BaseException as error:
         delivery.fail(call, error)
     finally:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import sys
 import time
 
@@ -13,6 +14,11 @@ NAMES_SHOWN_MAX = 5
 NOTICE_SECONDS = 0.1
 #: It has this long for its `finally` blocks.
 CLEANUP_SECONDS = 0.5
+#: A plain function in `step_async` gets a warning if it blocks the event loop for this long.
+BLOCKING_SECONDS = 1.0
+
+#: The queues and functions that have had that warning. Every job would otherwise repeat it.
+_blocking_functions: set[tuple[str, object]] = set()
 
 
 class Warnings:
@@ -37,6 +43,14 @@ class Warnings:
 
     def lost_field(self, name: str, loss: str) -> None:
         self._warn(f"stores the value of its step {name!r} with a loss: {loss}")
+
+    def blocked_loop(self, name: str, function: object, seconds: float) -> None:
+        key = (self._lease.queue, _identity_of(function))
+        if key in _blocking_functions:
+            return
+        _blocking_functions.add(key)
+        problem = f"has blocked the event loop for {seconds:.1f} s in its step {name!r}, and with it all other async handlers"
+        self._warn(f"{problem}; run the function on a thread, as in job.step_async(name, asyncio.to_thread, function)")
 
     def late_call(self, name: str) -> None:
         remedy = "unless the code has changed, put the slow work before that call into a step, or raise the worker's sleep_after"
@@ -117,6 +131,13 @@ class Warnings:
 
     def _warn(self, text: str) -> None:
         self._lease.warn(f"job {self._lease.ref} {text}")
+
+
+def _identity_of(function: object) -> object:
+    """It is the same for the closures, partials and bound methods that each job makes anew."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    return getattr(function, "__code__", None) or getattr(function, "__qualname__", type(function).__qualname__)
 
 
 def _list_of(names: list[str]) -> str:
