@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import django
 import psycopg
 import pytest
 
@@ -21,6 +22,7 @@ SEED_ORDERS = 10
 PERSISTENT = {"CONN_MAX_AGE": None}
 
 each_kind = pytest.mark.parametrize("kind", ["plain", "async"])
+needs_tasks = pytest.mark.skipif(django.VERSION < (6, 0), reason="the tasks framework came with Django 6.0")
 
 
 def pool_of(size):
@@ -29,6 +31,12 @@ def pool_of(size):
 
 def blocks(language):
     return re.findall(rf"^```{language}\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
+
+
+def command_of(word):
+    """Returns the words of the guide's command that come after this one."""
+    [words] = [shlex.split(block) for block in blocks("sh") if word in block.split()]
+    return words[words.index(word) + 1 :]
 
 
 def django_environment(database_url, settings=None, driver="psycopg"):
@@ -70,9 +78,9 @@ def node(project, manage, database_url, tmp_path_factory):
     manage("makemigrations", "shop")
     for block in blocks("python"):
         path = re.match(r"# (\S+\.py)\n", block)[1]
-        (project / path).write_text(block.replace("http://127.0.0.1:4437", node.url))
-    for block in blocks("sh"):
-        subprocess.run(block.replace("pico", shlex.quote(PICO), 1), shell=True, cwd=project, check=True)
+        with (project / path).open("a") as file:
+            file.write(block.replace("http://127.0.0.1:4437", node.url))
+    subprocess.run(" ".join([shlex.quote(PICO), *command_of("pico")]), shell=True, cwd=project, check=True)
     manage("migrate")
     with psycopg.connect(database_url) as connection:
         connection.execute("INSERT INTO shop_order (email) SELECT 'seed@example.com' FROM generate_series(1, %s)", [SEED_ORDERS])
@@ -90,11 +98,11 @@ def db(database_url):
 def start_command(project, database_url, name, start_python, monkeypatch):
     """Starts a management command, whose connections carry the name of the test's queue."""
 
-    def start(*arguments, settings=None):
+    def start(*arguments, settings=None, module="django"):
         with monkeypatch.context() as patch:
             for variable, value in {**django_environment(database_url, settings), "PGAPPNAME": name}.items():
                 patch.setenv(variable, value)
-            return start_python("-m", "django", *map(str, arguments), cwd=project)
+            return start_python("-m", module, *map(str, arguments), cwd=project)
 
     return start
 
@@ -149,7 +157,7 @@ def test_the_worker_mails_only_for_the_committed_order_and_stops_at_sigterm(pico
     emails.create()
     assert manage("place_orders", module, driver=driver) == f"{driver}\n"
     wait_until(lambda: emails.describe().ready)
-    worker = start_command("worker")
+    worker = start_command(*command_of("picomq-worker"), module="picomq_client")
     assert next(line for line in worker.stdout if line.startswith("To:")) == "To: committed@example.com\n"
     worker.terminate()
     assert worker.wait() == 0
@@ -292,6 +300,84 @@ class TestAReusedConnection:
         with pytest.raises(JobError, match="connection"):
             result(send(queue, "succeed"))
         assert result(send(queue, "succeed"))["pid"] != pid
+
+
+@each_kind
+def test_the_pasted_hook_of_a_release_works_as_before(queue, start_command, kind):
+    start_command("scenarios", kind, 4, "--pasted-hook", settings=pool_of(1))
+    pid = result(send(queue, "succeed"))["pid"]
+    end_jobs_in_every_way(queue)
+    assert result(send(queue, "succeed"))["pid"] == pid
+    if kind == "plain":
+        assert result(send(queue, "step in a transaction")) == 1
+
+
+def test_the_order_of_an_atomic_step_outlasts_a_sleep(db, queue, start_command):
+    script = f"""
+from picomq_client.django import DjangoJob
+from shop.queues import pico
+from shop.trials import handle_trial
+
+pico.queue({queue.name!r}).work(handle_trial, around=DjangoJob)
+"""
+    start_command("shell", "--command", script)
+    order_id = result(send(queue, {"email": "trial@example.com", "seconds": 0.3}))
+    assert db.execute("SELECT id FROM shop_order WHERE email = 'trial@example.com'").fetchall() == [(order_id,)]
+
+
+@needs_tasks
+def test_the_task_worker_mails_a_receipt_and_stops_at_sigterm(pico, start_command):
+    script = """
+from shop import task_admin
+from shop.tasks import send_receipt
+
+task_admin.cancel(send_receipt.enqueue(2))
+task_admin.resend_every_month(3)
+send_receipt.enqueue(1)
+"""
+    assert start_command("shell", "--command", script).wait() == 0
+    tasks = pico.queue("default")
+    [schedule] = tasks.schedules()
+    tasks.unschedule(schedule.name)
+    tasks.send(schedule.json())
+    worker = start_command(*command_of("manage.py"))
+    subjects = (line for line in worker.stdout if line.startswith("Subject:"))
+    assert {next(subjects), next(subjects)} == {"Subject: Order 1\n", "Subject: Order 3\n"}
+    worker.terminate()
+    assert worker.wait() == 0
+    assert sorted(job.outcome for job in tasks.jobs(state="done")) == ["cancelled", "succeeded", "succeeded"]
+
+
+@needs_tasks
+def test_a_task_that_kills_its_process_runs_again_in_a_new_one(start_command, tmp_path):
+    script = f"""
+from shop.crashes import crash_once
+
+result = crash_once.enqueue({str(tmp_path / "crashed")!r})
+crash_once.get_backend().client.queue(result.task.queue_name).job(result.id).result()
+result.refresh()
+print(result.status)
+"""
+    worker = start_command("picomq_worker", "--settings", "crash_settings", "--processes", 1, "--lease", 1)
+    sender = start_command("shell", "--settings", "crash_settings", "--no-imports", "--command", script)
+    assert sender.stdout.read() == "SUCCESSFUL\n"
+    assert (tmp_path / "crashed").exists()
+    worker.terminate()
+    assert worker.wait() == 0
+
+
+@needs_tasks
+def test_the_guides_test_of_a_task_passes(start_command, monkeypatch):
+    monkeypatch.setenv("PICO_EXECUTABLE", PICO)
+    suite = start_command("-p", "picomq_client.testing.plugin", "test_receipts.py", module="pytest")
+    assert "1 passed" in suite.stdout.read()
+    assert suite.wait() == 0
+
+
+@pytest.mark.skipif(django.VERSION >= (6, 0), reason="this Django has the tasks framework")
+def test_the_task_worker_says_which_django_it_needs(start_command, capfd):
+    assert start_command("picomq_worker").wait() == 1
+    assert "has no tasks framework; upgrade to 6.0" in capfd.readouterr().err
 
 
 def test_a_flask_handler_runs_in_an_application_context(project, queue, start_python):

@@ -1,4 +1,4 @@
-"""A worker with the guide's hook. The value of each job says what its handler does."""
+"""A worker with `DjangoJob`. The value of each job says what its handler does."""
 
 import asyncio
 import contextlib
@@ -10,9 +10,11 @@ import time
 from asgiref.sync import async_to_sync, sync_to_async
 from django import db
 from django.core.management.base import BaseCommand
-from shop.hooks import DjangoJob
+from shop import pasted_hook
 from shop.models import Order
 from shop.queues import pico
+
+from picomq_client.django import DjangoJob
 
 #: A test holds this lock to keep a query running.
 WAIT_FOR_LOCK = "SELECT pg_advisory_xact_lock_shared(1)"
@@ -33,6 +35,9 @@ def handle_plain(job):
     match job.json():
         case "fail":
             query("SELECT 1 / 0")
+        case "step in a transaction":
+            with db.transaction.atomic():
+                return job.step("count", query, "SELECT 1")
         case "sleep":
             job.sleep("nap", 3600)
         case "wait for the lock":
@@ -153,11 +158,14 @@ class Command(BaseCommand):
     def add_arguments(self, parser):
         parser.add_argument("kind", choices=KINDS)
         parser.add_argument("concurrency", type=int)
+        parser.add_argument("--pasted-hook", action="store_true")
 
     def handle(self, kind, concurrency, **options):
         # The collector would close a leaked connection, and so hide the leak.
         gc.disable()
         hook = close_shared_connection if kind == "shared connection" else DjangoJob
+        if options["pasted_hook"]:
+            hook = pasted_hook.DjangoJob
         name = os.environ["QUEUE"]
         handlers = {name: PLAIN_HANDLERS.get(kind, handle_async)}
         if kind == "mixed":

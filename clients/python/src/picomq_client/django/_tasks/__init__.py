@@ -1,0 +1,1 @@
+"""The parts of `PicoBackend`. They need Django 6.0 or later."""

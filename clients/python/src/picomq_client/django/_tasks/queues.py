@@ -1,0 +1,94 @@
+"""The queues of one backend. Whichever process needs a queue first creates it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from ..._client import Client
+from ..._errors import PicoError
+from ..._http.messages import Request
+from ..._log import log
+from ..._new_jobs import NewJob
+from ..._paths import queue_path
+from ..._queue.queue import Queue
+from .options import BackendOptions
+
+OUTAGE_PAUSE_SECONDS = 0.5
+
+_by_alias: dict[str, TaskQueues] = {}
+
+
+def shared_queues(alias: str, options: BackendOptions) -> TaskQueues:
+    """Django creates a backend for each thread, and under ASGI for each request. They share one client, until a test changes `TASKS`."""
+    queues = _by_alias.get(alias)
+    if queues is None or vars(queues.options) != vars(options):
+        queues = TaskQueues(options)
+        _by_alias[alias] = queues
+    return queues
+
+
+class TaskQueues:
+    def __init__(self, options: BackendOptions) -> None:
+        self.options = options
+        self.client = Client(**options.client)
+        self._names_by_ref_prefix: dict[str, str] = {}
+
+    def send(self, name: str, job: NewJob) -> str:
+        """It tries the send first, so that a sender's token needs no right to create a queue that exists."""
+        queue: Queue = self.client.queue(name)
+        try:
+            return queue.send(job)
+        except PicoError as error:
+            if error.outcome_unknown:
+                raise
+            if error.code == "not_found":
+                queue.ensure(**self.options.queue_settings)
+            elif error.code == "bad_request" and job.priority:
+                queue.ensure(fair=True)
+            else:
+                raise
+        return queue.send(job)
+
+    def prepare_for_worker(self, name: str, waits_in_outage: Callable[[], bool]) -> None:
+        """Creates the queue, or applies the project's settings to it."""
+        while True:
+            try:
+                return self._ensure_if_permitted(self.client.queue(name))
+            except PicoError as error:
+                if not error.is_temporary or not waits_in_outage():
+                    raise
+            time.sleep(OUTAGE_PAUSE_SECONDS)
+
+    def queue_of(self, ref: str) -> Queue | None:
+        """A reference starts with a prefix that identifies its queue. Returns None if that is not one of the backend's."""
+        prefix = ref.partition("-")[0]
+        if prefix not in self._names_by_ref_prefix:
+            known = set(self._names_by_ref_prefix.values())
+            for name in self.options.queue_names or self.client.list_queues():
+                if name not in known and self._learn_ref_prefix(name) == prefix:
+                    break
+        found = self._names_by_ref_prefix.get(prefix)
+        return None if found is None else self.client.queue(found)
+
+    def _ensure_if_permitted(self, queue: Queue) -> None:
+        try:
+            queue.ensure(**self.options.queue_settings)
+        except PicoError as error:
+            if error.code != "permission_denied":
+                raise
+            log.warning(
+                "queue %s: the token may not apply the settings %s; apply them in your deploy", queue.name, self.options.queue_settings
+            )
+
+    def _learn_ref_prefix(self, name: str) -> str | None:
+        try:
+            status = self.client._transport.call(Request("GET", queue_path(name)), lambda response: response.document("refPrefix"))
+        except PicoError as error:
+            # A token may cover only some of the backend's queues.
+            if error.code not in ("not_found", "permission_denied"):
+                raise
+            return None
+        prefix: str = status["refPrefix"]
+        self._names_by_ref_prefix[prefix] = name
+        return prefix

@@ -1,0 +1,162 @@
+"""Runs one attempt of a task, stores what happens in the job's output, and sends Django's signals.
+
+A receiver that raises is logged by Django. It must not fail a task that has done its work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from dataclasses import dataclass
+from typing import NoReturn
+
+from asgiref.sync import sync_to_async
+from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus
+from django.tasks.signals import task_finished, task_started
+
+from ..._errors import PermanentError, PicoError, RetryLater, Snooze
+from ..._json import Document
+from ..._log import log
+from ..._new_jobs import current_time
+from ..._worker.job import Job
+from ..._worker.options import ErrorListener
+from ..._worker.outcomes import summarize
+from ..._worker.signals import is_request_to_exit
+from . import history
+from .calls import InvalidCall, TaskCall, through_json
+from .queues import TaskQueues
+
+#: A task runs after this long, even if its start is not stored yet.
+START_WAIT_SECONDS_MAX = 10
+
+
+class TaskFailed(PermanentError):
+    """Makes the job a dead letter. It stands in for the task's exception there and in the log, so it has the same frames and cause."""
+
+    def __init__(self, path: str, error: BaseException) -> None:
+        super().__init__(f"{path} raised {summarize(error)}")
+        self.error = error
+        self.__traceback__ = error.__traceback__
+        self.__cause__ = error.__cause__ if error.__suppress_context__ else error.__context__
+
+
+@dataclass(frozen=True)
+class TaskDeps:
+    backend_class: type
+    alias: str
+    queues: TaskQueues
+    worker_id: str
+
+
+def run_task(deps: TaskDeps, job: Job) -> object:
+    """For an async task it returns a coroutine, which the worker runs on its event loop."""
+    try:
+        call = TaskCall.from_body(job.body)
+        task = call.to_task(deps.alias, job.queue, job.priority)
+    except InvalidCall as error:
+        raise PermanentError(str(error)) from None
+    # If the job has a delay, the queue decides when it is due, so that `JobHandle.retry` can run it early.
+    if call.run_after is not None and call.run_after > current_time() and "pico-deliver-at" not in job.headers:
+        job.sleep("run_after", call.run_after - current_time())
+    attempt = _TaskAttempt(deps, job, task, call)
+    return attempt.run_async() if inspect.iscoroutinefunction(task.func) else attempt.run()
+
+
+def with_own_errors(on_error: ErrorListener) -> ErrorListener:
+    """Returns a listener that passes the task's own exception on, in place of `TaskFailed`."""
+
+    def listener(error: BaseException, job: Job | None) -> object:
+        return on_error(error.error if isinstance(error, TaskFailed) else error, job)
+
+    return listener
+
+
+class _TaskAttempt:
+    def __init__(self, deps: TaskDeps, job: Job, task: Task, call: TaskCall) -> None:
+        self._deps = deps
+        self._job = job
+        self._task = task
+        self._call = call
+        self._history = history.History()
+
+    def run(self) -> Document:
+        result = self._start()
+        try:
+            value = self._task.call(*self._arguments(result), **result.kwargs)
+        except BaseException as error:
+            self._fail(error)
+        return self._succeed(value)
+
+    async def run_async(self) -> object:
+        result = await sync_to_async(self._start)()
+        try:
+            value = await self._task.acall(*self._arguments(result), **result.kwargs)
+        except (asyncio.CancelledError, GeneratorExit):
+            # The worker has ended the attempt, and gives the queue its reason.
+            raise
+        except BaseException as error:
+            await sync_to_async(self._fail)(error)
+        return await sync_to_async(self._succeed)(value)
+
+    def _arguments(self, result: TaskResult) -> list[object]:
+        context = [TaskContext(task_result=result)] if self._task.takes_context else []
+        return [*context, *result.args]
+
+    def _start(self) -> TaskResult:
+        job = self._job
+        self._read_earlier_attempts()
+        self._record(history.started(self._deps.worker_id, self._call, job.priority))
+        if job._output is not None:
+            # The attempt must be on record even if the task kills its process.
+            job._output.flush(START_WAIT_SECONDS_MAX)
+        result = self._result(TaskResultStatus.RUNNING)
+        task_started.send_robust(self._deps.backend_class, task_result=result)
+        return result
+
+    def _read_earlier_attempts(self) -> None:
+        job = self._job
+        if job._output is None or job._lease.is_first_delivery:
+            return
+        try:
+            self._history = history.History.read(self._deps.queues.client.queue(job.queue).job(job.ref))
+        except PicoError as error:
+            log.warning("queue %s: the context of job %s lacks its earlier errors, which cannot be read: %s", job.queue, job.ref, error)
+
+    def _succeed(self, value: object) -> Document:
+        try:
+            event = history.returned(through_json("the return value", value))
+        except Exception as error:
+            # A retry would repeat the task's effects, and fail likewise.
+            self._fail(error, may_retry=False)
+        self._history.add(event)
+        task_finished.send_robust(self._deps.backend_class, task_result=self._result(TaskResultStatus.SUCCESSFUL))
+        return event
+
+    def _fail(self, error: BaseException, *, may_retry: bool = True) -> NoReturn:
+        """Call it while the error is being handled, because Django's receiver logs the current exception."""
+        if is_request_to_exit(error):
+            raise error
+        if isinstance(error, Snooze):
+            self._record(history.SNOOZED)
+            raise error
+        self._record(history.failed(error))
+        wants_retry = self._deps.queues.options.retries_errors or isinstance(error, RetryLater)
+        is_retryable = may_retry and wants_retry and not isinstance(error, PermanentError)
+        # After a timeout or a lost lease, the queue retries the job whatever it raises.
+        is_overruled = self._job._lease.stop_handler.is_set()
+        if self._job.is_last_attempt or not (is_retryable or is_overruled):
+            task_finished.send_robust(self._deps.backend_class, task_result=self._result(TaskResultStatus.FAILED))
+        if is_retryable or isinstance(error, PermanentError):
+            raise error
+        raise TaskFailed(self._call.path, error)
+
+    def _record(self, event: Document) -> None:
+        self._history.add(event)
+        self._job.report(event)
+
+    def _result(self, status: TaskResultStatus) -> TaskResult:
+        result = self._history.to_result(self._task, self._call, self._job.first_ref, status)
+        # Django counts attempts by their workers, and a job without output has no record of the earlier ones.
+        while result.attempts < self._job.attempt:
+            result.worker_ids.insert(0, "unknown")
+        return result

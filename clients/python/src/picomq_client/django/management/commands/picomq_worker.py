@@ -1,0 +1,80 @@
+"""The management command that runs the tasks of a `PicoBackend`."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import signal
+import sys
+from typing import TYPE_CHECKING, Any
+
+import django
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import BaseCommand, CommandError
+
+from ...._command.arguments import add_worker_arguments, work_options
+from ...._command.processes import run_in_processes
+from ...._errors import PicoError
+from ...._log import log
+
+if TYPE_CHECKING:
+    from ...backend import PicoBackend
+
+
+class Command(BaseCommand):
+    help = "Runs the tasks of a PicoMQ backend. At SIGTERM or Ctrl-C, it lets the running tasks finish, and exits."
+    _has_own_command_line = False
+
+    def add_arguments(self, parser: argparse.ArgumentParser) -> None:
+        parser.add_argument("--backend", default="default", metavar="ALIAS", help="the backend's name in TASKS (default: default)")
+        parser.add_argument(
+            "--queue",
+            action="append",
+            metavar="NAME",
+            help="a queue to work on; repeat it for several, the most urgent first (default: the backend's QUEUES)",
+        )
+        add_worker_arguments(parser)
+
+    def run_from_argv(self, argv: list[str]) -> None:
+        self._has_own_command_line = True
+        _log_unless_configured()
+        try:
+            super().run_from_argv(argv)
+        except KeyboardInterrupt:
+            sys.exit(128 + signal.SIGINT)
+
+    def handle(self, *args: str, **options: Any) -> None:
+        if options["processes"] is not None and not self._has_own_command_line:
+            raise CommandError("processes cannot be used with call_command, because each would run this whole program again; use manage.py")
+        # `call_command` passes its keywords on as they are.
+        queues = [options["queue"]] if isinstance(options["queue"], str) else options["queue"]
+        try:
+            backend = _find_backend(options["backend"])
+            exit_code = run_in_processes(options["processes"], lambda: backend.work(queues, **work_options(options)))
+        except (ImproperlyConfigured, PicoError) as error:
+            raise CommandError(str(error)) from error
+        if exit_code != 0:
+            sys.exit(exit_code)
+
+
+def _find_backend(alias: str) -> PicoBackend:
+    if django.VERSION < (6, 0):
+        raise CommandError(f"Django {django.get_version()} has no tasks framework; upgrade to 6.0, or run handlers with picomq-worker")
+    from django.tasks import task_backends
+
+    from ...backend import PicoBackend
+
+    backend = task_backends[alias] if alias in task_backends.settings else None
+    if not isinstance(backend, PicoBackend):
+        remedy = "set its BACKEND to 'picomq_client.django.backend.PicoBackend', or pass another --backend"
+        raise CommandError(f"TASKS[{alias!r}] is not a PicoMQ backend; {remedy}")
+    return backend
+
+
+def _log_unless_configured() -> None:
+    """A handler on the root logger would print Django's own lines twice."""
+    if not log.hasHandlers():
+        handler = logging.StreamHandler()
+        handler.setFormatter(logging.Formatter("%(asctime)s [%(process)d] %(levelname)s %(name)s: %(message)s"))
+        log.addHandler(handler)
+        log.setLevel(log.level or logging.INFO)
