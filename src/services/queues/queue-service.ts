@@ -75,6 +75,8 @@ export interface QueueCounts {
   /** Null if no worker has asked for jobs since `coordinatedSinceMs`. */
   readonly lastReceiveAtMs: number | null;
   readonly coordinatedSinceMs: number;
+  /** Until then, a worker of many queues may be too busy to ask this one for jobs. */
+  readonly workerBusyUntilMs?: number;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }
@@ -263,7 +265,12 @@ export interface DeadLetter extends SentMessage {
   readonly deadAtMs: number;
 }
 
+/** Which dead letters come first in a list. */
+export type LetterOrder = "oldest" | "newest";
+
 export interface DeadLetterPage {
+  /** Absent if the oldest come first, as they always do if the coordinator runs 0.7.0 or older. */
+  readonly order?: "newest";
   readonly messages: readonly DeadLetter[];
   /** The cursor of the next page, or null on the last. */
   readonly next: string | null;
@@ -487,8 +494,8 @@ export interface QueueService {
   /** Returns the receipts that had no effect. Throws `bad_request`, and does nothing, if one is malformed or of another existing queue. */
   settle(queue: string, settlement: Settlement): Promise<readonly string[]>;
   jobs(queue: string): JobService;
-  /** Lists the dead letters that a redrive would bring back, oldest first. */
-  deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage>;
+  /** Lists the dead letters that a redrive would bring back, by default oldest first. A cursor keeps the order of its list. */
+  deadLetters(queue: string, cursor: string | null, limit: number, order?: LetterOrder): Promise<DeadLetterPage>;
   /** Makes all dead letters messages again, with no attempts, and returns their number. Those in a dead-letter queue leave it. */
   redrive(queue: string): Promise<number>;
   /** Discards all messages that were sent before the call, including leased and delayed ones, or all dead letters. Returns their number. */

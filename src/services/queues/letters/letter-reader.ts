@@ -11,10 +11,11 @@ import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
 import { type OtherQueues, parsePageCursor, type QueueContext } from "../messages/context.ts";
-import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
+import type { DeadLetter, DeadLetterPage, LetterOrder } from "../queue-service.ts";
 import type { Position } from "../state/entries/entry.ts";
 import { type DeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { LetterIndex } from "./letter-index.ts";
+import { isNewestFirstCursor, listNewestFirst } from "./newest-first.ts";
 
 export const PAGE_RECORDS = 2000;
 const PAGE_BYTES = 4 * MIB;
@@ -123,16 +124,24 @@ export class LetterReader {
     };
   }
 
-  async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+  async list(cursor: string | null, limit: number, order: LetterOrder = "oldest"): Promise<DeadLetterPage> {
     const { cluster } = this.context;
     const hadStream = cluster.exists(this.#name);
+    const isNewestFirst = cursor === null ? order === "newest" : isNewestFirstCursor(cursor);
     try {
-      return await this.#listPage(cursor, limit);
+      return await (isNewestFirst ? this.#listNewestFirst(cursor, limit) : this.#listPage(cursor, limit));
     } catch (error) {
       // A delete of the queue removes this stream first, and may do so between two of the reads.
       if (hadStream && isPicoError(error, "unavailable") && !cluster.exists(this.#name)) return { messages: [], next: null };
       throw error;
     }
+  }
+
+  async #listNewestFirst(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    const { cluster, ledger } = this.context;
+    const deadLetterQueue = await this.findDeadLetterQueue();
+    const tails = await cluster.requireTails(this.#name);
+    return listNewestFirst({ ledger, tails, read: (...range) => this.#read(deadLetterQueue, ...range) }, cursor, limit);
   }
 
   /**
