@@ -1,4 +1,5 @@
 /** Charts that open with the last hour, which the nodes keep. */
+import { nodeNowMs } from "./node-clock.js";
 import { sendForJson } from "./requests.js";
 import { encodeQuery } from "./routes.js";
 
@@ -34,17 +35,25 @@ export function plotHistory(query, fields, charts, context) {
     draw();
   });
   return (values) => {
-    // The browser's clock may be behind those of the nodes.
-    const atMs = Math.max(Date.now(), (stored.at(-1)?.atMs ?? 0) + 1);
+    // The samples may come from another node, whose clock is ahead.
+    const atMs = Math.max(nodeNowMs(), (stored.at(-1)?.atMs ?? 0) + 1);
     seen = seen.filter((sample) => sample.atMs < atMs && atMs - sample.atMs < HOUR_MS);
-    seen.push({ atMs, ...Object.fromEntries(fields.map((name) => [name, values?.[name]])) });
+    seen.push({ atMs, ...Object.fromEntries(fields.map((name) => [name, values === null ? null : values[name]])) });
     draw();
   };
 }
 
-/** Continues the nodes' samples with the page's later ones. A sample without values marks a gap. */
+/**
+ * Continues the nodes' samples with the page's later ones. A value that is null or absent is drawn as a gap. One that is undefined has
+ * not been measured yet, as a rate before its second reading, so the nodes' last value stands in for it.
+ */
 export function joinSamples(stored, seen) {
-  const samples = [...stored, ...seen.filter(({ atMs }) => atMs > (stored.at(-1)?.atMs ?? 0))];
+  const last = stored.at(-1);
+  const complete = (sample) => {
+    if (last === undefined || sample.atMs - last.atMs > PAUSE_MS_MAX) return sample;
+    return Object.fromEntries(Object.entries(sample).map(([name, value]) => [name, value === undefined ? last[name] : value]));
+  };
+  const samples = [...stored, ...seen.filter(({ atMs }) => atMs > (last?.atMs ?? 0)).map(complete)];
   return samples.flatMap((sample, at) =>
     sample.atMs - samples[at - 1]?.atMs > PAUSE_MS_MAX ? [{ atMs: sample.atMs - 1 }, sample] : sample,
   );

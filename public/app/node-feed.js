@@ -4,6 +4,7 @@
  */
 import { session } from "./auth/session.js";
 import { backoffMs } from "./backoff.js";
+import { nodeNowMs } from "./node-clock.js";
 import { errorMessage, isDenied, sendForJson } from "./requests.js";
 
 export const POLL_MS = 2000;
@@ -81,7 +82,7 @@ export class NodeFeed {
 
   /** The node's current time. Ages are computed from it because the browser's clock may differ. */
   get nodeNowMs() {
-    if (this.activity === null) return Date.now();
+    if (this.activity === null) return nodeNowMs();
     return this.activity.nowMs + (performance.now() - this.activity.receivedAtMs);
   }
 

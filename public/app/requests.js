@@ -1,5 +1,6 @@
 /** Requests to the listener that served this page, and no other. Each has a timeout, because all tabs share six connections per host. */
 import { session } from "./auth/session.js";
+import { noteNodeTime } from "./node-clock.js";
 
 const TIMEOUT_MS = 8000;
 /** How much of an error response is shown. */
@@ -29,6 +30,7 @@ export async function send(path, { method = "GET", headers = {}, body, signal, t
   let rejection;
   try {
     const response = await fetch(path, { method, headers: allHeaders, body, signal: signals, cache: "no-store" });
+    noteNodeTime(response.headers);
     if (response.status !== 401) return response;
     rejection = responseError(response, await response.text());
   } catch (error) {
