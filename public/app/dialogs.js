@@ -4,6 +4,8 @@ import { errorMessage } from "./requests.js";
 
 const TOAST_MS = 6000;
 const TOASTS_MAX = 4;
+/** What a `submit` returns if its dialog should not close. */
+export const STAY_OPEN = Symbol("stay open");
 
 export function showToast(text) {
   const container = document.getElementById("toasts");
@@ -18,7 +20,8 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
   const titleId = uniqueId("title");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const action = element("button", { type: "submit", class: isDanger ? "danger" : "primary" }, submitLabel);
-  const cancel = element("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
+  // Jobs can be cancelled, so next to a button that destroys something, "Cancel" could mean either.
+  const cancel = element("button", { type: "button", onclick: () => dialog.close() }, isDanger ? "Go back" : "Cancel");
   const form = element(
     "form",
     { method: "dialog" },
@@ -39,13 +42,14 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
     updateButton();
     problem.textContent = "";
     try {
-      await submit();
-      dialog.close();
+      if ((await submit()) !== STAY_OPEN) return dialog.close();
     } catch (error) {
+      // The user may have closed the dialog while its request was under way.
+      if (!dialog.open) showToast(errorMessage(error));
       problem.textContent = errorMessage(error);
-      isSending = false;
-      updateButton();
     }
+    isSending = false;
+    updateButton();
   });
   // The second click of a double click that opened the dialog must neither confirm nor close it.
   const ignoreRepeat = (event) => {

@@ -64,6 +64,10 @@ export function field(label, control, hint = null) {
   return element("div", { class: "field" }, element("label", { for: control.id }, label), control, note);
 }
 
+export function checkboxRow(checkbox, label) {
+  return element("label", { class: "checkbox" }, checkbox, element("span", {}, label));
+}
+
 /** Creates a group of radio buttons. `onChange` receives the selected value. */
 export function choiceRow(legend, choices, chosen, onChange) {
   const group = uniqueId("choice");

@@ -1,5 +1,5 @@
 /** The dialogs that reset and delete a group. The node refuses to delete one that has members; for a reset, this page checks that. */
-import { confirmByName, openDialog, showToast } from "../dialogs.js";
+import { confirmByName, showToast } from "../dialogs.js";
 import { choiceRow, element, field } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { mapLimited } from "../map-limited.js";
@@ -49,16 +49,18 @@ export async function openResetDialog(name, group, unit, onDone) {
     // The radio button's own input event came before the target changed.
     slot.dispatchEvent(new Event("input", { bubbles: true }));
   });
-  openDialog({
+  confirmByName({
     title: unit === null ? "Reset this group" : `Reset one ${unitNoun({ ...group, units: [unit] })}`,
-    content: [
+    name,
+    noun: "group",
+    consequence: "The committed offsets are overwritten, so the group skips records or reads them again.",
+    fields: [
       membersWarning(group),
       unit === null ? field("Streams", scope) : element("p", { class: "name-to-type" }, element("code", {}, unit.unit)),
       targets,
       slot,
     ],
     submitLabel: "Reset",
-    isDanger: true,
     isReady: () => (unit !== null || names.length > 0) && (target !== "offset" || parseOffset(offset.value) !== null),
     submit: async () => {
       await assertNoMembers(name);
@@ -71,7 +73,8 @@ export async function openResetDialog(name, group, unit, onDone) {
       // The search can take a while.
       await assertNoMembers(name);
       await commitOffsets(name, Object.fromEntries(offsets));
-      showToast(`Reset ${formatNumberOf(offsets.length, "offset")} of ${name}`);
+      const previous = Number.isInteger(unit?.position) ? `. It was at ${formatCount(unit.position)}` : "";
+      showToast(`Reset ${formatNumberOf(offsets.length, "offset")} of ${name}${previous}`);
       onDone();
     },
   });

@@ -4,6 +4,7 @@ import { element, field } from "../dom.js";
 import { formatCount } from "../format.js";
 import { parseOffset, streamsHref } from "../routes.js";
 import { closeStream, deleteStream, trimStream } from "../streams-api.js";
+import { exportWarning, queueWarning } from "./removal-warnings.js";
 
 export function openCloseDialog(name, stream, noun = "stream") {
   confirmByName({
@@ -36,8 +37,9 @@ export function openTrimDialog(name, stream) {
         offset,
         `From ${formatCount(startOffset)} to ${formatCount(nextOffset)}, the offset of the next record`,
       ),
+      queueWarning(name),
     ],
-    submitLabel: "Trim",
+    submitLabel: "Trim permanently",
     isReady: () => parseOffset(offset.value) !== null,
     submit: async () => {
       const first = await trimStream(name, segment, parseOffset(offset.value));
@@ -53,6 +55,7 @@ export function openDeleteDialog(name, navigate, noun = "stream") {
     name,
     noun,
     consequence: `The ${noun} and all its records are permanently deleted. Its name can be reused immediately.`,
+    fields: [queueWarning(name), exportWarning(name)],
     submitLabel: "Delete permanently",
     submit: async () => {
       await deleteStream(name);

@@ -1,8 +1,10 @@
 /** The dialog that changes the settings of a stream or topic. It sends only those that the user has changed. */
-import { openDialog, showToast } from "../dialogs.js";
+import { confirmByName, openDialog, STAY_OPEN, showToast } from "../dialogs.js";
 import { element } from "../dom.js";
+import { queueWarning } from "../pages/removal-warnings.js";
 import { errorMessage } from "../requests.js";
 import { changeConfig, readConfig } from "../topic/api.js";
+import { consequencesOf, removesRecords } from "./consequences.js";
 import { makeSettingsForm, readSettings } from "./form.js";
 
 export async function openSettingsDialog(name, stream) {
@@ -15,15 +17,35 @@ export async function openSettingsDialog(name, stream) {
     settings.filter((setting) => (isElastic ? setting.name !== "partitions" : setting.section !== "scaling")),
     config,
   );
-  openDialog({
+  const withDefaults = (values) => Object.fromEntries(settings.map((setting) => [setting.name, values[setting.name] ?? setting.default]));
+  const save = async (changes) => {
+    await changeConfig(name, changes);
+    showToast(`Changed the settings of ${name}`);
+    await stream.refreshAll();
+    dialog.close();
+  };
+  const submit = () => {
+    const changes = form.changes();
+    const before = withDefaults(config);
+    const after = withDefaults({ ...config, ...changes });
+    const consequences = consequencesOf(before, after);
+    if (consequences.length === 0) return save(changes);
+    confirmByName({
+      title: "Confirm the change",
+      name,
+      noun: config.partitions === 1 ? "stream" : "topic",
+      consequence: consequences.join(" "),
+      fields: [removesRecords(before, after) && queueWarning(name)],
+      submitLabel: "Change the settings",
+      submit: () => save(changes),
+    });
+    return STAY_OPEN;
+  };
+  const dialog = openDialog({
     title: "Change settings",
-    content: [element("p", {}, "An empty field has its default. Records outside a new limit are permanently deleted."), ...form.nodes],
+    content: [element("p", {}, "An empty field has its default."), ...form.nodes],
     submitLabel: "Save",
     isReady: () => Object.keys(form.changes()).length > 0,
-    submit: async () => {
-      await changeConfig(name, form.changes());
-      showToast(`Changed the settings of ${name}`);
-      await stream.refreshAll();
-    },
+    submit,
   });
 }

@@ -2,8 +2,10 @@
 import { confirmByName, openDialog, showToast } from "../dialogs.js";
 import { element, field, setText } from "../dom.js";
 import { formatCount } from "../format.js";
+import { queueWarning } from "../pages/removal-warnings.js";
 import { errorMessage } from "../requests.js";
 import { parseOffset } from "../routes.js";
+import { GROWTH_TEXT } from "../settings/consequences.js";
 import { headOfStream, PARTITIONS_MAX, trimStream } from "../streams-api.js";
 import { changeConfig, reshapeTopic } from "./api.js";
 import { nounOf } from "./layout.js";
@@ -46,8 +48,7 @@ export function openGrowDialog(topic) {
     title: "Add partitions",
     name,
     noun: "topic",
-    consequence:
-      "Most keys move to another partition, so their new records are not ordered after their old ones. Partitions cannot be removed.",
+    consequence: GROWTH_TEXT,
     fields: [field("Partitions", count, `The new total, from ${formatCount(least)} to ${formatCount(PARTITIONS_MAX)}`)],
     submitLabel: "Add partitions",
     isReady: () => count.validity.valid,
@@ -83,8 +84,8 @@ export function openTopicTrimDialog(topic) {
     name,
     noun: "topic",
     consequence: `All records of the ${noun} before this offset are permanently deleted.`,
-    fields: [field(noun === "segment" ? "Segment" : "Partition", segment), field("First offset to keep", offset, hint)],
-    submitLabel: "Trim",
+    fields: [field(noun === "segment" ? "Segment" : "Partition", segment), field("First offset to keep", offset, hint), queueWarning(name)],
+    submitLabel: "Trim permanently",
     isReady: () => parseOffset(offset.value) !== null,
     submit: async () => {
       const first = await trimStream(name, segment.value, parseOffset(offset.value));

@@ -66,6 +66,7 @@ describeInBrowser("operations", () => {
 
       await page.getByRole("button", { name: "Reset /jobs?segment=0" }).click();
       expect(await page.getByLabel("Next offset to read").inputValue()).toBe("3");
+      await page.getByLabel("Type the name").fill(HOSTILE);
       await page.getByRole("dialog").getByRole("button", { name: "Reset" }).click();
       await page.getByText("The group still has members").waitFor();
       await send("DELETE", `${group}/members/${memberId}`);
@@ -85,6 +86,7 @@ describeInBrowser("operations", () => {
         await page.getByRole("button", { name: "Reset", exact: true }).click();
         await page.getByRole("dialog").getByText(target, { exact: true }).click();
         if (time !== null) await page.getByLabel("From time").fill(time);
+        await page.getByLabel("Type the name").fill(HOSTILE);
         await submit(page, "Reset");
         expect(await position()).toBe(expected);
       }
@@ -120,7 +122,13 @@ describeInBrowser("operations", () => {
       await page.getByLabel("Retention bytes", { exact: true }).fill("2");
       await page.getByLabel("Files", { exact: true }).selectOption("jsonl");
       await checkPhoneWidth(page);
-      await submit(page, "Save");
+      await page.getByRole("button", { name: "Save" }).click();
+      await page.getByRole("button", { name: "Go back" }).click();
+      expect(await send("GET", "/_streams/tuned")).toMatchObject({ retentionBytes: null });
+      await page.getByRole("button", { name: "Save" }).click();
+      await page.getByLabel("Type the name").fill("/tuned");
+      await page.getByRole("button", { name: "Change the settings" }).click();
+      await page.getByRole("dialog").first().waitFor({ state: "detached" });
       const expected = { retentionMs: null, retentionBytes: 2 ** 31, files: "jsonl", splitRecordsPerSec: 77, mergeAfterMs: 1234 };
       expect(await send("GET", "/_streams/tuned")).toMatchObject(expected);
     },

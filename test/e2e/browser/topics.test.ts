@@ -134,7 +134,7 @@ describeInBrowser("topics", () => {
       await press(page, "Trim");
       await page.getByText("From 0 to 3").waitFor();
       await page.getByLabel("First offset to keep").fill("2");
-      await confirm(page, "Trim", "/clicks");
+      await confirm(page, "Trim permanently", "/clicks");
       expect((await fetch(`${dashboard.picoUrl}/clicks?partition=0`, { method: "HEAD" })).headers.get("pico-start-seq")).toBe("2");
 
       await follow(page, "Append");
