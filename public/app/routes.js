@@ -9,6 +9,7 @@
  *   #/queues?prefix=a&cursor=…              list of work queues
  *   #/queues/emails                         one queue; its whole name is percent-encoded
  *   #/queues/emails?tab=dead&search=lyon    one tab of its jobs, with a search
+ *   #/queues/emails?tab=dead&error=…        the dead letters whose error has this pattern
  *   #/queues/emails?job=…                   one job, by its reference
  *   #/groups?prefix=a&cursor=…              list of consumer groups
  *   #/groups/billing                        one group; its whole name is percent-encoded
@@ -87,7 +88,9 @@ export function parseRoute(hash) {
     const name = decodeOrNull(encodedName);
     if (name === null) return { page: "unknown", path };
     if (page === "group") return { page, name };
-    return { page, name, tab: parameters.get("tab") ?? "", search: search.trim(), job: parameters.get("job") ?? "" };
+    const tab = parameters.get("tab") ?? "";
+    const error = tab === "dead" ? (parameters.get("error") ?? "") : "";
+    return { page, name, tab, search: search.trim(), error, job: parameters.get("job") ?? "" };
   }
   if (!path.startsWith("/streams/")) return { page: "unknown", path };
   const name = decodeOrNull(path.slice("/streams".length));

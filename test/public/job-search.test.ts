@@ -7,7 +7,7 @@ import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue", path));
 const refs = await load("refs.js");
-const { finishedFilterOf, hintFor } = await load("search/query.js");
+const { finishedFilterOf, hintFor, listFilterOf } = await load("search/query.js");
 const { toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
 const { openJobView } = await load("panel/job-view.js");
@@ -26,14 +26,14 @@ test("an id with a date is not taken for a reference", () => {
 });
 
 test("each condition applies to the body of a finished job, and strings are left alone", () => {
-  expect(finishedFilterOf('.a = "x and .b" and [0].c > .5')).toEqual({ where: '.body.a = "x and .b" and .body[0].c > .5' });
+  expect(finishedFilterOf('.a = "x and .b" and [0].c > .5')).toEqual({ where: ['.body.a = "x and .b" and .body[0].c > .5'] });
 });
 
 test.each([".a = 7 && .id = 5", ".a=7&&[0].b=5", ".a = 7 AND  .b = 5", '.a = 5" and .b = 7"', ".a ~ x and [y]", '."x && .y" = "&&.z"'])(
   "finds the same conditions in %j as the server",
   (query) => {
     const onBody = parseConditions(query).map((condition) => ({ ...condition, steps: ["body", ...condition.steps] }));
-    expect(parseConditions(finishedFilterOf(query).where)).toEqual(onBody);
+    expect(finishedFilterOf(query).where.flatMap(parseConditions)).toEqual(onBody);
   },
 );
 
@@ -161,11 +161,36 @@ test.each([
   [".outcome = dead", /use outcome:dead/],
   ["outcome:dead", /Finished tab/],
   ["outcome:failed", /succeeded, dead/],
-  ["key:c3 .i = 3", /cannot be combined/],
-  ["outcome:dead id:a key:b", /cannot be combined/],
-  ["refund outcome:dead", /cannot be combined/],
-  ["key:Anna Smith", /^$/],
+  ["key:c3 .i = 3", /the key "c3" and .i = 3/],
+  ["key:a key:b", /only one key/],
+  ["key:Anna Smith", /the key "Anna" and the text "Smith"/],
+  ['key:"Anna Smith"', /^$/],
   ['.shop = 7 and .note = "a key:b"', /^$/],
 ])("the hint for the search %j matches %p", (query, hint) => {
   expect(hintFor(query)).toMatch(hint);
+});
+
+test.each([
+  ["key:tenant-1 SMTP", { key: "tenant-1", text: "SMTP" }],
+  ["mailbox  full id:a:b parent:p", { id: "a:b", header: "pico-parent=p", text: "mailbox  full" }],
+  ['key:"Anna Smith" .city = New York', { key: "Anna Smith", where: [".city = New York"] }],
+  ["SMTP .shop = 7 and .paid = true key:a .n > 1", { key: "a", where: [".shop = 7 and .paid = true", ".n > 1"], text: "SMTP" }],
+  [".shop = 7 timed out", { where: [".shop = 7"], text: "timed out" }],
+  ['.note = "a = 7 key:b" SMTP', { where: ['.note = "a = 7 key:b"'], text: "SMTP" }],
+  [".shop = 7 or 8", { where: [".shop = 7 or 8"] }],
+  [".name = id:7", { where: [".name = id:7"] }],
+  ["unknown id: 7 in monkey:a", { text: "unknown id: 7 in monkey:a" }],
+  ['"no key:a"', { text: "no key:a" }],
+  ['"shop":7', { text: '"shop":7' }],
+  ['""', { text: '""' }],
+  ["refund outcome:dead", { text: "refund" }],
+  ["outcome:cancelled key:a", null],
+  ["key:a key:b", null],
+  ['key:"" SMTP', null],
+])("the search %j selects dead letters by %j", (query, filter) => {
+  expect(listFilterOf(query, "dead")).toEqual(filter);
+});
+
+test("an outcome selects no job that has yet to end", () => {
+  expect(listFilterOf("outcome:dead key:a", "ready")).toBeNull();
 });

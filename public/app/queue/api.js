@@ -5,6 +5,8 @@ import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 import { parseExactJson } from "./exact-json.js";
 
 const QUEUES_PATH = "/pico/_sys/queues";
+const JSON_HEADERS = { "content-type": "application/json" };
+const KEY_CHARACTERS_MAX = 256;
 const CHANGES_MAX = 10_000;
 const WITHHELD_PER_REQUEST_MAX = 1000;
 
@@ -19,9 +21,22 @@ export async function describeQueue(name, signal) {
   return status === 404 ? null : value;
 }
 
-/** Returns `{ messages, next? }`, oldest first. Done jobs come latest first. A `filter` adds `scanned` and `omissions`, as totals so far. */
-export async function listJobs(name, { state, filter, cursor, limit, signal }) {
-  const path = `${queuePath(name)}/messages${encodeQuery({ state, ...filter, cursor, limit })}`;
+/** Returns false if the queue exists already, with these settings. */
+export async function createQueue(name, settings) {
+  const request = { method: "PUT", headers: JSON_HEADERS, body: JSON.stringify(settings), timeoutMs: WRITE_TIMEOUT_MS };
+  return (await sendForJson(queuePath(name), request)).status === 201;
+}
+
+export async function deleteQueue(name, { keepSource }) {
+  await sendForText(queuePath(name) + encodeQuery({ keepSource }), { method: "DELETE", timeoutMs: WRITE_TIMEOUT_MS });
+}
+
+/**
+ * Returns `{ messages, next?, order? }`, oldest first unless that `order` is "newest". Done jobs come latest first. A `filter` adds
+ * `scanned` and `omissions`, as totals so far.
+ */
+export async function listJobs(name, { state, filter, order, brief, cursor, limit, signal }) {
+  const path = `${queuePath(name)}/messages${encodeQuery({ state, ...filter, order, brief, cursor, limit })}`;
   if (filter === undefined) return (await sendForJson(path, { signal })).value;
   const { value: page } = await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS });
   // A node of 0.6.0 ignores the filter, so a bulk button would act on every job.
@@ -61,12 +76,13 @@ export async function readJobSteps(name, ref, from, signal) {
 /** `valueJson` must be one JSON value, and is sent as it is written. Returns false if the signal is too late. */
 export async function signalJob(name, ref, signalName, valueJson) {
   const body = `{"name":${JSON.stringify(signalName)},"value":${valueJson}}`;
-  const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+  const request = { method: "POST", headers: JSON_HEADERS, body };
   return (await sendForJson(`${jobPath(name, ref)}/signals`, request)).value.accepted;
 }
 
 /**
- * `action` is "cancel" or "retry". A retry, or the discarding of a dead letter, applies only if the job is still as it was listed.
+ * `action` is "cancel" or "retry". A cancel applies only if the job is still in its listed state, and a retry or the discarding of a
+ * dead letter only if it has not run since.
  * Returns `{ changed, previousState }`.
  */
 export async function changeJob(name, job, action) {
@@ -78,17 +94,32 @@ export async function changeJob(name, job, action) {
     const hasMovedOn = now.state !== job.state || now.dueAt !== job.dueAt || now.deadAt !== job.deadAt;
     if (hasMovedOn) return { changed: false, previousState: now.state };
   }
-  // The letter could still be redriven after that lookup. A tag shows that all nodes can check its state.
-  if (action === "cancel" && job.state === "dead" && job.retryTag !== undefined) return sendJson("POST", `${path}/cancel?state=dead`, {});
-  if (action === "cancel") return (await sendForJson(path, { method: "DELETE" })).value;
+  // The job could still move on after that lookup. A tag shows that all nodes can check its state.
+  if (action === "cancel" && job.retryTag !== undefined) return sendJson("POST", `${path}/cancel?state=${job.state}`, {});
+  if (action === "cancel") return cancelJob(name, job.ref);
   return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
+}
+
+/** Retries up to 100 jobs, those of a key in order. Returns a `{ status }` for each, or none if the node is too old for this. */
+export async function retryJobs(name, jobs) {
+  if (jobs.some(({ retryTag }) => retryTag === undefined)) return [];
+  // Keys that begin alike only lose their concurrency.
+  const requests = jobs.map((job) => ({ ref: job.ref, tag: job.retryTag, key: (job.key ?? job.key_b64)?.slice(0, KEY_CHARACTERS_MAX) }));
+  const options = { method: "POST", headers: JSON_HEADERS, accepted: [404, 405], timeoutMs: WRITE_TIMEOUT_MS };
+  const { response, text } = await sendForText(`${queuePath(name)}/retries`, { ...options, body: JSON.stringify({ requests }) });
+  return response.ok ? JSON.parse(text).responses : [];
+}
+
+/** Cancels the job in whichever state it is. Returns `{ changed, previousState }`. */
+export async function cancelJob(name, ref) {
+  return (await sendForJson(jobPath(name, ref), { method: "DELETE" })).value;
 }
 
 /** Runs `cancelAll` while the queue withholds these jobs from its workers, because each cancel may free a slot or a key for the next job. */
 export async function whileWithheld(name, jobs, cancelAll) {
   const id = String(Math.random());
   try {
-    await withhold(name, jobs, { id });
+    await withhold(name, jobs, { id, state: jobs[0].state });
     await cancelAll();
   } finally {
     // If this fails, the queue soon releases the remaining jobs by itself.
@@ -104,7 +135,7 @@ export async function whileLettersWithheld(name, letters, redriveAll) {
 
 /** A node of 0.7.0 cannot do this, and responds with 404 or 503. The jobs are then changed all the same. */
 async function withhold(name, jobs, members) {
-  const options = { method: "POST", headers: { "content-type": "application/json" }, accepted: [404, 503], timeoutMs: WRITE_TIMEOUT_MS };
+  const options = { method: "POST", headers: JSON_HEADERS, accepted: [404, 503], timeoutMs: WRITE_TIMEOUT_MS };
   for (let at = 0; at < jobs.length; at += WITHHELD_PER_REQUEST_MAX) {
     const refs = jobs.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
     await waitingOutLimits(() => sendForText(`${queuePath(name)}/withheld`, { ...options, body: JSON.stringify({ ...members, refs }) }));
@@ -115,7 +146,7 @@ async function withhold(name, jobs, members) {
 export async function listAllJobs(name, state, signal) {
   const jobs = [];
   for (let cursor = ""; cursor !== undefined; ) {
-    const { messages, next } = await listJobs(name, { state, cursor, limit: 1000, signal });
+    const { messages, next } = await listJobs(name, { state, brief: true, cursor, limit: 1000, signal });
     jobs.push(...messages.map(({ ref, dueAt, deadAt, retryTag, wait, call }) => ({ ref, state, dueAt, deadAt, retryTag, wait, call })));
     if (jobs.length > CHANGES_MAX) {
       throw new Error(`more than ${CHANGES_MAX} jobs are ${state}, so none was changed; search for some of them, or purge the queue`);
@@ -135,13 +166,13 @@ export async function redriveQueue(name) {
   return (await sendJson("POST", `${queuePath(name)}/redrive`, {})).redriven;
 }
 
-/** Returns the number of messages, or of dead letters, that were discarded. */
-export async function purgeQueue(name, dead) {
-  return (await sendJson("POST", `${queuePath(name)}/purge`, { dead })).purged;
+/** Returns `{ purged, readers }`: the number of jobs or dead letters, and the groups and subscriptions that lose unread records. */
+export function purgeQueue(name, dead) {
+  return sendJson("POST", `${queuePath(name)}/purge?readers=true`, { dead });
 }
 
 async function sendJson(method, path, body) {
-  return (await sendForJson(path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) })).value;
+  return (await sendForJson(path, { method, headers: JSON_HEADERS, body: JSON.stringify(body), timeoutMs: WRITE_TIMEOUT_MS })).value;
 }
 
 export function updateQueue(name, settings) {
@@ -151,6 +182,15 @@ export function updateQueue(name, settings) {
 /** Returns `{ schedules, next? }`. */
 export async function listSchedules(name, cursor, signal) {
   return (await sendForJson(`${queuePath(name)}/schedules${encodeQuery({ cursor })}`, { signal })).value;
+}
+
+export async function hasSchedule(queue, name) {
+  for (let cursor = ""; cursor !== undefined; ) {
+    const { schedules, next } = await listSchedules(queue, cursor);
+    if (schedules.some((schedule) => schedule.name === name)) return true;
+    cursor = next;
+  }
+  return false;
 }
 
 export function putSchedule(queue, name, schedule) {

@@ -1,10 +1,10 @@
 /** The controls for when a queue's jobs run: its pause, its limits and its schedules. */
-import { openDialog, showToast } from "../dialogs.js";
+import { confirmByName, openDialog, showToast } from "../dialogs.js";
 import { element, field, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatDuration, formatInstant, formatMoment, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage } from "../requests.js";
-import { deleteSchedule, listSchedules, putSchedule, updateQueue } from "./api.js";
+import { deleteSchedule, hasSchedule, listSchedules, putSchedule, updateQueue } from "./api.js";
 import { showOutcome } from "./outcomes.js";
 
 const PREVIEW_CHARACTERS = 200;
@@ -36,11 +36,12 @@ export function makeProtection(name, refresh) {
   let isProtected = false;
   const change = (value) => updateQueue(name, { protected: value }).then(refresh);
   const confirmOff = () =>
-    openDialog({
+    confirmByName({
       title: "Turn off the protection",
-      content: element("p", {}, "The queue, its source and any other queue of that source can then be purged and deleted."),
+      name,
+      noun: "queue",
+      consequence: "The queue, its source and any other queue of that source can then be purged and deleted.",
       submitLabel: "Turn off",
-      isDanger: true,
       submit: () => change(false),
     });
   const node = button("Protect", () => (isProtected ? confirmOff() : change(true).catch((error) => showToast(errorMessage(error)))));
@@ -195,7 +196,7 @@ function openSchedule(queue, schedule, reload) {
   openDialog({
     title: schedule === null ? "Add a schedule" : "Edit this schedule",
     content: [
-      field("Name", name, "It replaces any schedule of the same name."),
+      field("Name", name),
       field("Cron expression", cron, "Minute, hour, day, month and weekday, such as 0 9 * * MON-FRI."),
       field("Time zone", zone),
       field("Or an interval in seconds", every),
@@ -204,6 +205,9 @@ function openSchedule(queue, schedule, reload) {
     submitLabel: "Save",
     isReady: () => name.value !== "",
     submit: async () => {
+      if (schedule === null && (await hasSchedule(queue, name.value))) {
+        throw new Error(`The queue already has a schedule named ${name.value}. Edit that one, or choose another name.`);
+      }
       const timing = { cron: cron.value || null, timeZone: zone.value || null, everyMs: numberOf(every, 1000) };
       const changedBody = body.value !== shownBody && { body: body.value, body_b64: null };
       const { warning } = await putSchedule(queue, name.value, { ...old, ...timing, ...changedBody });

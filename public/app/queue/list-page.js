@@ -1,11 +1,14 @@
 /** The list of work queues, one page at a time, with the counts of each. */
 import { element } from "../dom.js";
 import { formatCount, formatDuration, NO_VALUE } from "../format.js";
+import { nodeNowMs } from "../node-clock.js";
 import { makeCommandBox } from "../pages/command-box.js";
 import { makeDescribedList } from "../pages/described-list.js";
 import { makeNameSearch } from "../pages/name-search.js";
 import { queueHref, queuesHref } from "../routes.js";
 import { describeQueue, listQueues } from "./api.js";
+import { openCreateQueueDialog } from "./dialogs/create.js";
+import { lacksWorker } from "./workers.js";
 
 const PAGE_NAMES = 100;
 
@@ -40,7 +43,9 @@ export function showQueues(root, route, { signal, navigate }) {
     navigate,
     signal,
   });
-  root.append(element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Queues")), search.node, ...list.nodes);
+  const create = element("button", { type: "button", class: "primary", onclick: () => openCreateQueueDialog(navigate) }, "Create queue");
+  const head = element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Queues"), create);
+  root.append(head, search.node, ...list.nodes);
   const update = (wanted) => {
     current = wanted;
     search.show(current.prefix);
@@ -57,7 +62,13 @@ export function formatOldest({ oldestAgeMs }) {
 function nameCell({ item, summary }) {
   const link = element("a", { class: "stream-name mono", href: queueHref(item) }, item);
   const tag = (text, state) => [" ", element("span", { class: "tag", "data-state": state }, text)];
-  return [link, ...(summary?.paused ? tag("paused", "warn") : []), ...(summary?.stalled ? tag("stalled", "bad") : [])];
+  if (summary === undefined) return [link];
+  const tags = [
+    summary.paused && tag("paused", "warn"),
+    summary.stalled && tag("stalled", "bad"),
+    lacksWorker(summary, nodeNowMs()) && tag("no worker", "warn"),
+  ];
+  return [link, ...tags.filter(Boolean).flat()];
 }
 
 function emptyState({ prefix, cursor }) {

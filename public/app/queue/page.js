@@ -1,24 +1,23 @@
 /** The page for one work queue: its counts, its charts, its jobs and its schedules, refreshed on each poll of the node feed. */
 import { makeChart } from "../charts.js";
-import { confirmByName, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setState, setText } from "../dom.js";
 import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatMoment, formatNumberOf, NO_VALUE } from "../format.js";
 import { plotHistory } from "../history.js";
 import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
-import { describeQueue, purgeQueue } from "./api.js";
+import { describeQueue } from "./api.js";
 import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls.js";
+import { makeRemovalPanel } from "./dialogs/removal.js";
 import { makeFairness } from "./fairness.js";
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
 import { makeJobs } from "./panel/jobs.js";
 import { openSendDialog } from "./sending.js";
+import { lacksWorker } from "./workers.js";
 
 /** The columns of the nodes' samples. */
 const HISTORY_FIELDS = ["ready", "leased", "delayed", "oldestAgeMs", "succeededPerMinute", "failedPerMinute"];
-/** Ready jobs that no worker has asked for in this time get a warning colour. */
-const WORKER_SILENCE_MS = 60_000;
 
 export function showQueue(root, route, { feed, signal, navigate }) {
   const { name } = route;
@@ -35,13 +34,13 @@ export function showQueue(root, route, { feed, signal, navigate }) {
   const limits = makeLimits(name, () => refresh());
   const fairness = makeFairness(name, () => refresh());
   const schedules = makeSchedules(name, jobs.showJob, signal);
-  const purge = purgePanel(name, () => refresh());
+  const removal = makeRemovalPanel(name, { refresh: () => refresh(), navigate });
   const chartRow = element(
     "div",
     { class: "panels queue-charts" },
     charts.map(({ node }) => node),
   );
-  const controls = [schedules.node, limits.node, fairness.node, purge];
+  const controls = [schedules.node, limits.node, fairness.node, removal.node];
   const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, controls);
   const missing = missingPanel();
   root.append(queueHead(name, tags, [send, protection.node, pause.node]), problem, present, missing);
@@ -60,6 +59,7 @@ export function showQueue(root, route, { feed, signal, navigate }) {
     isFair = queue.fair === true;
     limits.show(queue);
     fairness.show(queue);
+    removal.show(queue);
     void schedules.show();
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
@@ -173,38 +173,14 @@ function statTiles(queue, nowMs) {
   ];
 }
 
-/** A coordinator knows only of the requests since it loaded the queue. A worker that is busy with its jobs does not ask for more. */
-function workerTile({ lastReceiveAtMs, coordinatedSinceMs, ready, leased }, nowMs) {
+/** A coordinator knows only of the requests since it loaded the queue. */
+function workerTile(queue, nowMs) {
+  const { lastReceiveAtMs, coordinatedSinceMs } = queue;
   const silentMs = nowMs - (lastReceiveAtMs ?? coordinatedSinceMs);
   const tile = statTile("A worker last asked", lastReceiveAtMs === null ? "none seen" : formatAge(silentMs));
   if (lastReceiveAtMs === null) tile.append(element("p", { class: "tile-note" }, `since ${formatMoment(coordinatedSinceMs, nowMs)}`));
-  if (ready > 0 && leased === 0 && (lastReceiveAtMs === null || silentMs > WORKER_SILENCE_MS)) setState(tile, "warn");
+  if (lacksWorker(queue, nowMs)) setState(tile, "warn");
   return tile;
-}
-
-function purgePanel(name, refresh) {
-  const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
-  return element(
-    "section",
-    { class: "panel" },
-    element("h2", {}, "Discard all jobs"),
-    element("div", { class: "acts panel-buttons" }, purge),
-    element("p", {}, "A purge permanently discards the ready, leased and delayed jobs. The dead letters stay."),
-  );
-}
-
-function openPurge(name, refresh) {
-  confirmByName({
-    title: "Purge this queue",
-    name,
-    noun: "queue",
-    consequence: "All ready, leased and delayed messages are permanently discarded. The dead letters stay.",
-    submitLabel: "Purge permanently",
-    submit: async () => {
-      showToast(`Discarded ${formatNumberOf(await purgeQueue(name, false), "message")}`);
-      await refresh();
-    },
-  });
 }
 
 function missingPanel() {

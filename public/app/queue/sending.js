@@ -1,17 +1,18 @@
 /** Sends a new job, or a finished one again. */
 import { openDialog, showToast } from "../dialogs.js";
-import { choiceRow, element, field, setText, textInput } from "../dom.js";
+import { checkboxRow, choiceRow, element, field, setText, textInput } from "../dom.js";
 import { queueHref } from "../routes.js";
 import { findJob, sendJob } from "./api.js";
 
-export const SEND_AGAIN_TEXT =
-  "A new job gets the same body, key, priority and headers, except pico-* headers such as a subject, schedule or file name. " +
+export const COPY_TEXT =
+  "It gets the same key, priority and headers, except pico-* headers such as an id, subject, schedule or file name. " +
   "It runs from the start and without its old delay, here and in any other queue of this source.";
+export const SEND_AGAIN_TEXT = `A new job is sent with the same body. ${COPY_TEXT}`;
 export const GENERATED_ID_PREFIX = "dashboard-";
 /** SQS consumers tell messages apart by this header. */
 const SQS_ID_HEADER = "sqs:id";
 const PRIORITY_MAX = 100;
-const BODY_FORMATS = [
+export const BODY_FORMATS = [
   ["json", "JSON"],
   ["text", "Text"],
 ];
@@ -27,9 +28,19 @@ export function canSendAgain({ state, body, body_b64: encoded }) {
 }
 
 /** Returns the new job's reference. It does not get the old id, which could make it a duplicate. */
-export function sendAgain(name, { body, body_b64, key, key_b64, headers, priority, hasOutput }, id) {
+export function sendAgain(name, { body, body_b64, key, key_b64, headers, priority, attemptsMax, hasOutput }, id) {
   const ownHeaders = headers.filter((header) => !header.name.startsWith("pico-") && header.name !== SQS_ID_HEADER);
-  return sendJob(name, { body, body_b64, key, key_b64, headers: ownHeaders, id, priority, ...(hasOutput && { output: true }) });
+  return sendJob(name, {
+    body,
+    body_b64,
+    key,
+    key_b64,
+    headers: ownHeaders,
+    id,
+    priority,
+    attemptsMax,
+    ...(hasOutput && { output: true }),
+  });
 }
 
 /** The record of a death stays after a redrive, so only the queue knows whether the job is still dead. */
@@ -90,7 +101,7 @@ export function openSendDialog(name, { isFair }, onSent) {
     field("Id (optional)", id, "The job is dropped if one with this id was sent recently."),
     field("Delay in seconds (optional)", delay),
     isFair && field("Priority (optional)", priority, `From -${PRIORITY_MAX} to ${PRIORITY_MAX}. Higher goes first.`),
-    element("label", { class: "checkbox" }, output, element("span", {}, "Store its progress and result")),
+    checkboxRow(output, "Store its progress and result"),
   ];
   const dialog = openDialog({ title: "Send a job", content, submitLabel: "Send", submit });
   // After an edit it is another job, which must not be dropped as a repeat.
@@ -99,7 +110,7 @@ export function openSendDialog(name, { isFair }, onSent) {
   });
 }
 
-function requireJson(text) {
+export function requireJson(text) {
   try {
     JSON.parse(text);
   } catch (error) {

@@ -95,7 +95,7 @@ describeInBrowser("finding jobs", () => {
       });
       await button(page, "Cancel all 2").click();
       await page.getByLabel("Type the name of the queue").fill("unwanted");
-      await button(page, "Cancel permanently").click();
+      await button(page, "Remove the jobs").click();
       await page.getByText("Cancelled 2 ready jobs.", { exact: true }).waitFor();
       expect(received).toEqual([]);
     },

@@ -13,11 +13,17 @@ describeInBrowser("protection", () => {
       await queuePage.getByRole("button", { name: "Protect", exact: true }).click();
       await queuePage.getByRole("button", { name: "Unprotect" }).waitFor();
       expect((await fetch(`${dashboard.picoUrl}/emails`, { method: "DELETE" })).status).toBe(409);
+      expect(await queuePage.getByRole("button", { name: "Delete queue" }).isDisabled()).toBe(true);
+      await fetch(`${dashboard.picoUrl}/_sys/queues/emails/messages`, { method: "POST", body: '{"body":"hello"}' });
+      await queuePage.getByRole("button", { name: "Cancel all 1" }).click();
+      await queuePage.locator(".toast", { hasText: "The queue is protected" }).waitFor();
 
       await queuePage.getByTitle("The source").click();
       await queuePage.getByRole("button", { name: "Settings" }).click();
       await queuePage.getByLabel("Protected").selectOption({ label: "off" });
       await queuePage.getByRole("button", { name: "Save" }).click();
+      await queuePage.getByLabel("Type the name").fill("/emails");
+      await queuePage.getByRole("button", { name: "Change the settings" }).click();
       await queuePage.getByText("Changed the settings").waitFor();
 
       const hostileUrl = `${dashboard.picoUrl}/${encodeURIComponent(HOSTILE)}`;

@@ -28,7 +28,9 @@ describeInBrowser("work queues", () => {
       await queue.create({ source: "/mail" });
       await Promise.all(Array.from({ length: 30 }, (_, index) => queue.send(`${index} ${HOSTILE}`)));
       const failed = await queue.receive({ max: 27 });
-      await queue.settle({ reject: failed.map(({ receipt, seq }) => ({ receipt, error: `error ${seq}: ${HOSTILE}\n  at job${seq}` })) });
+      await queue.settle({
+        reject: failed.map(({ receipt, seq }) => ({ receipt, error: `error ${seq}: ${HOSTILE}\n  at job${seq} (/app/jobs.js:1:1)` })),
+      });
       await queue.send("later", { delayMs: 3_600_000 });
 
       await page.reload();
@@ -37,23 +39,23 @@ describeInBrowser("work queues", () => {
       const tile = (label: string, value: number) => page.locator(".tile", { hasText: new RegExp(`^${label}${value}$`) }).waitFor();
       await Promise.all([tile("Ready", 3), tile("Delayed", 1), tile("Dead", 27)]);
       await page.getByRole("img", { name: "Depth: ready3, leased0, delayed1" }).waitFor();
-      await page.getByText(`error 0: ${HOSTILE}`).click();
-      await page.getByText("at job0").waitFor();
-      await page.getByRole("button", { name: "Newer" }).click();
-      await page.getByText(`error 26: ${HOSTILE}`).waitFor();
+      await page.locator(".job").getByText(`error 26: ${HOSTILE}`).click();
+      await page.getByText("at job26").waitFor();
+      await page.getByRole("button", { name: "Older" }).click();
+      await page.locator(".job").getByText(`error 0: ${HOSTILE}`).waitFor();
       expect([await page.locator(".job").count(), await dashboard.hasRun(page)]).toEqual([2, false]);
 
       const click = (name: string) => page.getByRole("button", { name, exact: true }).first().click();
       await click("Redrive");
-      await Promise.all([tile("Ready", 4), page.getByText("error 25:").waitFor({ state: "detached" })]);
+      await Promise.all([tile("Ready", 4), page.locator(".job").getByText("error 1:").waitFor({ state: "detached" })]);
       await click("Discard");
-      await click("Remove the job");
+      await click("Discard permanently");
       await tile("Dead", 25);
       await page.getByRole("link", { name: "Delayed (1)" }).click();
       await click("Run all");
       await click("Run");
       await tile("Ready", 5);
-      await page.getByLabel("Find jobs").fill(failed[26]?.ref ?? "");
+      await page.getByLabel("Find jobs").fill(failed[0]?.ref ?? "");
       await page.locator(".job .tag", { hasText: "cancelled" }).waitFor();
       await page.getByRole("link", { name: "Dead (25)" }).click();
       await click("Redrive all 25");
@@ -62,9 +64,51 @@ describeInBrowser("work queues", () => {
       await page.getByRole("button", { name: "Purge" }).click();
       await page.getByLabel("Type the name of the queue to confirm").fill(QUEUE);
       await page.getByRole("button", { name: "Purge permanently" }).click();
-      await page.getByText("Discarded 30 messages").waitFor();
+      await page.getByText("Discarded 30 jobs").waitFor();
       await queue.delete();
       await page.getByText("Queue not found").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a queue is created, flagged until a worker asks, named when its source is to be deleted, and deleted",
+    async () => {
+      const page = await dashboard.open("#/queues");
+      const click = (name: string) => page.getByRole("button", { name, exact: true }).click();
+      await click("Create queue");
+      await page.getByLabel("Name", { exact: true }).fill("made");
+      await page.getByLabel("Lease in seconds").fill("3600");
+      await click("Create");
+      await page.getByText("Created made").waitFor();
+      const queue = new PicoClient({ url: dashboard.picoUrl }).queue("made");
+      expect(await queue.describe()).toMatchObject({ leaseMs: 3_600_000 });
+      await Promise.all([queue.send("first"), queue.send("second")]);
+      await page.goBack();
+      await page.getByRole("rowheader", { name: "made no worker" }).getByRole("link").click();
+
+      await page.getByRole("link", { name: "Ready (2)" }).click();
+      await click("Cancel all 2");
+      await page.getByLabel("Type the name").fill("made");
+      expect(await page.getByRole("dialog").getByRole("button").allTextContents()).toEqual(["Go back", "Remove the jobs"]);
+      await queue.receive({ max: 1 });
+      await click("Remove the jobs");
+      await page.getByText("Cancelled 1 ready job. 1 had moved on.").waitFor();
+      await queue.send("third");
+      await page.getByLabel("Path").getByRole("link").click();
+      await page.locator('[data-cell="ready"]', { hasText: "1" }).waitFor();
+      await page.getByRole("rowheader", { name: "made", exact: true }).getByRole("link").click();
+
+      await page.getByTitle("The source").click();
+      await click("Delete");
+      await page.getByText("The queue made has 2 unfinished jobs here").waitFor();
+      await page.goBack();
+      await click("Delete queue");
+      await page.getByLabel("Keep the source").check();
+      await page.getByLabel("Type the name").fill("made");
+      await click("Delete permanently");
+      await page.getByText("No queues yet").waitFor();
+      expect((await fetch(`${dashboard.picoUrl}/made`, { method: "HEAD" })).status).toBe(200);
     },
     TEST_MS_MAX,
   );

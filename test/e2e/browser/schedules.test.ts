@@ -39,6 +39,11 @@ describeInBrowser("schedules and limits", () => {
       await click("Save");
       await page.getByText("0 9 * * * Asia/Tokyo").waitFor();
       await page.getByRole("cell", { name: HOSTILE, exact: true }).waitFor();
+      await click("Add schedule");
+      await page.getByLabel("Name", { exact: true }).fill(`a/b?${HOSTILE}`);
+      await click("Save");
+      await page.getByText("already has a schedule named").waitFor();
+      await page.keyboard.press("Escape");
       await click("Delete");
       await click("Delete schedule");
       await page.getByText("This queue has none.").waitFor();

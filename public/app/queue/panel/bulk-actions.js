@@ -4,17 +4,22 @@ import { element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { mapLimited } from "../../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../../requests.js";
-import { changeJob, listAllJobs, purgeQueue, redriveQueue, whileLettersWithheld, whileWithheld } from "../api.js";
+import { changeJob, listAllJobs, redriveQueue, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
+import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
 import { waitsForOthers } from "../row/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
 import { describeSuccesses, resend, selectForResend } from "./resend.js";
+
+const BATCH_JOBS_MIN = 3;
+const BATCH_JOBS_MAX = 100;
 
 const changing = (change) => async (name, job) => (await changeJob(name, job, change)).changed;
 
 /**
  * `apply` returns whether it has changed the job. An action with `select` leaves the other jobs, for the reason in `left`. One with
  * `applyToAll` needs only one request if there is no filter. One with `keepsOrder` takes the jobs of a key one after another.
- * One with `withholding` runs inside that function, so that changing one job does not start the next.
+ * One with `withholding` runs inside that function, so that changing one job does not start the next. One with `applyToBatch` takes
+ * many jobs with each request, for as long as that gets any done.
  */
 const RUN = {
   verb: "Run",
@@ -28,7 +33,8 @@ const RUN = {
 const CANCEL = {
   verb: "Cancel",
   done: "Cancelled",
-  text: "They are removed permanently, with their unfinished children, even if a worker has started on them.",
+  submitLabel: "Remove the jobs",
+  text: "They are removed permanently, with their unfinished children. A job that has left this tab by its turn is left alone.",
   isDanger: true,
   apply: changing("cancel"),
   withholding: whileWithheld,
@@ -38,6 +44,7 @@ const REDRIVE = {
   done: "Redrove",
   text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first.",
   apply: changing("retry"),
+  applyToBatch: retryJobs,
   applyToAll: redriveQueue,
   withholding: whileLettersWithheld,
   keepsOrder: true,
@@ -45,10 +52,11 @@ const REDRIVE = {
 const DISCARD = {
   verb: "Discard",
   done: "Discarded",
-  text: "They can then no longer be redriven.",
+  submitLabel: "Discard permanently",
+  text: "They are removed permanently, with their unfinished children, and can then no longer be redriven.",
   isDanger: true,
   apply: changing("cancel"),
-  applyToAll: (name) => purgeQueue(name, true),
+  applyToAll: (name) => purgeAndNameReaders(name, { dead: true }),
   withholding: whileWithheld,
 };
 const RESEND = {
@@ -61,6 +69,7 @@ const RESEND = {
   apply: (name, job) => resend(name, job).then(() => true),
   keepsOrder: true,
 };
+const REORDER_TEXT = "These jobs would run before any older letters of their keys. To keep the order, count all letters first.";
 const ACTIONS = { ready: [CANCEL], leased: [CANCEL], delayed: [RUN, CANCEL], dead: [REDRIVE, DISCARD], done: [RESEND] };
 const NOUNS = { ready: "ready job", leased: "leased job", delayed: "delayed job", dead: "dead letter", done: "finished job" };
 
@@ -78,16 +87,19 @@ function lanesOf({ keepsOrder }, jobs) {
 }
 
 /**
- * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, where the selection is null, `{ state, count }` for a
- * whole tab, or `{ state, matches, isRunning }` for a search. The labels change in place, so that a button keeps the focus.
+ * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, where the selection is null,
+ * `{ state, count, isProtected }` for a whole tab, or `{ state, matches, isRunning, isPartial, mayReorder }` for a search. The labels
+ * change in place, so that a button keeps the focus.
  */
 export function makeBulkActions(name, onChanged, signal) {
   let selection = null;
   let isListing = false;
   const begin = async (action) => {
-    const { state, count, matches } = selection;
-    const request = { name, action, noun: NOUNS[state], onChanged };
+    const { state, count, matches, isPartial, mayReorder, isProtected } = selection;
+    const request = { name, action, noun: NOUNS[state], isPartial, mayReorder, onChanged };
     if (matches !== undefined) return confirmEach(request, matches);
+    // The server refuses a purge, but cannot tell that a cancel of every job amounts to one.
+    if (action.isDanger && isProtected) return showToast(PROTECTED_TEXT);
     if (action.applyToAll !== undefined) return confirmAll(request, count);
     if (isListing) return;
     isListing = true;
@@ -122,9 +134,9 @@ function labelOf(action, { count, matches }) {
   return length === 0 ? null : `${action.verb} ${formatCount(length)} matching`;
 }
 
-function confirm({ name, action: { verb, text, isDanger } }, title, notes, submit) {
+function confirm({ name, action: { verb, submitLabel, text, isDanger } }, title, notes, submit) {
   if (!isDanger) return openDialog({ title, content: [element("p", {}, text), ...notes], submitLabel: verb, submit });
-  return confirmByName({ title, name, noun: "queue", consequence: text, fields: notes, submitLabel: `${verb} permanently`, submit });
+  return confirmByName({ title, name, noun: "queue", consequence: text, fields: notes, submitLabel, submit });
 }
 
 function confirmAll(request, count) {
@@ -154,11 +166,21 @@ function confirmEach(request, candidates) {
     ];
     return sentences.filter(Boolean).join(" ");
   };
-  const applyTo = async (job) => {
-    if (!dialog.open) return;
-    if (await action.apply(name, job)) changedCount += 1;
+  const noteDone = (job, isChanged) => {
+    if (isChanged) changedCount += 1;
     remaining.delete(job);
     setText(progress, `${formatCount(jobs.length - remaining.size)} of ${formatCount(jobs.length)} done`);
+  };
+  const applyTo = async (job) => {
+    if (dialog.open) noteDone(job, await action.apply(name, job));
+  };
+  const applyInBatches = async () => {
+    while (action.applyToBatch !== undefined && remaining.size >= BATCH_JOBS_MIN && dialog.open) {
+      const batch = [...remaining].slice(0, BATCH_JOBS_MAX);
+      const responses = await action.applyToBatch(name, batch);
+      if (responses.every(({ status }) => status === "alone")) return;
+      for (const [at, { status }] of responses.entries()) if (status !== "alone") noteDone(batch[at], status === "changed");
+    }
   };
   const submit = async () => {
     let failure = null;
@@ -172,7 +194,12 @@ function confirmEach(request, candidates) {
         failure = error;
       }
     };
-    const applyToRemaining = () => mapLimited(lanesOf(action, remaining), applyToLane);
+    const applyToRemaining = async () => {
+      await waitingOutLimits(applyInBatches).catch((error) => {
+        failure = error;
+      });
+      await mapLimited(lanesOf(action, remaining), applyToLane);
+    };
     await (action.withholding && remaining.size > 1 ? action.withholding(name, [...remaining], applyToRemaining) : applyToRemaining());
     if (failure !== null) setText(progress, report());
     await onChanged(jobs.filter((job) => !remaining.has(job)));
@@ -181,7 +208,8 @@ function confirmEach(request, candidates) {
   };
   const progress = element("p", { class: "list-status" }, "This goes job by job, and stops if you close the dialog.");
   const notes = leftCount === 0 ? [progress] : [element("p", {}, `This leaves ${left}.`), progress];
-  const warning = action.warningFor?.(jobs);
+  if (request.isPartial) notes.unshift(element("p", {}, `Not every ${noun} has been looked at. Any matches among the others are left.`));
+  const warning = request.mayReorder && action.keepsOrder ? REORDER_TEXT : action.warningFor?.(jobs);
   if (warning) notes.unshift(element("p", { class: "warning" }, warning));
   const dialog = confirm(request, `${action.verb} ${formatNumberOf(jobs.length, noun)}`, notes, submit);
 }

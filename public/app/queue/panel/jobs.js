@@ -1,12 +1,15 @@
 /**
- * The panel of a queue's jobs. The URL chooses its *view*: a tab's list, the matches of a search, or one job.
+ * The panel of a queue's jobs. The URL chooses its *view*: a tab's list, the matches of a search, the letters with one error, or one job.
  *
  * A view has `start()`, `content()` and, if it follows the queue, `poll()`. It calls `render` when its content changes. The content is
- * `{ jobs, error, isLoading, back, forward }`, where the last two turn the page or are null. With a search, it also has `search` and `resume`.
+ * `{ jobs, error, isLoading, back, forward }`, where the last two turn the page or are null. With a search, it also has `search`, `resume`
+ * and the `matches` for the bulk buttons. `isNewestFirst` says in which direction the pages turn.
  */
 import { element, renderWhenChanged, setText } from "../../dom.js";
 import { errorMessage, isDenied } from "../../requests.js";
 import { queueHref } from "../../routes.js";
+import { makeGroupList, surveyErrors } from "../errors/group-list.js";
+import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
 import { makeJobRow } from "../row/job-row.js";
 import { TabSearches } from "../search/tab-searches.js";
@@ -31,6 +34,10 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
   let defaultState = null;
   let isStreamDenied = false;
   let searches = null;
+  /** The count of the errors, while the tab of dead letters has no search. */
+  let survey = null;
+  /** The queue's description when that count began. */
+  let surveyed = null;
   let view = NO_VIEW;
   let viewAbort = new AbortController();
   /** Rows outlive a reload, so that an open one stays open. */
@@ -39,7 +46,27 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
   const currentState = () => stateOfTab(route.tab) ?? defaultState;
   const currentStream = () => (isStreamDenied ? null : (queue.finishedJobs ?? null));
   const showJob = (ref) => navigate(queueHref(name, { job: ref }));
+  const isDeadTab = () => route.job === "" && currentState() === "dead";
+  const dropSurvey = () => {
+    survey?.stop();
+    survey = null;
+  };
+  /** A count that took one request follows the queue. The letters of a chosen error stay the same, as the matches of a search do. */
+  const updateSurvey = () => {
+    if (route.job !== "") return;
+    if (!isDeadTab() || route.search !== "") return dropSurvey();
+    if (survey !== null) {
+      // Letters that are redriven and die again leave the number of letters as it was.
+      const isOutdated = surveyed.dead !== queue.dead || surveyed.failed !== queue.failed;
+      const isEmptied = queue.dead === 0 || (survey.jobs.length === 0 && survey.scan.scanned > 0);
+      const mayRepeat = !survey.isRunning && route.error === "" && (survey.scan.pageCount === 1 || isEmptied);
+      if (!isOutdated || !mayRepeat) return;
+    }
+    surveyed = queue;
+    survey = surveyErrors(name, queue.dead, render);
+  };
   const restart = () => {
+    dropSurvey();
     searches?.clear();
     openView();
   };
@@ -53,6 +80,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
     const state = route.job === "" ? currentState() : null;
     searches.clear(state);
     if (state !== "done") searches.get(state)?.remove(jobs);
+    survey?.remove(jobs);
     render();
     await refresh();
   };
@@ -60,6 +88,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
   const tabs = makeTabs(name);
   const searchBox = makeSearchBox(onSearch);
   const searchBar = makeSearchBar(restart);
+  const groupList = makeGroupList(name, restart);
   const bulkActions = makeBulkActions(name, onChanged, signal);
   const offer = element("div", { class: "job-offer", hidden: true });
   const problem = element("p", { class: "form-problem", role: "alert" });
@@ -68,14 +97,24 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
   const back = element("button", { type: "button", hidden: true });
   const forward = element("button", { type: "button", hidden: true });
   const tools = element("div", { class: "job-tools" }, searchBox.node, bulkActions.node);
-  const parts = [tabs.node, tools, offer, searchBar.node, problem, list, empty, element("div", { class: "acts" }, back, forward)];
+  const parts = [
+    tabs.node,
+    tools,
+    offer,
+    searchBar.node,
+    groupList.node,
+    problem,
+    list,
+    empty,
+    element("div", { class: "acts" }, back, forward),
+  ];
   const node = element("section", { class: "panel job-panel", "aria-label": "Jobs" }, parts);
   const showRows = makeFocusedList(node, list, () => tabs.linkOf(currentState()), signal);
 
   const renderCounts = (content) => {
     const state = route.job === "" ? currentState() : null;
     tabs.show(state, queue, searches);
-    bulkActions.show(state === null ? null : selectionOf(content, state, route.search, queue));
+    bulkActions.show(state === null ? null : selectionOf(content, state, route, queue));
   };
   const render = () => {
     if (signal.aborted) return;
@@ -87,14 +126,16 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
       return openView();
     }
     renderCounts(content);
-    searchBar.show(content, isOneJob || route.search !== "");
+    searchBar.show(content.search === survey ? {} : content, isOneJob || route.search !== "");
+    groupList.show(isDeadTab() ? (content.search ?? survey) : null, route);
     offer.hidden = state !== "done" || searches.stream !== null;
     renderWhenChanged(offer, [queue.source, queue.finishedJobs], () => offerNodes(name, queue, refresh));
     setText(problem, content.error === null ? "" : errorMessage(content.error));
     empty.hidden = content.isLoading || content.jobs.length > 0;
-    setText(empty, empty.hidden ? "" : emptyTextOf(content, state, route.search, queue));
-    showPageButton(back, state === "done" ? "Newer" : "Older", content.back);
-    showPageButton(forward, state === "done" ? "Older" : "Newer", content.forward);
+    setText(empty, empty.hidden ? "" : emptyTextOf(content, state, route, queue));
+    const isNewestFirst = state === "done" || content.isNewestFirst;
+    showPageButton(back, isNewestFirst ? "Newer" : "Older", content.back);
+    showPageButton(forward, isNewestFirst ? "Older" : "Newer", content.forward);
     const keyOf = (job) => (isOneJob ? job.ref : (job.position ?? job.ref));
     const rowOf = (job) => rows.get(keyOf(job)) ?? makeJobRow(name, { isAlone: isOneJob, onChanged, signal: viewAbort.signal });
     rows = new Map(content.jobs.map((job) => [keyOf(job), rowOf(job)]));
@@ -109,7 +150,10 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
       const redirect = (owner) => navigate(queueHref(owner, { job: route.job }), { replace: true });
       return openJobView({ ...common, ref: route.job, stream: searches.stream, redirect });
     }
-    if (searches.covers(state)) return openSearchView({ ...common, search: searches.open(state, queue), isFiltered: route.search !== "" });
+    const isFiltered = route.search !== "";
+    const search = searches.covers(state) ? searches.open(state, queue) : null;
+    if (route.error !== "") return openGroupView({ ...common, search: search ?? survey, pattern: route.error, isFiltered });
+    if (search !== null) return openSearchView({ ...common, search, isFiltered, isReversed: state === "dead" });
     return route.search === "" ? openListView({ ...common, state }) : NO_VIEW;
   };
   const openView = () => {
@@ -123,6 +167,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
       searches = new TabSearches({ name, query, stream: currentStream(), onChange: render });
     }
     rows = new Map();
+    updateSurvey();
     view = makeView();
     void view.start();
     if (route.job === "") void searches.preview(queue);
@@ -134,6 +179,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
     queue = current;
     defaultState ??= ["dead", "leased", "ready", "delayed"].find((state) => queue[state] > 0) ?? "ready";
     if (currentStream() !== searches?.stream) return openView();
+    updateSurvey();
     renderCounts(view.content());
     view.poll?.();
   };
@@ -147,6 +193,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
   searchBox.show(route.job || route.search);
   signal.addEventListener("abort", () => {
     viewAbort.abort();
+    dropSurvey();
     searches?.clear();
   });
   return { node, show, follow, showJob };
@@ -159,15 +206,19 @@ function showPageButton(button, label, turn) {
 }
 
 /** Returns what the bulk buttons act on, or null for nothing. */
-function selectionOf({ jobs, search }, state, query, queue) {
+function selectionOf({ jobs, matches, search }, state, route, queue) {
   if (jobs.length === 0) return null;
-  if (query !== "") return { state, matches: search.jobs, isRunning: search.isRunning };
+  if (route.search !== "" || route.error !== "") {
+    const isPartial = !search.scan.isDone;
+    return { state, matches, isRunning: search.isRunning, isPartial, mayReorder: isPartial && queue.ordered && search.scan.isNewestFirst };
+  }
   if (state === "done") return null;
-  return { state, count: queue[state] };
+  return { state, count: queue[state], isProtected: queue.protected };
 }
 
-function emptyTextOf({ search, forward }, state, query, { historyMax, finishedJobs }) {
-  if (query !== "") return search === undefined ? "Only a reference can find a finished job here." : "No job in this tab matches.";
+function emptyTextOf({ search, forward }, state, route, { historyMax, finishedJobs }) {
+  if (route.error !== "") return "None of the letters that were looked at is still dead with this error.";
+  if (route.search !== "") return search === undefined ? "Only a reference can find a finished job here." : "No job in this tab matches.";
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";
   return state === "done" && historyMax === 0

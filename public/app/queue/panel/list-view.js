@@ -16,7 +16,8 @@ export function openListView({ name, state, render, signal }) {
     void load();
   };
   const load = async () => {
-    const request = listJobs(name, { state, cursor: cursors.at(-1), limit: PAGE_JOBS, signal });
+    const order = state === "dead" ? "newest" : undefined;
+    const request = listJobs(name, { state, order, cursor: cursors.at(-1), limit: PAGE_JOBS, signal });
     loading = request;
     const [{ value, reason = null }] = await Promise.allSettled([request]);
     if (loading !== request || signal.aborted) return;
@@ -31,6 +32,7 @@ export function openListView({ name, state, render, signal }) {
     const next = page?.next;
     return {
       jobs: page?.messages ?? [],
+      isNewestFirst: page?.order === "newest",
       error,
       isLoading: page === null,
       back: shown.length > 1 ? () => turn(shown.slice(0, -1)) : null,

@@ -3,6 +3,7 @@ import { element, setText } from "../../dom.js";
 import { makeConditionHint } from "../../search/filter.js";
 import { parseRef } from "../refs.js";
 import { hintFor } from "../search/query.js";
+import { parseQuery } from "../search/query-parser.js";
 
 /** `onSearch` gets the text. Returns `{ node, show(text) }`. */
 export function makeSearchBox(onSearch) {
@@ -25,7 +26,7 @@ export function makeSearchBox(onSearch) {
     "aria-describedby": "search-hint",
     oninput,
   });
-  const [id, key, condition] = ["id:order-7", "key:alice", ".shop = 7"].map((example) => element("code", {}, example));
+  const [id, key, condition] = ["id:order-7", "key:alice SMTP", ".shop = 7"].map((example) => element("code", {}, example));
   const hint = element("p", { id: "search-hint", class: "hint" }, "Or try ", id, ", ", key, " or ", condition);
   const advice = element("p", { class: "hint", role: "status", hidden: true });
   const conditionHint = makeConditionHint();
@@ -42,7 +43,7 @@ export function makeSearchBox(onSearch) {
     input.value = text;
     setText(advice, hintFor(text));
     advice.hidden = advice.textContent === "";
-    conditionHint.show(advice.hidden ? text : "");
+    conditionHint.show(parseQuery(text).text);
   };
   return { node, show };
 }

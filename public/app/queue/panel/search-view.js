@@ -13,7 +13,7 @@ const OMISSION_LABELS = {
 };
 
 /** Returns a view, as `jobs.js` describes it. A filter looks for all its matches. The plain list of finished jobs reads only what it shows. */
-export function openSearchView({ search, isFiltered, render, signal }) {
+export function openSearchView({ search, isFiltered, isReversed, render, signal }) {
   let first = 0;
   const run = () => void search.run(isFiltered ? {} : { matches: first + PAGE_JOBS + 1 });
   const start = () => {
@@ -28,7 +28,9 @@ export function openSearchView({ search, isFiltered, render, signal }) {
     const { jobs, error } = search;
     if (first >= jobs.length) first = 0;
     return {
-      jobs: jobs.slice(first, first + PAGE_JOBS),
+      jobs: (isReversed ? jobs.toReversed() : jobs).slice(first, first + PAGE_JOBS),
+      matches: jobs,
+      isNewestFirst: isReversed,
       error,
       isLoading: !search.scan.isDone,
       back: first > 0 ? () => turn(first - PAGE_JOBS) : null,

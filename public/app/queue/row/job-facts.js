@@ -1,5 +1,6 @@
 /** The texts that describe a job in its row. */
 import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../../format.js";
+import { summarizeError } from "../errors/summary.js";
 import { GENERATED_ID_PREFIX } from "../sending.js";
 import { describeChildren } from "./job-call.js";
 import { describeWait } from "./job-wait.js";
@@ -11,8 +12,9 @@ export function headerOf({ headers = [] }, name) {
   return headers.find((header) => header.name === name)?.value ?? undefined;
 }
 
-/** Returns null for a finished job whose body is not known. */
-export function bodyOf({ state, body, body_b64: encoded, payload }) {
+/** Returns null for a job whose body is not known. */
+export function bodyOf({ state, body, body_b64: encoded, payload, isBrief }) {
+  if (isBrief) return null;
   if (payload !== undefined) return `payload, ${payload.contentType}`;
   if (encoded !== undefined) return `base64 ${encoded}`;
   return body ?? (state === "done" ? null : "null");
@@ -36,6 +38,7 @@ function factsOfUnfinished(job, nowMs) {
     wait !== undefined && describeWait(wait, nowMs),
     isTimed && `${state === "leased" ? "lease ends" : "due"} in ${formatDuration(Math.max(0, dueAt - nowMs))}`,
     deadAt !== undefined && `died ${formatMoment(deadAt, nowMs)}`,
+    job.hasMovedOn && "redriven or discarded since",
     children !== undefined && describeChildren(children),
   ];
 }
@@ -71,7 +74,7 @@ function describePriority({ priority }) {
 
 export function errorLineOf({ error, failedStep, outcome }) {
   if (error === undefined || outcome === "succeeded") return "";
-  const [line] = error.split("\n");
+  const line = summarizeError(error);
   return failedStep === undefined ? line : `Step "${failedStep}" failed: ${line}`;
 }
 

@@ -1,19 +1,21 @@
 /** One job in the list: a summary with its buttons, which opens to show its steps, body, result, error, headers and output. */
-import { openDialog, showToast } from "../../dialogs.js";
+import { showToast } from "../../dialogs.js";
 import { element, renderWhenChanged, setText } from "../../dom.js";
 import { indentJson } from "../../record-body.js";
 import { errorMessage } from "../../requests.js";
 import { queueHref } from "../../routes.js";
 import { changeJob, readJobOutput } from "../api.js";
+import { openCancelDialog, showChange } from "../dialogs/cancel-job.js";
+import { openEditDialog } from "../dialogs/edit-letter.js";
 import { showOutcome } from "../outcomes.js";
 import { parseRef } from "../refs.js";
 import { canSendAgain, openSendAgainDialog } from "../sending.js";
 import { bodyOf, detailsOf, errorLineOf, factsOf, headerOf } from "./job-facts.js";
+import { describeOutput, makeErrorSection, makeSection } from "./job-sections.js";
 import { makeTimeline } from "./job-steps.js";
 import { confirmTimeout, describeWait, openSignalDialog, readOpenWaits, showDelayReason, waitsForSignal } from "./job-wait.js";
 
 const PREVIEW_CHARACTERS = 200;
-const TEXT_CHARACTERS_MAX = 20_000;
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
 
 /** `isAlone` is true in the view of one job. `onChanged` gets the jobs that a button has acted on. Returns `{ node, show(job) }`. */
@@ -32,7 +34,7 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
     waits: makeSection("Open waits"),
     body: makeSection("Body"),
     result: makeSection("Result"),
-    error: makeSection("Last error"),
+    error: makeErrorSection("Last error"),
     details: makeSection("Details and headers"),
     output: makeSection("Latest output"),
   };
@@ -45,17 +47,15 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
     Object.values(sections).map(({ node }) => node),
   );
 
-  const change = async (action, done) => {
-    const { state } = job;
-    const { changed, previousState } = await changeJob(name, job, action);
-    const refusal = previousState === state ? "The job has moved on, so nothing was changed" : `The job is ${previousState} already`;
-    showToast(changed ? done : refusal);
+  const showFailure = (failure) => showToast(errorMessage(failure));
+  const retryListed = async (listed) => {
+    showChange(listed, await changeJob(name, listed, "retry"), "The job is ready");
     await refresh();
   };
   const retry = (event) => {
     // By the second click of a double click, the row may show the job's next sleep.
     if (event.detail > 1) return;
-    change("retry", "The job is ready").catch((failure) => showToast(errorMessage(failure)));
+    retryListed(job).catch(showFailure);
   };
   const timeOut = () => {
     // The job may get its signal, and reach its next wait, while the dialog is open.
@@ -73,14 +73,8 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
       return canSendAgain(job) ? [element("button", { type: "button", onclick }, "Send again")] : [];
     }
     const verb = job.state === "dead" ? "Discard" : "Cancel";
-    const cancel = () =>
-      openDialog({
-        title: `${verb} job ${job.seq}`,
-        content: element("p", {}, "It is removed permanently, with any unfinished children. A worker that has it loses its lease."),
-        submitLabel: "Remove the job",
-        isDanger: true,
-        submit: () => change("cancel", "The job is removed"),
-      });
+    const cancel = () => openCancelDialog(name, job, refresh);
+    const edit = () => openEditDialog(name, job, refresh).catch(showFailure);
     if (waitsForSignal(job)) {
       const send = () => openSignalDialog(name, job, refresh);
       return [
@@ -91,6 +85,7 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
     }
     return [
       canRetry(job) && element("button", { type: "button", onclick: retry }, RETRY_LABELS[job.state]),
+      job.state === "dead" && element("button", { type: "button", onclick: edit }, "Edit"),
       element("button", { type: "button", onclick: cancel }, verb),
     ].filter(Boolean);
   };
@@ -102,7 +97,7 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
     const percent = job.state === "leased" ? percentOf(events) : null;
     bar.hidden = percent === null;
     if (percent !== null) bar.value = percent;
-    sections.output.show(events.map(eventLine).join("\n"));
+    sections.output.show(describeOutput(events, job.error));
   };
   let isReadingWaits = false;
   const showWaits = async () => {
@@ -146,17 +141,6 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
   return { node: element("div", { class: "job" }, details, buttons), show };
 }
 
-/** The text changes in place, so that its box keeps the focus. A section without text is hidden. */
-function makeSection(title) {
-  const box = element("pre", { class: "record-text", tabindex: "0" });
-  const node = element("div", { hidden: true }, element("h3", {}, title), box);
-  const show = (text) => {
-    node.hidden = text === "";
-    setText(box, text.length <= TEXT_CHARACTERS_MAX ? text : `${text.slice(0, TEXT_CHARACTERS_MAX)}…`);
-  };
-  return { node, show };
-}
-
 /** A retry does not end a call, and would fire a timeout that races with it. */
 function canRetry({ state, call }) {
   return state === "dead" || (state === "delayed" && call === undefined);
@@ -186,9 +170,4 @@ function percentOf(events) {
     if (typeof percent === "string" && /^\s*\d{1,3}(\.\d+)?\s*%?\s*$/.test(percent)) return Number.parseFloat(percent);
   }
   return null;
-}
-
-function eventLine({ type, attempt, valueJson, error, outcome }) {
-  if (type === "started") return `started: attempt ${attempt}`;
-  return `${outcome ?? type}: ${error ?? valueJson ?? "null"}`;
 }

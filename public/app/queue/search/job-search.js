@@ -2,7 +2,7 @@
  * One search in one tab, and its matches. It runs only when the user asks, because it may read a whole backlog from the bucket.
  *
  * It drives a *scan*, whose `next(signal)` returns further matches, and may be called again after it has failed. A scan reports its
- * progress so far in `isDone`, `scanned`, `total` and `omissions`.
+ * progress so far in `isDone`, `scanned`, `total` and `omissions`. One whose matches are small may have a `matchesMax` of its own.
  */
 
 const MATCHES_MAX = 10_000;
@@ -31,11 +31,11 @@ export class JobSearch {
 
   /** Whether it holds as many matches as a page should keep in memory. */
   get isFull() {
-    return this.jobs.length >= MATCHES_MAX || this.#characters >= CHARACTERS_MAX;
+    return this.jobs.length >= (this.scan.matchesMax ?? MATCHES_MAX) || this.#characters >= CHARACTERS_MAX;
   }
 
   /** Goes on until it has this many matches, or has made this many more steps. If it is running, this only changes that goal. */
-  async run({ matches = MATCHES_MAX, steps = Number.POSITIVE_INFINITY } = {}) {
+  async run({ matches = Number.POSITIVE_INFINITY, steps = Number.POSITIVE_INFINITY } = {}) {
     this.#goal = { matches, steps };
     this.isStopped = false;
     if (this.isRunning) return;

@@ -16,14 +16,14 @@ export class ListScan {
   constructor({ queue, state, filter, total }) {
     this.total = total;
     this.#queue = queue;
-    this.#request = { state, filter, limit: PAGE_MATCHES, cursor: "" };
+    this.#request = { state, ...(Object.keys(filter).length > 0 && { filter }), limit: PAGE_MATCHES, cursor: "" };
   }
 
   async next(signal) {
     const page = await waitingOutLimits(() => listJobs(this.#queue, { ...this.#request, signal }));
     this.#request.cursor = page.next;
     this.isDone = page.next === undefined;
-    this.scanned = page.scanned;
+    this.scanned = page.scanned ?? this.scanned + page.messages.length;
     this.omissions = page.omissions ?? [];
     return page.messages;
   }

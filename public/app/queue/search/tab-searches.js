@@ -7,6 +7,7 @@ import { finishedFilterOf, listFilterOf } from "./query.js";
 /** How far a tab that is not shown is searched, for the count in its label. The steps through finished jobs start small. */
 const PREVIEW_STEPS = { dead: 1, leased: 1, delayed: 1, ready: 1, done: 5 };
 const PREVIEW_MATCHES = 25;
+const EMPTY_SCAN = { isDone: true, scanned: 0, total: 0, omissions: [] };
 
 export class TabSearches {
   query;
@@ -62,7 +63,9 @@ export class TabSearches {
   }
 
   #scanOf(state, counts) {
-    if (state === "done") return new FinishedScan({ stream: this.stream, queue: this.#name, filter: finishedFilterOf(this.query) });
-    return new ListScan({ queue: this.#name, state, filter: listFilterOf(this.query), total: counts[state] });
+    const filter = state === "done" ? finishedFilterOf(this.query) : listFilterOf(this.query, state);
+    if (filter === null) return EMPTY_SCAN;
+    if (state === "done") return new FinishedScan({ stream: this.stream, queue: this.#name, filter });
+    return new ListScan({ queue: this.#name, state, filter, total: counts[state] });
   }
 }

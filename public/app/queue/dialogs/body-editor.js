@@ -1,0 +1,51 @@
+/** The field in which a job's body is edited. The body stays text throughout, so that numbers keep their digits. */
+import { choiceRow, element, field } from "../../dom.js";
+import { BODY_FORMATS, requireJson } from "../sending.js";
+
+/** Returns `{ nodes, read() }`. `read` returns the body as the members of a send, and throws if it is invalid. */
+export function makeBodyEditor({ body = null, body_b64: encoded }) {
+  const text = body ?? "";
+  // A text area turns every line break into \n. That can be undone only if all of them are alike.
+  const lineBreaks = [...new Set(text.match(/\r\n?|\n/g))];
+  if (encoded !== undefined || lineBreaks.length > 1) return makeBinaryEditor(encoded ?? toBase64(text));
+
+  const area = makeArea(text);
+  let format = isJson(text) || /^\s*[[{]/.test(text) ? "json" : "text";
+  const formats = choiceRow("Format", BODY_FORMATS, format, (chosen) => {
+    format = chosen;
+  });
+  const read = () => {
+    if (format === "json") requireJson(area.value);
+    return { body: body === null && area.value === "" ? null : area.value.replaceAll("\n", lineBreaks[0] ?? "\n") };
+  };
+  return { nodes: [formats, field("Body", area)], read };
+}
+
+function makeBinaryEditor(encoded) {
+  const area = makeArea(encoded);
+  const read = () => {
+    try {
+      return { body_b64: btoa(atob(area.value)) };
+    } catch (error) {
+      throw new Error("The body is not base64. Use only letters, digits, + and /, with any = at the end.", { cause: error });
+    }
+  };
+  return { nodes: [field("Body in base64", area, "A text field would not keep these bytes as they are.")], read };
+}
+
+function makeArea(text) {
+  return element("textarea", { class: "mono", rows: "8", spellcheck: "false", autocapitalize: "off", autofocus: true }, text);
+}
+
+function toBase64(text) {
+  return btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
+}
+
+function isJson(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}

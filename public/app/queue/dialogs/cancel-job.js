@@ -1,0 +1,35 @@
+/** The dialog that cancels one job, or discards one dead letter. */
+import { openDialog, showToast } from "../../dialogs.js";
+import { element } from "../../dom.js";
+import { cancelJob, changeJob } from "../api.js";
+
+const CANCEL = {
+  title: "Cancel job",
+  text: "It is removed permanently, with any unfinished children. A worker that has it loses its lease.",
+  submitLabel: "Remove the job",
+  done: "The job is removed",
+  apply: (name, { ref }) => cancelJob(name, ref),
+};
+const DISCARD = {
+  title: "Discard dead letter",
+  text: "It is removed permanently, with any unfinished children, and can then no longer be redriven.",
+  submitLabel: "Discard permanently",
+  done: "The letter is discarded",
+  apply: (name, job) => changeJob(name, job, "cancel"),
+};
+
+/** A letter that is redriven while the dialog is open is left alone. */
+export function openCancelDialog(name, job, onDone) {
+  const { title, text, submitLabel, done, apply } = job.state === "dead" ? DISCARD : CANCEL;
+  const submit = async () => {
+    showChange(job, await apply(name, job), done);
+    await onDone();
+  };
+  openDialog({ title: `${title} ${job.seq}`, content: element("p", {}, text), submitLabel, isDanger: true, submit });
+}
+
+/** Shows `done`, or why the job was not changed. */
+export function showChange({ state }, { changed, previousState }, done) {
+  const refusal = previousState === state ? "The job has moved on, so nothing was changed" : `The job is ${previousState} already`;
+  showToast(changed ? done : refusal);
+}

@@ -1,0 +1,32 @@
+/** The dialog that creates a queue. An empty field has the server's default. */
+import { openDialog, showToast } from "../../dialogs.js";
+import { checkboxRow, element, field, textInput } from "../../dom.js";
+import { queueHref } from "../../routes.js";
+import { createQueue } from "../api.js";
+
+export function openCreateQueueDialog(navigate) {
+  const name = textInput("emails");
+  const source = textInput();
+  const attempts = element("input", { type: "number", min: "1" });
+  const lease = element("input", { type: "number", min: "1", step: "any" });
+  const ordered = element("input", { type: "checkbox" });
+  const submit = async () => {
+    const queue = name.value.trim();
+    const isNew = await createQueue(queue, {
+      ...(source.value.trim() !== "" && { source: source.value.trim().replace(/^\/?/, "/") }),
+      ...(attempts.value !== "" && { attemptsMax: attempts.valueAsNumber }),
+      ...(lease.value !== "" && { leaseMs: Math.round(1000 * lease.valueAsNumber) }),
+      ...(ordered.checked && { ordered: true }),
+    });
+    showToast(isNew ? `Created ${queue}` : `${queue} exists already, and was not changed`);
+    navigate(queueHref(queue));
+  };
+  const content = [
+    field("Name", name),
+    field("Source (optional)", source, "The stream or topic whose records are the jobs. By default it has the queue's name."),
+    field("Attempts (optional)", attempts, "A job becomes a dead letter after this many have failed."),
+    field("Lease in seconds (optional)", lease, "A job is delivered again if its worker is silent for this long."),
+    checkboxRow(ordered, "Run the jobs of each key in order, one at a time"),
+  ];
+  openDialog({ title: "Create a queue", content, submitLabel: "Create", isReady: () => name.value.trim() !== "", submit });
+}

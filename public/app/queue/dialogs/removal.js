@@ -1,0 +1,81 @@
+/** The panel and the dialogs that purge and delete a queue. */
+import { confirmByName, showToast } from "../../dialogs.js";
+import { checkboxRow, element, setText } from "../../dom.js";
+import { formatNumberOf } from "../../format.js";
+import { exportWarning } from "../../pages/removal-warnings.js";
+import { queuesHref } from "../../routes.js";
+import { deleteQueue, describeQueue, purgeQueue } from "../api.js";
+
+const SUMMARY = "A purge discards the ready, leased and delayed jobs. A delete also removes the queue itself.";
+export const PROTECTED_TEXT = "The queue is protected, so it cannot be emptied or deleted. Turn off the protection first.";
+const NAMED_READERS_MAX = 3;
+
+/** `refresh` reloads the queue. Returns `{ node, show(queue) }`. */
+export function makeRemovalPanel(name, { refresh, navigate }) {
+  let shown = null;
+  const button = (label, onclick) => element("button", { type: "button", class: "danger-quiet", disabled: true, onclick }, label);
+  const buttons = [button("Purge", () => openPurge(name, shown, refresh)), button("Delete queue", () => openDelete(name, shown, navigate))];
+  const summary = element("p", {}, SUMMARY);
+  const show = (queue) => {
+    shown = queue;
+    for (const each of buttons) each.disabled = queue.protected === true;
+    setText(summary, queue.protected ? PROTECTED_TEXT : SUMMARY);
+  };
+  const parts = [element("h2", {}, "Purge or delete"), element("div", { class: "acts panel-buttons" }, buttons), summary];
+  return { node: element("section", { class: "panel" }, parts), show };
+}
+
+/** Returns the number of jobs, or of dead letters, that were discarded. Like `pico queue purge`, it names the readers that lose records. */
+export async function purgeAndNameReaders(name, { dead }) {
+  const { purged, readers = [] } = await purgeQueue(name, dead);
+  const names = readers
+    .slice(0, NAMED_READERS_MAX)
+    .map((reader) => (reader.name === null ? `a ${reader.kind}` : `the ${reader.kind} ${reader.name}`));
+  if (readers.length > names.length) names.push(formatNumberOf(readers.length - names.length, "other reader"));
+  if (names.length > 0) showToast(`The purge discards records that were not yet read by ${names.join(", ")}`);
+  return purged;
+}
+
+const countUnfinished = ({ ready, leased, delayed }) => formatNumberOf(ready + leased + delayed, "unfinished job");
+
+function openPurge(name, queue, refresh) {
+  confirmByName({
+    title: "Purge this queue",
+    name,
+    noun: "queue",
+    consequence: "All ready, leased and delayed jobs are permanently discarded, with their unfinished children. The dead letters stay.",
+    fields: [element("p", {}, `The queue has ${countUnfinished(queue)}. Any job that is sent before you confirm is included.`)],
+    submitLabel: "Purge permanently",
+    submit: async () => {
+      showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: false }), "job")}`);
+      await refresh();
+    },
+  });
+}
+
+function openDelete(name, queue, navigate) {
+  const { source, trim, dead, createdAtMs } = queue;
+  const keepSource = element("input", { type: "checkbox" });
+  const fate = `If the queue has created ${source} and no other queue reads it, that is deleted too, with the dead letters and the results.`;
+  const sourceFields = trim
+    ? [element("p", {}, fate), exportWarning(source), checkboxRow(keepSource, "Keep the source and the dead letters")]
+    : [element("p", {}, `Its source ${source} stays.`)];
+  confirmByName({
+    title: "Delete this queue",
+    name,
+    noun: "queue",
+    consequence: `The queue and its schedules are permanently deleted. It has ${countUnfinished(queue)} and ${formatNumberOf(dead, "dead letter")}.`,
+    fields: sourceFields,
+    submitLabel: "Delete permanently",
+    submit: async () => {
+      // After a lost response, a worker may have created the queue again before the user repeats this.
+      const current = await describeQueue(name);
+      if (current !== null && current.createdAtMs !== createdAtMs) {
+        throw new Error("The queue was deleted and created again meanwhile. Look at the new one before you delete it.");
+      }
+      if (current !== null) await deleteQueue(name, { keepSource: keepSource.checked || !trim });
+      showToast(`Deleted ${name}`);
+      navigate(queuesHref());
+    },
+  });
+}

@@ -1,0 +1,61 @@
+/** Sorts dead letters into groups by their *pattern*: the line of their error, with `#` for each id and number in it. */
+import { errorLineOf } from "../row/job-facts.js";
+
+const WHOLE_IDS = [
+  /\b[0-9a-z]{1,7}-\d+-\d+-\d{13}\b/g,
+  /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi,
+  /(?<![\w.+-])[\w.+-]+@[\w-]+(?:\.[\w-]+)+/g,
+];
+/** A random id may have hyphens and underscores anywhere. */
+const LONG_TOKEN = /[\w-]{20,}/g;
+const WORD = /[a-z\d]+/gi;
+const HEXADECIMAL = /^(?:0x[0-9a-f]+|[0-9a-f]{6,})$/i;
+/** Such as `user7`, `30s` or `S3Error`, whose letters tell errors apart. */
+const WORD_WITH_NUMBER = /^(?:[a-z]*|[A-Z][a-z]*|[A-Z]+)\d+(?:[a-z]{0,3}|[KMGT]i?B|[A-Z]|(?:[A-Z][a-z]{2,})+)$/;
+const ERROR_NAME = /(?:Error|Exception)$/;
+const SIGNED_NUMBERS = /(?:(?<!\w)-)?#(?:[-.,:_]#)*/g;
+
+const patterns = new WeakMap();
+
+export function patternOf(letter) {
+  if (!patterns.has(letter)) patterns.set(letter, withoutIds(lineOf(letter)));
+  return patterns.get(letter);
+}
+
+/** Returns `{ pattern, line, count, latestAt, isUniform }` for each group, with the latest death first. `line` is that of this death. */
+export function groupByError(letters) {
+  const groups = Array.from(Map.groupBy(letters, patternOf), ([pattern, members]) => {
+    const latest = members.reduce((found, letter) => (letter.deadAt > found.deadAt ? letter : found));
+    const line = lineOf(latest);
+    const isUniform = members.every(
+      (letter) => (letter.error === latest.error && letter.failedStep === latest.failedStep) || lineOf(letter) === line,
+    );
+    return { pattern, line, count: members.length, latestAt: latest.deadAt, isUniform };
+  });
+  return groups.sort((left, right) => right.latestAt - left.latestAt || right.count - left.count);
+}
+
+function lineOf(letter) {
+  return errorLineOf(letter) || "No error was given";
+}
+
+function withoutIds(line) {
+  return WHOLE_IDS.reduce((text, form) => text.replace(form, "#"), line)
+    .replace(LONG_TOKEN, (token) => (hasRandomCase(token) ? "#" : token))
+    .replace(WORD, withoutId)
+    .replace(SIGNED_NUMBERS, "#");
+}
+
+function withoutId(word) {
+  if (ERROR_NAME.test(word)) return word;
+  if (HEXADECIMAL.test(word) || hasRandomCase(word)) return "#";
+  if (!/\d/.test(word)) return word;
+  return WORD_WITH_NUMBER.test(word) ? word.replace(/\d+/, "#") : "#";
+}
+
+/** A name in camel case consists mostly of whole words. */
+function hasRandomCase(token) {
+  if (token.length < 10 || !/[a-z][\d_-]*[A-Z]/.test(token)) return false;
+  const syllables = token.match(/[A-Z]?[a-z]+/g).filter((part) => part.length >= 3 && /[aeiouy]/i.test(part));
+  return 2 * syllables.join("").length < token.length && (token.match(/[A-Z]+/g).length >= 3 || /\d/.test(token));
+}

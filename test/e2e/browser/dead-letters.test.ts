@@ -1,0 +1,235 @@
+/** The groups of errors in the tab of dead letters, a job's stack, and the editing of a letter. */
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import type { Page } from "playwright-core";
+import { z } from "zod";
+import { PicoClient } from "../../../src/client/index.ts";
+import { Dashboard, HOSTILE } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+
+describeInBrowser("dead letters", () => {
+  let dashboard: Dashboard;
+
+  beforeAll(async () => {
+    dashboard = await Dashboard.start();
+  }, TEST_MS_MAX);
+
+  afterEach(() => dashboard.closePages(), TEST_MS_MAX);
+  afterAll(() => dashboard[Symbol.asyncDispose](), TEST_MS_MAX);
+
+  const call = async (method: string, path: string, body?: object) =>
+    (await fetch(`${dashboard.picoUrl}/_sys/queues/${path}`, { method, body: JSON.stringify(body) })).json();
+  const jobsOf = async (queue: string, state: string) => (await call("GET", `${queue}/messages?state=${state}`)).messages;
+  const bodiesOf = async (queue: string, state: string) => (await jobsOf(queue, state)).map(({ body }) => body);
+  const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+  const groups = (page: Page) => page.getByRole("region", { name: "Errors" }).getByRole("listitem");
+
+  async function addLetter(queue: string, error: string, job: object): Promise<string> {
+    await call("PUT", queue);
+    await call("POST", `${queue}/messages`, job);
+    const [{ receipt, ref }] = (await call("POST", `${queue}/receive`)).messages;
+    await call("POST", `${queue}/settle`, { reject: [{ receipt, error }] });
+    // A list waits until the letter is stored, so that each has a later time.
+    await jobsOf(queue, "dead");
+    return ref;
+  }
+
+  test(
+    "a click on an error shows its letters, and a redrive takes only those, in the order of their key",
+    async () => {
+      const refs: string[] = [];
+      for (const order of [1, 22, 333])
+        refs.push(await addLetter("mail", `SMTP ${order} ${HOSTILE}`, { body: `order ${order}`, key: "a" }));
+      await addLetter("mail", `SMTP 1 ${HOSTILE} and more`, { body: `SMTP 1 ${HOSTILE}`, key: "a" });
+      const page = await dashboard.open("#/queues/mail");
+      await page.getByText("Looked at 4 dead letters").waitFor();
+      await page.getByText("order 22").waitFor();
+      expect(await groups(page).locator("strong").allTextContents()).toEqual(["1", "3"]);
+      expect(await page.locator(".job-preview").last().textContent()).toBe("order 1");
+
+      await groups(page).last().click();
+      await page.reload();
+      await page.getByText("order 22").waitFor();
+      expect(await page.locator(".job-preview").allTextContents()).toEqual(["order 333", "order 22", "order 1"]);
+      await addLetter("mail", `SMTP 4 ${HOSTILE}`, { body: "late" });
+      await page.getByRole("link", { name: "Dead (5)" }).waitFor();
+      const batch = page.waitForRequest("**/retries");
+      await button(page, "Redrive 3 matching").click();
+      await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
+      await page.getByText("Redrove 3 dead letters.").waitFor();
+      expect((await batch).postDataJSON().requests).toMatchObject(refs.map((ref) => ({ ref, key: "a" })));
+      expect(await bodiesOf("mail", "dead")).toEqual([`SMTP 1 ${HOSTILE}`, "late"]);
+      await page.getByRole("link", { name: "All errors" }).click();
+      await page.getByText("Looked at 2 dead letters").waitFor();
+
+      const [oldest] = await jobsOf("mail", "dead");
+      const [{ receipt }] = (await call("POST", "mail/receive")).messages;
+      await Promise.all([
+        call("DELETE", `mail/messages/${oldest.ref}`),
+        call("POST", "mail/settle", { reject: [{ receipt, error: "anew" }] }),
+      ]);
+      await groups(page).getByText("anew").waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a count stops after ten pages, and a group is counted and redriven through an older node too",
+    async () => {
+      for (let at = 0; at < 12; at++) await addLetter("many", at % 2 ? "odd" : "even", { body: `job ${at}` });
+      const context = await dashboard.newContext();
+      let isOlder = false;
+      await context.route(/brief=true/, (route) => {
+        const url = route.request().url().replace("limit=1000", "limit=1");
+        return route.continue({ url: isOlder ? url.replace("&order=newest&brief=true", "") : url });
+      });
+      const page = await dashboard.open("#/queues/many?tab=dead&error=odd", context);
+      await page.getByText("Looked at the newest 10 of 12 dead letters").waitFor();
+      isOlder = true;
+      await button(page, "Count again").click();
+      await page.getByText("Looked at the oldest 10 of 12 dead letters").waitFor();
+      await button(page, "Redrive 5 matching").click();
+      await page.getByText("Not every dead letter has been looked at").waitFor();
+      await page.keyboard.press("Escape");
+      await button(page, "Count more").click();
+      dashboard.expectFailures(/status of 404.*retries/);
+      await page.route("**/retries", (route) => route.fulfill({ status: 404 }));
+      await button(page, "Redrive 6 matching").click();
+      await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
+      await page.getByText("Redrove 6 dead letters.").waitFor();
+      expect(await bodiesOf("many", "dead")).toEqual([0, 2, 4, 6, 8, 10].map((at) => `job ${at}`));
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "the terms of a search combine, for dead and finished jobs and for a bulk button",
+    async () => {
+      await call("PUT", "tenants", { finishedJobs: "/tenants/finished" });
+      await addLetter("tenants", "SMTP is down", { body: '{"n":1}', key: "tenant-1" });
+      await addLetter("tenants", "SMTP is down", { body: '{"n":2}', key: "tenant-10" });
+      await addLetter("tenants", "no template", { body: '{"n":3}', key: "tenant-1" });
+      await addLetter("tenants", "SMTP is down", { body: '{"n":4}', key: "tenant-1" });
+      const page = await dashboard.open("#/queues/tenants?tab=dead&search=key:tenant-1+SMTP");
+      await page.getByRole("link", { name: "Dead (2 of 4)" }).waitFor();
+      await page.getByLabel("Find jobs").fill("SMTP .n < 4 key:tenant-1");
+      await page.keyboard.press("Enter");
+      await page.getByRole("link", { name: "Finished (1)" }).waitFor();
+      await groups(page).click();
+      await button(page, "Redrive 1 matching").click();
+      await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
+      await page.getByText("Redrove 1 dead letter.").waitFor();
+      expect(await bodiesOf("tenants", "ready")).toEqual(['{"n":1}']);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a job's page names the field that zod has refused, and shows the handler's frame once and no others",
+    async () => {
+      const queue = new PicoClient({ url: dashboard.picoUrl }).queue("checked");
+      await queue.create({ attemptsMax: 2, backoffMs: 0 });
+      const ref = await queue.send({}, { output: true });
+      const handle = () => {
+        // In Bun, zod's own error has no frames.
+        throw new Error("invalid", { cause: z.object({ to: z.string(HOSTILE) }).safeParse({}).error });
+      };
+      await queue.work(handle, { untilEmpty: true, onError: () => {} });
+      const page = await dashboard.open(`#/queues/checked?job=${ref}`);
+      await page.getByText(`dead: invalid: ZodError: to: ${HOSTILE}`).waitFor();
+      const text = (await page.locator(".job pre:visible").allTextContents()).join("\n");
+      expect(text.match(/^ +at .*/gm)).toEqual([expect.stringContaining("dead-letters.test.ts")]);
+      await page.getByText(/\d other frames?/).click();
+      await page.getByText("attempt.ts").waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "an edited letter becomes one job, although a response is lost and the discard fails",
+    async () => {
+      const options = { key: "anna", id: "order-7", unique: "one", priority: 5, attemptsMax: 9, output: true };
+      const body = '{"id": 12345678901234567890,\r\n"to": "x", "rate": 1.0}';
+      await addLetter("edited", HOSTILE, { ...options, body, headers: [{ name: "raw", value_b64: "/w==" }] });
+      const page = await dashboard.open("#/queues/edited");
+      await button(page, "Edit").dblclick();
+      const field = page.getByLabel("Body");
+      const shown = await field.inputValue();
+      await field.fill("{");
+      await button(page, "Replace the letter").click();
+      await page.getByText("The body is not JSON").waitFor();
+
+      dashboard.expectFailures(/status of 50[34]/);
+      await page.route("**/messages", (route) => route.fetch().then(() => route.fulfill({ status: 504, body: "no response" })), {
+        times: 1,
+      });
+      await page.route(/\/cancel/, (route) => route.fulfill({ status: 503, body: "try later" }), { times: 1 });
+      await field.fill(shown.replace('"x"', '"y"'));
+      await button(page, "Replace the letter").dblclick();
+      await page.getByText("no response").waitFor();
+      expect([await field.isDisabled(), await bodiesOf("edited", "dead")]).toEqual([true, [body]]);
+      await button(page, "Replace the letter").click();
+      await page.getByText("The new job is sent, but discarding the letter failed").waitFor();
+
+      await page.keyboard.press("Escape");
+      await button(page, "Edit").click();
+      await button(page, "Replace the letter").click();
+      await page.getByText("so this edit was dropped").waitFor();
+      await button(page, "Replace the letter").click();
+      await page.getByText("The new job is sent, and the letter is discarded").waitFor();
+      const ready = await jobsOf("edited", "ready");
+      expect(ready).toMatchObject([{ body: body.replace('"x"', '"y"'), key: "anna", priority: 5 }]);
+      expect(ready[0].headers.map(({ value, value_b64 }) => value ?? value_b64)).toEqual([
+        "/w==",
+        expect.stringMatching(/^dashboard-/),
+        "9",
+        "5",
+        "true",
+      ]);
+      expect([await jobsOf("edited", "dead"), await dashboard.hasRun(page)]).toEqual([[], false]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a binary body is edited as base64, and a payload is refused",
+    async () => {
+      await addLetter("binary", "bad", { body_b64: "/wA=", key_b64: "/g==" });
+      const page = await dashboard.open("#/queues/binary");
+      await button(page, "Edit").click();
+      expect(await page.getByLabel("Body in base64").inputValue()).toBe("/wA=");
+      await page.getByLabel("Body in base64").fill("/w\nE=");
+      await button(page, "Replace the letter").click();
+      await page.getByText("The new job is sent").waitFor();
+      expect(await jobsOf("binary", "ready")).toMatchObject([{ body_b64: "/wE=", key_b64: "/g==" }]);
+
+      const client = new PicoClient({ url: dashboard.picoUrl });
+      await client.stream("/binary").appendPayload(new Uint8Array(9));
+      const queue = client.queue("binary");
+      await queue.settle({ reject: (await queue.receive({ max: 2 })).map(({ receipt }) => ({ receipt })) });
+      await page.locator(".job", { hasText: "payload," }).getByRole("button", { name: "Edit" }).click();
+      await page.getByText("The body is a payload").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test.each([
+    ["Edit", "Replace the letter", "so nothing was sent"],
+    ["Discard", "Discard permanently", "The job is ready already"],
+  ])(
+    "%s leaves a letter that is redriven while its dialog is open",
+    async (action, confirmation, refusal) => {
+      const ref = await addLetter(action, "bad", { body: "text" });
+      const page = await dashboard.open(`#/queues/${action}?job=${ref}`);
+      await button(page, action).click();
+      await page.getByRole("dialog").waitFor();
+      await call("POST", `${action}/redrive`);
+      await page.getByText("state: ready").waitFor();
+      await button(page, confirmation).click();
+      await page.getByText(refusal).waitFor();
+      expect(await jobsOf(action, "ready")).toMatchObject([{ ref }]);
+    },
+    TEST_MS_MAX,
+  );
+});

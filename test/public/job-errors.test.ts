@@ -1,0 +1,105 @@
+/** How the dashboard shortens, groups and splits the errors of jobs. */
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+import { z } from "zod";
+import { z as z3 } from "zod/v3";
+import { errorReport } from "../../src/client/queue/core/error-text.ts";
+
+const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue/errors", path));
+const { summarizeError } = await load("summary.js");
+const { splitStack } = await load("stack.js");
+const { groupByError, patternOf } = await load("groups.js");
+
+const PYDANTIC = `ValidationError: 2 validation errors for Order
+email
+  Field required [type=missing, input_value={'n': 'x'}, input_type=dict]
+    For further information visit https://errors.pydantic.dev/2.9/v/missing
+items.0
+  Input should be a valid integer [type=int_parsing, input_value='x', input_type=str]
+  at handle (/app/worker.py:9)`;
+const USER_FRAME = '  File "/app/worker.py", line 9, in handle\n    json.loads(text)\n    ^^^^^^^^^^';
+const LIBRARY_FRAME = '  File "/usr/lib/python3.11/json/decoder.py", line 355, in raw_decode\n    raise error';
+const TRACEBACK = `Traceback (most recent call last):\n${USER_FRAME}\n${LIBRARY_FRAME}\nshop.Declined: no funds`;
+
+test.each([
+  ["no such mailbox\n    at send (/app/mail.ts:3:9)", "no such mailbox"],
+  ["", ""],
+  ["TimeoutError\n  at handle (/app/worker.py:9)", "TimeoutError"],
+  ["\r\n  late start\r\nmore", "late start"],
+  ["Invalid order:\n  at least one item is needed", "Invalid order: at least one item is needed"],
+  [
+    "PrismaError: \nInvalid `create()` invocation:\n\n\nUnique constraint failed",
+    "PrismaError: Invalid `create()` invocation: Unique constraint failed",
+  ],
+  ['400 {\n  "error": {\n    "message": "no model \\"x\\""', '400: no model "x"'],
+  ['failed: {\n  "code": 7\n}\n    at f (/app/a.js:1:1)', 'failed: { "code": 7 }'],
+  [PYDANTIC, "ValidationError: 2 validation errors for Order: email: Field required; items.0: Input should be a valid integer"],
+  [TRACEBACK, "shop.Declined: no funds"],
+  [`${TRACEBACK}\n\nDuring handling, another occurred:\n\n${USER_FRAME}\nKeyError: 'to'`, "KeyError: 'to'"],
+  [`Traceback (most recent call last):\n${USER_FRAME}`, 'File "/app/worker.py", line 9, in handle'],
+  [`exit code 1: ${TRACEBACK.slice(50)}`, "exit code 1: shop.Declined: no funds"],
+  ["exit code 1: /a.js:1\nthrow e\n^\n\nTypeError: boom\n    at f (/a.js:1:7)\n\nNode.js v22.1.0", "exit code 1: TypeError: boom"],
+  ["exit code 7: starting\ncurl: (7) Failed to connect", "exit code 7: curl: (7) Failed to connect"],
+])("summarizes an error: %#", (error, line) => {
+  expect(summarizeError(error)).toBe(line);
+  // A count of errors keeps only the summaries, which must fall into the same groups.
+  expect(summarizeError(line)).toBe(line);
+});
+
+test("names the fields of zod's error, even if the worker has cut it off", () => {
+  const many = z.object({ items: z.array(z.number("no number")) }).safeParse({ items: Array(20).fill("") });
+  expect(summarizeError(errorReport(many.error).slice(0, 1000))).toBe(
+    "ZodError: items.0: no number; items.1: no number; items.2: no number; …",
+  );
+  const older = z3.object({ to: z3.string().email(), name: z3.string() }).safeParse({ to: "x" });
+  expect(summarizeError(errorReport(older.error))).toBe("ZodError: to: Invalid email; name: Required");
+});
+
+test.each([
+  ["7", "-1,234.5"],
+  ["tenant-1", "tenant-20"],
+  ["user7 after 30s", "user81 after 5s"],
+  ["0b9f6c1e-abcd-4a1b-beef-3f2a9c7d1e55", "11111111-2222-4333-8444-555555555555"],
+  ["507f1f77bcf86cd799439011", "abcdefabcdef"],
+  ["cus_NffrFeUfNV2Hib", "cus_QxTzLmKpRwYbVn"],
+  ["V1StGXR8_Z5jdHi6B-myT", "01ARZ3NDEKTSV4RRFFQ69G5FAV"],
+  ["anna@example.com", "b.o+b@mail.example.org"],
+  ["abcdxy-0-1-1798677344700", "px551t-2-70-1798677344999"],
+  ["10.0.0.1:25 at 2030-01-31T12:00:00.000Z", "192.168.1.20:587 at 2030-02-01T01:02:03.456Z"],
+])("errors with %s and %s fall together", (left, right) => {
+  expect(patternOf({ error: `failed for ${left}.` })).toBe(patternOf({ error: `failed for ${right}.` }));
+});
+
+test.each([
+  ["S3Error", "EC2Error"],
+  ["ECONNREFUSED", "ECONNRESET"],
+  ["no order-7", "no tenant-7"],
+  ["KeyError: 'email'", "KeyError: 'name'"],
+  ["getUserByIdOrFail is not a function", "parseXMLHttpResponse is not a function"],
+  ["SMTP 550", "SMTP 550 mailbox full"],
+])("the errors %j and %j stay apart", (left, right) => {
+  expect(patternOf({ error: left })).not.toBe(patternOf({ error: right }));
+});
+
+test("groups come latest first, and tell steps apart", () => {
+  const letters = [{ error: "no order 1" }, { error: "" }, { error: "no order 2" }, { error: "no order 2", failedStep: "pay" }];
+  expect(groupByError(letters.map((letter, deadAt) => ({ ...letter, deadAt })))).toMatchObject([
+    { line: 'Step "pay" failed: no order 2', count: 1, isUniform: true },
+    { line: "no order 2", count: 2, isUniform: false },
+    { line: "No error was given", count: 1 },
+  ]);
+});
+
+test.each([
+  "    at parse (/app/node_modules/zod/v4/core/parse.js:12:14)",
+  "    at async #run (C:\\app\\node_modules\\picomq\\dist\\client.js:5:1)",
+  "    at process.processTicksAndRejections (node:internal/process/task_queues:105:5)",
+  "    at processTicksAndRejections (native:7:39)",
+  "    at async Promise.all (index 0)",
+  "    at async run (/app/node_mod",
+  "  at __init__ (/app/.venv/lib/python3.12/site-packages/pydantic/main.py:212)",
+  LIBRARY_FRAME,
+])("sets aside the frame %j", (frame) => {
+  const own = `  at handle (/app/src/client/mail.ts:9:3)\n${USER_FRAME}`;
+  expect(splitStack(`boom\n\n${frame}\n${own}`)).toEqual({ text: `boom\n\n${own}`, libraryFrames: [frame] });
+});

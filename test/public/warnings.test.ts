@@ -1,0 +1,39 @@
+/** When the dashboard says that a queue has no worker, and which changes of settings it asks about. */
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+
+const load = (path: string) => import(join(import.meta.dir, "../../public/app", path));
+const { lacksWorker } = await load("queue/workers.js");
+const { consequencesOf } = await load("settings/consequences.js");
+
+const NOW_MS = 1_000_000;
+const RECENT_MS = NOW_MS - 25_000;
+
+test.each([
+  ["its worker has gone", {}, true],
+  ["it is new, and has never had one", { lastReceiveAtMs: null, createdAtMs: RECENT_MS, coordinatedSinceMs: RECENT_MS }, true],
+  ["none has come back after a restart", { lastReceiveAtMs: null, coordinatedSinceMs: 500_000 }, true],
+  ["its node has just restarted", { lastReceiveAtMs: null, coordinatedSinceMs: RECENT_MS }, false],
+  ["it has no ready job", { ready: 0 }, false],
+  ["it is paused", { paused: true }, false],
+  ["its worker is busy", { leased: 1 }, false],
+  ["its worker is busy in another queue", { workerBusyUntilMs: NOW_MS + 1 }, false],
+  ["its consumer is between two polls", { lastReceiveAtMs: RECENT_MS }, false],
+  ["its node does not report workers", { lastReceiveAtMs: undefined }, false],
+])("whether a queue lacks a worker if %s", (_, facts, expected) => {
+  expect(lacksWorker({ ready: 1, leased: 0, lastReceiveAtMs: 1, createdAtMs: 0, coordinatedSinceMs: 0, ...facts }, NOW_MS)).toBe(expected);
+});
+
+test.each([
+  [{ retentionMs: null }, { retentionMs: 5 }, /deleted/],
+  [{ retentionBytes: 9 }, { retentionBytes: 5 }, /deleted/],
+  [{ retentionMs: 5 }, { retentionMs: 9 }, /^$/],
+  [{ retentionMs: 5 }, { retentionMs: null }, /^$/],
+  [{ compact: false }, { compact: true }, /deleted/],
+  [{ compact: true, compactMinLagMs: 9 }, { compactMinLagMs: 0 }, /deleted/],
+  [{ compact: true, compactRetention: "ignore", retentionMs: 5 }, { compact: false }, /deleted/],
+  [{ partitions: 1 }, { partitions: 2 }, /keys move/],
+  [{ protected: true }, { protected: false }, /protection/],
+])("the consequences of changing %j to %j match %p", (before, changes, expected) => {
+  expect(consequencesOf(before, { ...before, ...changes }).join(" ")).toMatch(expected);
+});
