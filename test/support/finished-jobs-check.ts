@@ -1,6 +1,7 @@
 /** Checks a stream of finished jobs. The simulator and the chaos test share these rules. */
+import type { RunSummary } from "../../src/services/queues/finished/run-summary.ts";
 
-export interface FinishedJob {
+export interface FinishedJob extends RunSummary {
   readonly queue: string;
   readonly ref: string;
   readonly outcome: string;

@@ -8,6 +8,7 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     thinnedCountIn: () => 0,
     retentionMsOf: () => null,
     createdAtMsOf: () => 0,
+    mayStoreSummaries: () => true,
     jobsWithOutput: () => [],
   };
 }

@@ -5,6 +5,7 @@
  * - That end is one that the child has really had, with the child's own result.
  * - While its parent runs, a child is cancelled only by request.
  * - Once all parents have ended, so have the children of all their calls.
+ * - The summary in a parent's last record has the call and the ends that its deliveries have seen, or says that it omits them.
  */
 import type { JobEnd } from "../../../src/wire/jobs.ts";
 import type { FinishedJob } from "../../support/finished-jobs-check.ts";
@@ -99,6 +100,26 @@ export class FamilyChecker {
         if (isExcused(refsIn(records)[index]) || endings.some((ending) => explains(ending, end))) continue;
         problems.push(`${label} got ${JSON.stringify(end)} from child ${index}, whose endings are ${JSON.stringify(endings)}`);
       }
+    }
+    return problems;
+  }
+
+  /** Call it once each ending has its record. */
+  findSummaryProblems(finished: readonly FinishedJob[]): string[] {
+    const problems: string[] = [];
+    for (const { queue, ref, body, outcome, steps = [], stepsOmitted } of finished) {
+      const parent = queue === "parents" && outcome !== "duplicate" ? this.parents.values().find((each) => each.ref === ref) : undefined;
+      const problem = `${body} (${ref}, ${outcome}) has the summary ${JSON.stringify(steps)}`;
+      if (queue === "children" && (steps.length > 0 || stepsOmitted)) problems.push(problem);
+      // A parent may have died before its call.
+      if (parent === undefined || parent.records.length === 0 || outcome === "dead") continue;
+      this.world.trace.count(stepsOmitted ? "summary omitted" : "summary checked");
+      if (stepsOmitted) continue;
+      const refs = refsIn(parent.records);
+      const [call] = steps;
+      const hasCall = steps.length === 1 && call?.count === refs.length && Bun.deepEquals(call.refs, refs.slice(0, 10));
+      const hasEnds = call?.children !== undefined && call.children.open <= refs.length - endsIn(parent.records).size;
+      if (!hasCall || !hasEnds) problems.push(`${problem}, but has seen ${JSON.stringify(parent.records)}`);
     }
     return problems;
   }

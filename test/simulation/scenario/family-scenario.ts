@@ -69,7 +69,8 @@ export class FamilyScenario {
     if (description === null || jobs === null || dead === null || finished === null) return FAILED;
     const records = finished.filter((record) => record.queue === queue);
     for (const { outcome } of records) shared.deps.stage.world.trace.count(`finished job ${outcome}`);
-    return findEndingProblems(records, { jobs, dead, succeeded: description.succeeded ?? 0 });
+    const problems = findEndingProblems(records, { jobs, dead, succeeded: description.succeeded ?? 0 });
+    return [...problems, ...shared.checker.findSummaryProblems(records)];
   }
 
   async #until(law: string, findProblems: () => Promise<string[]>): Promise<void> {

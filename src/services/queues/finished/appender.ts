@@ -13,6 +13,7 @@ import type { Producer } from "../../cluster/cluster-streams.ts";
 import { BatchAppender, type BatchStamp } from "../messages/batch-appender.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { BatchReader, Draft } from "./batch-reader.ts";
+import { RunSummaries, type RunSummariesDeps } from "./run-summaries.ts";
 import { activeStreamsOf, EPOCH_MAX, ensureTarget, finishedProducerId, streamsOfBatch } from "./target.ts";
 
 /** A batch costs three writes, so endings are collected for this long. */
@@ -33,6 +34,7 @@ interface FinishedBatch extends BatchStamp {
 
 /** All times in this class are monotonic. */
 export class FinishedAppender extends BatchAppender<FinishedBatch> {
+  readonly summaries: RunSummaries;
   #reader: BatchReader | null = null;
   /** The unfinished batch. A second read could lack the keys of trimmed jobs, and so choose other partitions for them. */
   #draft: Draft | null = null;
@@ -44,8 +46,9 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   #settingFlag: Promise<unknown> | null = null;
   #deleteExpectedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(context: QueueContext) {
+  constructor(context: QueueContext, deps: RunSummariesDeps) {
     super(context, { producerId: finishedProducerId(context.queueId), retryMs: RETRY_MS });
+    this.summaries = new RunSummaries(context, deps, () => this.stall !== null);
     context.mustRunFlag.addReason(() => this.mustRun);
   }
 
@@ -108,6 +111,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     const { finished } = this.context.state;
     this.#warnOfDrop();
     finished.removeBelow(finished.nextSequence);
+    this.summaries.reportSize();
     this.#draft = null;
   }
 
@@ -152,7 +156,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     const { progress } = finished;
     const isRepeat = progress.to > progress.from;
     const draft = this.#draft ?? new Draft(progress.from, isRepeat ? progress.to : finished.nextBatchBoundary, isRepeat);
-    this.#reader ??= new BatchReader(this.context);
+    this.#reader ??= new BatchReader(this.context, this.summaries);
     if (draft !== this.#draft) await this.#reader.fill(draft);
     const target = state.config.settings.finishedJobs;
     // The setting has been turned off during the reads, which drops the rows.
@@ -198,6 +202,7 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
 
   protected remove({ epoch }: FinishedBatch): void {
     this.context.state.finished.removeBelow(epoch);
+    this.summaries.reportSize();
     this.#draft = null;
   }
 

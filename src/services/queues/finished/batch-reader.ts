@@ -1,26 +1,29 @@
-/** Makes the records of a batch of finished jobs. The rows say how the jobs ended, and this reads their bodies and results. */
+/** Makes the records of a batch of finished jobs. The rows say how the jobs ended, and this reads their bodies, results and steps. */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { membersOf } from "../../../lib/encoding/json-text.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
-import { originOf, wantsOutput } from "../message-format.ts";
+import { firstOriginOf, originOf, wantsOutput } from "../message-format.ts";
 import { messageOfEntry, type QueueContext } from "../messages/context.ts";
 import type { Found } from "../messages/records.ts";
 import { readLastEvent } from "../messages/stored-result.ts";
 import { endSequenceOf, isHole } from "../state/ended/finished-rows.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { FinishedRow } from "../state/format/record.ts";
-import { FinishedFormat, type Result } from "./finished-format.ts";
+import { type Extras, FinishedFormat, type Result } from "./finished-format.ts";
+import type { RunSummaries } from "./run-summaries.ts";
+import { OMITTED_SUMMARY, type RunSummary } from "./run-summary.ts";
 
 const BATCH_RECORDS = 4000;
 /** With one more record, a batch must fit a request to a node with little memory, which takes 4 MiB. */
 const BATCH_BYTES = 2.5 * MIB;
+const REPEAT_BYTES_MAX = BATCH_BYTES + MIB;
 /** Counted for each header besides its bytes, which keeps a batch below `BATCH_HEADERS_MAX`. */
 const HEADER_OVERHEAD_BYTES = 40;
 /** The jobs that are read and encoded at a time. */
 const SLICE_JOBS = 1000;
-const CONCURRENT_RESULTS_MAX = 16;
+const CONCURRENT_READS_MAX = 16;
 
 /** One job of a row. */
 interface Item extends Position {
@@ -39,13 +42,41 @@ interface ReadJob {
 export class Draft {
   readonly records: NewRecord[] = [];
   #sizeBytes = 0;
+  readonly #from: number;
+  #takesSummaries = true;
+  #hasSummaries = false;
 
   /** A repeat must reach `to`, whatever its size. */
   constructor(
     public next: number,
     readonly to: number,
     private readonly isRepeat: boolean,
-  ) {}
+  ) {
+    this.#from = next;
+  }
+
+  get takesSummaries(): boolean {
+    return this.#takesSummaries;
+  }
+
+  /**
+   * Whether summaries may have made a repeat too large for a request. That happens if a node that writes none has chosen its end.
+   */
+  get isOverfull(): boolean {
+    return this.isRepeat && this.#hasSummaries && this.#sizeBytes >= REPEAT_BYTES_MAX;
+  }
+
+  noteSummary(): void {
+    this.#hasSummaries = true;
+  }
+
+  restartWithoutSummaries(): void {
+    this.records.length = 0;
+    this.next = this.#from;
+    this.#sizeBytes = 0;
+    this.#takesSummaries = false;
+    this.#hasSummaries = false;
+  }
 
   get isComplete(): boolean {
     return this.next >= this.to || (!this.isRepeat && (this.records.length >= BATCH_RECORDS || this.#sizeBytes >= BATCH_BYTES));
@@ -64,7 +95,10 @@ export class BatchReader {
   /** It shrinks while the jobs are large, so that few are read that do not fit the batch. */
   #sliceJobs = SLICE_JOBS;
 
-  constructor(private readonly context: QueueContext) {
+  constructor(
+    private readonly context: QueueContext,
+    private readonly summaries: RunSummaries,
+  ) {
     this.#format = new FinishedFormat(context.queue);
   }
 
@@ -77,6 +111,7 @@ export class BatchReader {
       if (row.kind === "counted") draft.add(this.#format.ofCount(row, row.jobCount), endSequenceOf(row));
       else if (row.kind === "unread") await this.#addUnread(draft, row);
       else await this.#addTaken(draft);
+      if (draft.isOverfull) draft.restartWithoutSummaries();
       // Reads from the cache never wait for I/O, so nothing else would give other requests a turn.
       if (!draft.isComplete) await new Promise<void>((resolve) => clock.soon(resolve));
     }
@@ -98,25 +133,30 @@ export class BatchReader {
     const page = await cluster.readRange(streamId, from, Math.min(storedTo, from + SLICE_JOBS));
     // The next call counts what a trim has removed during the read.
     if (state.isRemoved({ streamId, offset: from })) return;
-    for (const record of page.records.filter(({ offset }) => offset < storedTo)) {
-      const origin = originOf(messageOfEntry(this.context, row, record));
-      draft.add(this.#format.ofJob(row, origin, record, undefined), sequenceOf(record.offset + 1));
-      if (draft.isComplete) return;
-    }
-    draft.next = sequenceOf(Math.min(page.next, storedTo));
+    const records = page.records.filter(({ offset }) => offset < storedTo);
+    const jobs = records.map((sent): ReadJob => {
+      const item = { row, index: sent.offset - row.offset, streamId, offset: sent.offset };
+      const message = messageOfEntry(this.context, row, sent);
+      return { item, origin: originOf(message), sent: message.record };
+    });
+    await this.#addJobs(draft, jobs);
+    if (!draft.isComplete) draft.next = sequenceOf(Math.min(page.next, storedTo));
   }
 
   async #addTaken(draft: Draft): Promise<void> {
     const items = nextItems(this.context.state.finished.rows, draft, this.#sliceJobs);
     // Only holes are left before the end of the batch.
     if (items.length === 0) draft.next = draft.to;
-    const jobs = await this.#readJobs(items);
-    let results = new Map<ReadJob, Result | undefined>();
+    await this.#addJobs(draft, await this.#readJobs(items));
+  }
+
+  async #addJobs(draft: Draft, jobs: readonly ReadJob[]): Promise<void> {
+    let extras = new Map<ReadJob, Extras>();
     for (const [at, job] of jobs.entries()) {
       if (draft.isComplete) return;
-      if (mayHaveResult(job) && !results.has(job)) results = await this.#readResults(jobs.slice(at));
+      if (!extras.has(job) && this.#mayHaveExtras(job)) extras = await this.#readExtras(draft, jobs.slice(at));
       const { row, index } = job.item;
-      const record = job.origin === null ? this.#format.ofCount(row, 1) : this.#format.ofJob(row, job.origin, job.sent, results.get(job));
+      const record = job.origin === null ? this.#format.ofCount(row, 1) : this.#format.ofJob(row, job.origin, job.sent, extras.get(job));
       draft.add(record, row.sequence + index + 1);
     }
   }
@@ -149,10 +189,34 @@ export class BatchReader {
     return { item, origin: first === null ? null : { ...first, offset: first.offset + item.index }, sent: null };
   }
 
-  /** Reads the results of the first jobs that may have one. */
-  async #readResults(jobs: readonly ReadJob[]): Promise<Map<ReadJob, Result | undefined>> {
-    const wanted = jobs.values().filter(mayHaveResult).take(CONCURRENT_RESULTS_MAX);
-    return new Map(await Promise.all(wanted.map(async (job) => [job, await this.#readResult(job)] as const)));
+  #mayHaveExtras(job: ReadJob): boolean {
+    return mayHaveResult(job) || this.#ownerOfSteps(job) !== null;
+  }
+
+  /** Returns where the job was first sent, which names its steps, or null if it has none. */
+  #ownerOfSteps({ item: { row }, origin, sent }: ReadJob): JobOrigin | null {
+    // The duplicate of a moved job would find the steps of its original.
+    if (row.outcome === "duplicate") return null;
+    const first = row.firstOrigin ?? (sent === null ? null : firstOriginOf(this.context.queue, sent)) ?? origin;
+    return first !== null && this.summaries.existsFor(first) ? first : null;
+  }
+
+  /** Reads the results and the summaries of the first jobs that may have either. */
+  async #readExtras(draft: Draft, jobs: readonly ReadJob[]): Promise<Map<ReadJob, Extras>> {
+    const wanted = jobs.values().filter((job) => this.#mayHaveExtras(job));
+    const reads = wanted.take(CONCURRENT_READS_MAX).map(async (job) => {
+      const result = mayHaveResult(job) ? await this.#readResult(job) : undefined;
+      return [job, { result, summary: await this.#readSummary(draft, job) }] as const;
+    });
+    return new Map(await Promise.all(reads));
+  }
+
+  async #readSummary(draft: Draft, job: ReadJob): Promise<RunSummary | undefined> {
+    const first = this.#ownerOfSteps(job);
+    if (first === null) return undefined;
+    if (!draft.takesSummaries) return OMITTED_SUMMARY;
+    draft.noteSummary();
+    return this.summaries.read(first, job.item.row);
   }
 
   async #readResult({ origin }: ReadJob): Promise<Result | undefined> {

@@ -11,16 +11,24 @@ import { formatRef, type JobOrigin, PARENT_HEADER, priorityInHeaders, refPrefixO
 import { FINISHED_RECORD_BYTES_MAX } from "../../../wire/queue-settings.ts";
 import { firstOriginOf, headerText, sentIdOf, wantsOutput } from "../message-format.ts";
 import type { FinishedRow } from "../state/format/record.ts";
+import type { RunSummary } from "./run-summary.ts";
 
 const BODY_OMITTED = ',"bodyOmitted":true';
 const RESULT_OMITTED = ',"resultOmitted":true';
-/** A record keeps room for these two and its closing brace. */
-const MEMBERS_BYTES_MAX = FINISHED_RECORD_BYTES_MAX - BODY_OMITTED.length - RESULT_OMITTED.length - 1;
+const STEPS_OMITTED = ',"stepsOmitted":true';
+/** A record keeps room for these three and its closing brace. */
+const MEMBERS_BYTES_MAX = FINISHED_RECORD_BYTES_MAX - BODY_OMITTED.length - RESULT_OMITTED.length - STEPS_OMITTED.length - 1;
 const BYTES_PER_CHARACTER_MAX = 3;
 
 /** A job's result as JSON text. The text is null if the result cannot be read. */
 export interface Result {
   readonly text: string | null;
+}
+
+/** What a record takes from its job's output and steps. */
+export interface Extras {
+  readonly result?: Result | undefined;
+  readonly summary?: RunSummary | undefined;
 }
 
 export class FinishedFormat {
@@ -33,7 +41,7 @@ export class FinishedFormat {
   }
 
   /** `sent` is the job as it was sent, or null if its record is gone. */
-  ofJob(row: FinishedRow, origin: JobOrigin, sent: StoredRecord | null, result: Result | undefined): NewRecord {
+  ofJob(row: FinishedRow, origin: JobOrigin, sent: StoredRecord | null, { result, summary }: Extras = {}): NewRecord {
     let json = `${this.#opening},"ref":"${formatRef(this.#refPrefix, origin)}","outcome":"${row.outcome}"`;
     json += `,"attempts":${row.attempts},"sentAtMs":${origin.timestampMs}`;
     if (row.startedAtMs > 0) json += `,"startedAtMs":${row.startedAtMs}`;
@@ -44,6 +52,7 @@ export class FinishedFormat {
     if (sent !== null && sent.headers.length > 0) json += this.#membersOfHeaders(sent);
     if (row.outcome !== "lost") json = withBody(json, sent);
     if (result !== undefined) json = withResult(json, result);
+    if (summary !== undefined) json = withSummary(json, summary);
     // Headers such as `pico-deliver-at` would steer a queue that reads these records.
     const headers = sent?.headers.filter(({ name }) => !name.startsWith("pico-")) ?? [];
     return { key: sent?.key ?? null, headers, body: Buffer.from(`${json}}`) };
@@ -84,6 +93,12 @@ function withResult(json: string, { text }: Result): string {
   if (text === null) return json + RESULT_OMITTED;
   const whole = ifFits(`${json},"result":${text}`);
   return whole !== null && canBeMember(text) ? whole : json + RESULT_OMITTED;
+}
+
+function withSummary(json: string, { steps, stepsOmitted }: RunSummary): string {
+  const whole = steps === undefined ? json : ifFits(`${json},"steps":${JSON.stringify(steps)}`);
+  if (whole === null) return json + STEPS_OMITTED;
+  return stepsOmitted ? whole + STEPS_OMITTED : whole;
 }
 
 function ifFits(json: string): string | null {

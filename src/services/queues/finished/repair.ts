@@ -15,7 +15,11 @@ import { streamsOf } from "../../cluster/units.ts";
 import { breakSince, mayHaveLostRecords } from "../../coordination/history-break.ts";
 import { isFutileToAwait, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { type LoadedState, RECENT_MS } from "../letters/lost-letters.ts";
+import type { FinishedRows } from "../state/ended/finished-rows.ts";
 import type { FinishedRow, QueueRecord } from "../state/format/record.ts";
+import { fromStepRecord } from "../steps/step-format.ts";
+import { deletedInlineSteps } from "../storage/restore-repair.ts";
+import { RunSummaryBuilder } from "./run-summary.ts";
 import { activeStreamsOf, EPOCH_MAX, finishedProducerId } from "./target.ts";
 
 /** Call it before any job ends. The caller must store the change. */
@@ -40,12 +44,28 @@ export async function repairFinishedJobs(deps: RestoreCheckDeps, { log, state, r
     const firstSequence = isLossCertain ? lowest : Math.max(lowest, firstRepeatable(view, rows, sinceMs));
     const from = bounds.find((bound) => bound >= firstSequence);
     if (from !== undefined && from < finished.progress.from) {
-      finished.rewind(from, rows);
+      const summaries = records.flatMap((record) => record.summaries ?? []);
+      finished.rewind(from, rows, summaries);
+      summarizeDeletedSteps(finished, records);
       finished.addBatchBoundaries(bounds);
       deps.log.warn("a queue repeats the finished jobs that their stream may have lost", { reader: log.name, stream: target });
     }
   }
   finished.addBatchBoundaries(epochs);
+}
+
+/**
+ * The steps that were deleted after the append of their job's record have left no summary, and that record is now made again. Steps with
+ * a stream of their own are still there, because a backup copies deletes first.
+ */
+function summarizeDeletedSteps(finished: FinishedRows, records: readonly QueueRecord[]): void {
+  const firstLostAt = records.findIndex(({ finishedProgress }) => (finishedProgress?.from ?? 0) > finished.progress.from);
+  for (const { name, steps } of deletedInlineSteps(records, firstLostAt)) {
+    if (finished.size === 0 || finished.summaries.find(name) !== undefined) continue;
+    const builder = new RunSummaryBuilder();
+    for (const record of steps) builder.add(fromStepRecord(record), record.offset);
+    finished.summaries.add({ name, neededBelow: finished.nextSequence, text: JSON.stringify(builder.finish({ hasAllRecords: true })) });
+  }
 }
 
 /** Returns the queue's epoch in each of the target's streams that can tell. A missing target counts as an empty stream. */

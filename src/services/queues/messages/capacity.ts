@@ -3,7 +3,7 @@
  *
  * A *sleeper* is a delayed entry: a job that sleeps, waits for a signal, or waits for a retry. Sleepers and the other entries have separate
  * budgets, and the queue ingests no new jobs while either is used up. A row that waits for the stream of finished jobs takes the place
- * of an entry, and is smaller.
+ * of an entry, and is smaller. So does a summary of steps that waits with it, whose text has a budget of its own.
  *
  * The budgets limit only what is ingested. A job may always fall asleep or wake, because it keeps its entry and so needs no more memory.
  * Either count can therefore exceed its own budget, while the total stays within the sum of both, apart from the pages that were being read.
@@ -15,7 +15,7 @@ import type { QueueState } from "../state/state.ts";
 const SLEEPERS_WARNING_SHARE = 0.8;
 
 export function hasRoomForEntries({ entries, finished, entriesMax, sleepersMax }: QueueState): boolean {
-  return entries.awakeCount + finished.size < entriesMax && entries.counts.delayed < sleepersMax;
+  return entries.awakeCount + finished.size + finished.summaries.size < entriesMax && entries.counts.delayed < sleepersMax;
 }
 
 export function isNearSleepersMax(sleepers: number, sleepersMax: number): boolean {
@@ -31,7 +31,7 @@ export function describeLackOfRoom(state: QueueState): string | null {
     const remedy = mayWaitForSleepers ? "wake the sleeping jobs that block their keys" : "let workers finish them";
     return `${problem}; ${remedy}, or ${adviceForMoreRoom(state)}`;
   }
-  if (entries.awakeCount + state.finished.size >= entriesMax) {
+  if (entries.awakeCount + state.finished.size + state.finished.summaries.size >= entriesMax) {
     const problem = `the finished jobs that wait for ${state.config.settings.finishedJobs} have filled the queue's memory`;
     return `${problem}; wait until they are appended, or turn finishedJobs off, which drops their records`;
   }

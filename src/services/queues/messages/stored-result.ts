@@ -13,7 +13,7 @@
  * A report prepares its append before it takes the lock. That may need the database, and an ending must not wait for that.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { type ErrorCode, isPicoError, unavailable } from "../../../lib/errors.ts";
+import { type ErrorCode, isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { type EventText, fromEventRecord, outputName } from "../output-streams.ts";
 import type { Entry } from "../state/entries/entry.ts";
@@ -23,6 +23,11 @@ import type { QueueContext } from "./context.ts";
 const CONCURRENT_READS_MAX = 100;
 /** These say nothing about the stream, so a later read may still find a result. */
 const TRANSIENT_CODES: readonly ErrorCode[] = ["storage_failed", "database_failed", "durability", "unknown_outcome", "fenced_node"];
+
+/** Whether a read of a job's output or steps that has failed in this way may succeed later. */
+export function isTransientFailure({ code }: PicoError): boolean {
+  return code === "unavailable" || TRANSIENT_CODES.includes(code);
+}
 
 /**
  * Looks for the results that the entries may have. Throws `unavailable` if a stream cannot be read now. Unless an entry is dead, a new

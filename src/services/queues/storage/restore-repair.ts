@@ -12,7 +12,9 @@ import type { CommandPosition, InlineRow, QueueRecord } from "../state/format/re
 import { type InlineStream, InlineStreams, isMarker, toRow } from "../state/job-streams/inline-streams.ts";
 import { PackIndex } from "../state/job-streams/pack-index.ts";
 import type { QueueState } from "../state/state.ts";
+import type { JobRecord } from "./job-stream-types.ts";
 import { packStreamName } from "./pack-format.ts";
+import { isOutput } from "./spiller.ts";
 
 interface RepairedQueue {
   readonly log: StateLog<QueueRecord>;
@@ -83,6 +85,20 @@ function replay(view: View, records: readonly QueueRecord[], lostPacks: LostPack
     }
   }
   return { homeless: [...homeless.values()], index };
+}
+
+/** Yields the inline steps that the queue's records have deleted, from the record with the index `fromIndex` on. */
+export function* deletedInlineSteps(records: readonly QueueRecord[], fromIndex: number): Generator<{ name: string; steps: JobRecord[] }> {
+  const streams = new InlineStreams();
+  for (const [at, record] of records.entries()) {
+    for (const row of record.inline ?? []) {
+      const deleted = row.kind === "dropped" && at >= fromIndex ? streams.find(row.name) : undefined;
+      if (deleted !== undefined && !isOutput(row.name)) {
+        yield { name: row.name, steps: deleted.texts.map((text, offset) => ({ offset, text, timestampMs: deleted.timesMs[offset] ?? 0 })) };
+      }
+      streams.apply([row], false);
+    }
+  }
 }
 
 function isLostPack(lostPacks: LostPacks, ttlSeconds: number, offset: number): boolean {

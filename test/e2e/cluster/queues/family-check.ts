@@ -15,6 +15,9 @@ export function findFamilyProblems(parents: readonly string[], events: readonly 
   };
   for (const parent of parents) {
     compare(`the endings of ${parent}`, outcomesOf(parentEndings.get(parent)), isCancelled(parent) ? "cancelled" : "succeeded");
+    const calls = parentEndings.get(parent)?.[0]?.steps?.filter(({ type }) => type === "call") ?? [];
+    const summary = calls.map(({ name, count, children }) => `${name} ${children?.succeeded} of ${count}`).join(", ");
+    compare(`the summary of ${parent}`, [summary], "work 2 of 3, linger 0 of 1");
     // A cancel frees the child's id, so a worker that was paused may send it again.
     compare(`the endings of ${parent}/endless`, [...new Set(outcomesOf(childEndings.get(`${parent}/endless`)))], "cancelled");
     for (const [index, kind] of CHILD_KINDS.entries()) {

@@ -56,6 +56,18 @@ test("each kind of row is written as the golden text, and survives a load and a 
   expect([finished.nextBatchBoundary, finished.nextSequence, finished.firstNeededOffset(STREAM)]).toEqual([2_000_010, 2_000_014, 4]);
 });
 
+test("summaries and the first origin of a moved job need version 6, survive a snapshot, and go with their endings", () => {
+  const moved = '{"version":6,"finished":[[5,"taken",[7,3,1,0,0,0],["lost",2000,0,0,null,null],[2,3,900],null,[2,1,800]]]}';
+  const summaries = '{"version":6,"summaries":[["steps 1-2-1-800",6,"{}"],["steps 1-2-2-800",6,null]]}';
+  const snapshotOf = (state: QueueState) =>
+    Array.from(
+      state.snapshot(() => 0),
+      textOf,
+    ).slice(1);
+  expect(snapshotOf(load([moved, summaries]))).toEqual([moved, summaries]);
+  expect(snapshotOf(load([moved, summaries, '{"version":5,"finishedProgress":[6,6,1]}']))).toEqual([]);
+});
+
 test("only a queue with the setting stores anything about it", () => {
   const state = load([], null);
   succeed(state, 3, "busy");

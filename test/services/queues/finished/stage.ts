@@ -3,8 +3,9 @@ import type { NewRecord, StoredRecord } from "../../../../src/engine/records/rec
 import { listAll } from "../../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
+import type { NodeCoreSettings } from "../../../../src/node/core/options.ts";
 import { textHeader } from "../../../../src/services/queues/message-format.ts";
-import type { Message, Settlement } from "../../../../src/services/queues/queue-service.ts";
+import type { Message, NewStep, Settlement } from "../../../../src/services/queues/queue-service.ts";
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import type { QueueSettingsInput } from "../../../../src/wire/queue-settings.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
@@ -20,6 +21,18 @@ export function job(body: string | Uint8Array, headers: Record<string, string | 
   return { key: key === null ? null : Buffer.from(key), headers: list, body: Buffer.from(body) };
 }
 
+export function step(name: string, value = "secret"): NewStep {
+  return { type: "step", name, value: JSON.stringify(value), ms: null };
+}
+
+export function wait(name: string): NewStep {
+  return { type: "wait", name, value: null, ms: 60_000 };
+}
+
+export function call(name: string, refs: readonly string[], queue = "children"): NewStep {
+  return { type: "call", name, value: JSON.stringify({ queue, refs }), ms: null };
+}
+
 export class Stage {
   private constructor(
     readonly nodes: NodeGroup,
@@ -27,9 +40,13 @@ export class Stage {
   ) {}
 
   /** `prepare` runs before the queue is created. */
-  static async start(settings: QueueSettingsInput = {}, prepare?: (stage: Stage) => Promise<unknown>): Promise<Stage> {
+  static async start(
+    settings: QueueSettingsInput = {},
+    prepare?: (stage: Stage) => Promise<unknown>,
+    nodeSettings: Partial<NodeCoreSettings> = {},
+  ): Promise<Stage> {
     const nodes = new NodeGroup();
-    const stage = new Stage(nodes, await nodes.startReachable(1));
+    const stage = new Stage(nodes, await nodes.startReachable(1, nodeSettings));
     await prepare?.(stage);
     await settled(stage.node.queues.create("jobs", { finishedJobs: TARGET, ...settings }));
     return stage;

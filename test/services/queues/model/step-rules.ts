@@ -32,6 +32,11 @@ export class StepModel {
     return this.#records.get(first);
   }
 
+  /** Returns the job's list even if it has ended. */
+  storedRecordsOf(job) {
+    return this.#records.get(this.firstOf(job)) ?? [];
+  }
+
   /** The jobs whose steps may be stored. A letter that a dead-letter queue has finished or moved keeps them until it is trimmed. */
   get firstsWithSteps() {
     const mayKeep = (job) => job.state !== "done" || (job.end === "moved" && job.letter?.isRemoved === false);

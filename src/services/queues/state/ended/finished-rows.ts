@@ -20,7 +20,8 @@
 
 import type { Run } from "../../../../engine/cleaning/offset-runs.ts";
 import { assert } from "../../../../lib/assert.ts";
-import type { FinishedProgress, FinishedRow, QueueRecord } from "../format/record.ts";
+import type { FinishedProgress, FinishedRow, QueueRecord, SummaryRow } from "../format/record.ts";
+import { KeptSummaries } from "./kept-summaries.ts";
 
 const MICROSECONDS_PER_MS = 1000;
 const BEHIND_MS = 60_000;
@@ -31,6 +32,7 @@ const ERROR_CHARACTERS_MAX = 4_000_000;
 const SHORT_ERROR_CHARACTERS = 100;
 
 export class FinishedRows {
+  readonly summaries = new KeptSummaries();
   /** The first row may be partly appended. */
   #rows: FinishedRow[] = [];
   #progress: FinishedProgress = { from: 0, to: 0, partitionCount: 1 };
@@ -47,6 +49,7 @@ export class FinishedRows {
   #otherChanges: Pick<QueueRecord, "finishedProgress" | "finishedStops"> | null = null;
   /** The stored rows, until `finishLoad`. */
   #loadedRows: FinishedRow[] = [];
+  #loadedSummaries: SummaryRow[] = [];
 
   get rows(): readonly FinishedRow[] {
     return this.#rows;
@@ -126,16 +129,17 @@ export class FinishedRows {
     this.#errorCharacters -= countErrorCharacters(removed);
     this.#batchBoundaries = this.#batchBoundaries.filter((boundary) => boundary > sequence);
     this.#growingRow = null;
+    this.#forgetUnneededSummaries();
   }
 
   /**
-   * Has the jobs from the sequence number `from` on appended again, because their stream may have lost them in a restore. `storedRows` are
+   * Has the jobs from the sequence number `from` on appended again, because their stream may have lost them in a restore. The others are
    * all rows in the queue's hidden stream, so they need not be written again.
    */
-  rewind(from: number, storedRows: readonly FinishedRow[]): void {
+  rewind(from: number, storedRows: readonly FinishedRow[], storedSummaries: readonly SummaryRow[]): void {
     assert(from < this.#progress.from, "a rewind skips no finished job");
     this.#setProgress({ ...this.#progress, from, to: from });
-    this.#rebuildFrom(storedRows);
+    this.#rebuildFrom(storedRows, storedSummaries);
   }
 
   /** Makes later batches end where batches ended before a restore. New jobs get sequence numbers beyond all of these. */
@@ -189,14 +193,16 @@ export class FinishedRows {
   }
 
   /** Applies a stored record. Call `finishLoad` after the last one. */
-  apply({ finished = [], finishedProgress, finishedStops }: QueueRecord): void {
+  apply({ finished = [], finishedProgress, finishedStops, summaries = [] }: QueueRecord): void {
+    for (const row of summaries) this.#loadedSummaries.push(row);
     for (const row of finished) this.#loadedRows.push(row);
     this.#progress = finishedProgress ?? this.#progress;
     this.#batchBoundaries = finishedStops ?? this.#batchBoundaries;
   }
 
   finishLoad(): void {
-    this.#rebuildFrom(this.#loadedRows);
+    this.#rebuildFrom(this.#loadedRows, this.#loadedSummaries);
+    this.#loadedSummaries = [];
     this.#loadedRows = [];
     const lastRow = this.#rows.at(-1);
     const endOfRows = lastRow === undefined ? 0 : endSequenceOf(lastRow);
@@ -204,13 +210,19 @@ export class FinishedRows {
   }
 
   /** Keeps the stored rows that have jobs left to append. A snapshot or `forgetRecords` stores a row again, and the last copy counts. */
-  #rebuildFrom(storedRows: readonly FinishedRow[]): void {
+  #rebuildFrom(storedRows: readonly FinishedRow[], storedSummaries: readonly SummaryRow[]): void {
     const bySequence = new Map<number, FinishedRow>();
     for (const row of storedRows) {
       if (endSequenceOf(row) > this.#progress.from) bySequence.set(row.sequence, row);
     }
     this.#rows = [...bySequence.values()].sort((left, right) => left.sequence - right.sequence);
     this.#errorCharacters = countErrorCharacters(this.#rows);
+    this.summaries.rebuildFrom(storedSummaries);
+    this.#forgetUnneededSummaries();
+  }
+
+  #forgetUnneededSummaries(): void {
+    this.summaries.keepFor(this.#rows.length === 0 ? Number.POSITIVE_INFINITY : this.firstSequence);
   }
 
   #skipSequencesBelow(sequence: number): void {
@@ -238,6 +250,7 @@ export function isHole({ holes }: FinishedRow, index: number): boolean {
 function canMerge(last: FinishedRow, row: FinishedRow): boolean {
   if (row.kind === "unread" || !haveEndedAlike(last, row)) return false;
   if (row.kind === "counted") return true;
+  if (last.firstOrigin !== undefined || row.firstOrigin !== undefined) return false;
   const index = row.offset - last.offset;
   const isAdjacent = index === last.count;
   const canGapBeHoles = index > last.count && index <= HOLE_BITS;

@@ -18,6 +18,8 @@ export interface StepEnd {
   readonly first: JobOrigin;
   /** The job had ended by then. Its cleanup spares the children that have been redriven since. */
   readonly endedAtMs: number;
+  /** Its endings have lower sequence numbers among the finished jobs. Their records need its steps, or a summary of them. */
+  readonly finishedBelow: number;
 }
 
 export class StepEnds {
@@ -31,6 +33,8 @@ export class StepEnds {
   readonly #withDeadChildren = new WeakSet<Entry>();
   /** The jobs that have steps, and that the sweep in progress has not found yet. */
   readonly #deletionCandidates = new Map<string, JobOrigin>();
+
+  constructor(private readonly nextFinishedSequence: () => number) {}
 
   /** False while no job of the queue has steps. Ends then cost nothing here. */
   get isTracking(): boolean {
@@ -64,7 +68,7 @@ export class StepEnds {
   end(first: JobOrigin | null, endedAtMs: number): void {
     if (!this.#isTracking) return;
     if (first === null || this.#ended.length >= ENDED_MAX) this.requestSweep(endedAtMs);
-    else this.#ended.push({ first, endedAtMs });
+    else this.#ended.push(this.#endOf(first, endedAtMs));
   }
 
   /** Notes that the job's steps could not be deleted, so that the next cleanup tries again. */
@@ -80,7 +84,7 @@ export class StepEnds {
   /** Like `end`, for a job that may have unfinished children. */
   endUrgently(first: JobOrigin | null, endedAtMs: number): void {
     if (first === null || this.#urgent.length >= ENDED_MAX) this.end(first, endedAtMs);
-    else this.#urgent.push({ first, endedAtMs });
+    else this.#urgent.push(this.#endOf(first, endedAtMs));
   }
 
   /** Even if its calls have ended, such a job may leave unfinished jobs: children that were redriven, or the children of dead ones. */
@@ -121,8 +125,12 @@ export class StepEnds {
   }
 
   takeDeletionCandidates(): StepEnd[] {
-    const candidates = Array.from(this.#deletionCandidates.values(), (first) => ({ first, endedAtMs: this.#sweepRequestedAtMs }));
+    const candidates = Array.from(this.#deletionCandidates.values(), (first) => this.#endOf(first, this.#sweepRequestedAtMs));
     this.#deletionCandidates.clear();
     return candidates;
+  }
+
+  #endOf(first: JobOrigin, endedAtMs: number): StepEnd {
+    return { first, endedAtMs, finishedBelow: this.nextFinishedSequence() };
   }
 }

@@ -28,6 +28,7 @@ import type {
   ScheduleChange,
   SpanRow,
   StoredSchedule,
+  SummaryRow,
   TickBatch,
   Totals,
   UniqueJob,
@@ -41,9 +42,10 @@ export const QUEUE_RECORD_VERSION = 6;
  * A record has the members of version 6 only with the feature `inlineRecords` or the setting `fair`. Any other is written in version 5,
  * which 0.7.0 reads.
  */
-export function versionOfRecord({ inline, packs, config, entries = [] }: QueueRecord): number {
+export function versionOfRecord({ inline, packs, config, entries = [], finished = [], summaries }: QueueRecord): number {
   const isOfFairQueue = config?.settings.fair === true || entries.some(({ traits }) => traits?.priority !== undefined);
-  return inline === undefined && packs === undefined && !isOfFairQueue ? 5 : 6;
+  const servesSummaries = summaries !== undefined || finished.some(({ firstOrigin }) => firstOrigin !== undefined);
+  return inline === undefined && packs === undefined && !isOfFairQueue && !servesSummaries ? 5 : 6;
 }
 
 interface Codec<Named, Stored> {
@@ -309,18 +311,24 @@ type StoredFinished = [
   ],
   origin: StoredOrigin,
   duplicateOf: StoredOrigin,
+  firstOrigin?: StoredOrigin,
 ];
 
 const FINISHED: Codec<FinishedRow, StoredFinished> = {
-  encode: (row) => [
-    row.sequence,
-    row.kind,
-    [row.streamId, row.offset, row.count, row.storedCount, row.holes, row.jobCount],
-    [row.outcome, row.endedAtMs, row.startedAtMs, row.attempts, row.error, row.failedStep],
-    ORIGIN.encode(row.origin),
-    ORIGIN.encode(row.duplicateOf),
-  ],
-  decode([sequence, kind, jobs, ending, origin, duplicateOf]) {
+  encode(row) {
+    const stored: StoredFinished = [
+      row.sequence,
+      row.kind,
+      [row.streamId, row.offset, row.count, row.storedCount, row.holes, row.jobCount],
+      [row.outcome, row.endedAtMs, row.startedAtMs, row.attempts, row.error, row.failedStep],
+      ORIGIN.encode(row.origin),
+      ORIGIN.encode(row.duplicateOf),
+    ];
+    if (row.firstOrigin !== undefined) stored.push(ORIGIN.encode(row.firstOrigin));
+    return stored;
+  },
+  decode([sequence, kind, jobs, ending, origin, duplicateOf, first = null]) {
+    const firstOrigin = ORIGIN.decode(first);
     const [streamId, offset, count, storedCount, holes, jobCount] = jobs;
     const [outcome, endedAtMs, startedAtMs, attempts, error, failedStep] = ending;
     const origins = { origin: ORIGIN.decode(origin), duplicateOf: ORIGIN.decode(duplicateOf) };
@@ -340,6 +348,7 @@ const FINISHED: Codec<FinishedRow, StoredFinished> = {
       error,
       failedStep,
       ...origins,
+      ...(firstOrigin !== null && { firstOrigin }),
     };
   },
 };
@@ -414,6 +423,7 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   redrivenChildren: listOf(columns<RedrivenChildRow>("segmentId", "offset", "timestampMs", "parent")),
   finished: listOf(FINISHED),
   finishedProgress: columns<FinishedProgress>("from", "to", "partitionCount"),
+  summaries: listOf(columns<SummaryRow>("name", "neededBelow", "text")),
   inline: listOf(INLINE),
   packs: listOf(columns<PackRow>("ttlSeconds", "segmentId", "block", "offset")),
 });

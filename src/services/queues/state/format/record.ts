@@ -250,6 +250,18 @@ export interface FinishedRow extends RangeRow {
   /** Where the first job was sent, or null if only its record can tell. */
   readonly origin: JobOrigin | null;
   readonly duplicateOf: JobOrigin | null;
+  /** Since version 6. Where a moved job was first sent, which finds its steps even if its record is gone. Such a row has one job. */
+  readonly firstOrigin?: JobOrigin;
+}
+
+/** The summary of steps that were deleted while their job's ending was waiting for the stream of finished jobs. */
+export interface SummaryRow {
+  /** The name of the stream of those steps. */
+  readonly name: string;
+  /** All endings of the job have lower sequence numbers. */
+  readonly neededBelow: number;
+  /** The JSON of a `RunSummary`, or null if there was no room for it. */
+  readonly text: string | null;
 }
 
 /**
@@ -391,7 +403,8 @@ export interface QueueRecord {
   readonly finished?: readonly FinishedRow[];
   readonly finishedProgress?: FinishedProgress;
   readonly finishedStops?: readonly number[];
-  /** These three are since version 6. `storage/restore-repair.ts` explains the last. */
+  /** These four are since version 6. `storage/restore-repair.ts` explains the last. */
+  readonly summaries?: readonly SummaryRow[];
   readonly inline?: readonly InlineRow[];
   readonly packs?: readonly PackRow[];
   readonly isRepairOfJobStreams?: true;

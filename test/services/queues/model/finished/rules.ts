@@ -33,6 +33,7 @@ export class FinishedModel {
       outcome: OUTCOMES[end],
       source: job.record,
       attempts: job.attempts,
+      stepsAtEnd: end === "duplicate" ? [] : [...queue.steps.storedRecordsOf(job)],
       wasDelivered: job.deliveries.some(({ record }) => record === job.record),
       /** The queue learns of such an ending only when a request makes it read. */
       needsRequest: end === "duplicate" || job.isInvalid === true || job.record.isRemoved,
@@ -128,6 +129,7 @@ function checkRecord(ending, record, fields) {
   check("time of sending", fields.sentAtMs, job.origin.timestamp);
   if (ending.attempts > 0) check("start", typeof fields.startedAtMs, "number");
   if (ending.outcome === "dead") check("error", typeof fields.error, "string");
+  checkSummary(ending, fields, check);
   const body = { body: fields.body, bodyText: fields.bodyText };
   if (source.isRemovedByUser && body.body === undefined && body.bodyText === undefined) return;
   check("body", body, bodyFieldOf(job.origin.body));
@@ -137,6 +139,26 @@ function checkRecord(ending, record, fields) {
   if ("pico-dead-queue" in job.origin.headers || "pico-first-ref" in job.origin.headers) return;
   check("id", fields.id ?? null, job.origin.headers["sqs:id"] ?? job.id);
   check("parent", fields.parent, job.origin.headers["pico-parent"]);
+}
+
+function checkSummary({ queue, job, outcome, stepsAtEnd }, { steps = [], stepsOmitted }, check) {
+  const found = labelsOf(steps);
+  const atEnd = labelsOf(stepsAtEnd);
+  // A dead job can get more records in the millisecond in which its letter is stored.
+  const later = outcome === "dead" ? labelsOf(queue.steps.storedRecordsOf(job)).slice(atEnd.length, found.length) : [];
+  check("steps", found, [...atEnd, ...later]);
+  check("omission of steps", stepsOmitted, undefined);
+  check(
+    "values of steps",
+    steps.filter((step) => "value" in step),
+    [],
+  );
+}
+
+/** A call is listed once, in the place of its first partial call. */
+function labelsOf(steps) {
+  const labels = steps.filter(({ type }) => type !== "ended").map(({ type, name }) => `${type} ${name.replace(/ \(partial \d+\)$/, "")}`);
+  return labels.filter((label, at) => !label.startsWith("call ") || labels.indexOf(label) === at);
 }
 
 function bodyFieldOf(text) {

@@ -1,0 +1,157 @@
+/**
+ * Supplies the summaries of steps for the records of finished jobs.
+ *
+ * Usually a record is appended before its job's steps are deleted, and its summary is read from them. But the steps do not wait for a stream
+ * that is down: they are large, and their existence tells other code that a job can still run. So the cleaner first has their summary
+ * kept in the queue's state. Beyond the node's budget, the state only notes that the job had steps.
+ *
+ * Invariant: while an ending waits for its record, its job has either its steps or a row in `state.finished.summaries`.
+ */
+import type { Engine } from "../../../engine/engine.ts";
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { QueueContext } from "../messages/context.ts";
+import { isTransientFailure } from "../messages/stored-result.ts";
+import { sizeOfSummary } from "../state/ended/kept-summaries.ts";
+import type { StepEnd } from "../state/ended/step-ends.ts";
+import type { FinishedRow } from "../state/format/record.ts";
+import { fromStepRecord, stepStreamName } from "../steps/step-format.ts";
+import type { InlineBudget } from "../storage/inline-budget.ts";
+import { OMITTED_SUMMARY, type RunSummary, RunSummaryBuilder, summaryUntil } from "./run-summary.ts";
+
+/** A job may have a gigabyte of steps. This is enough for the largest call, if its children's results are small. */
+const READ_BYTES_MAX = 4 * MIB;
+const PAGE_BYTES = 256 * KIB;
+const CONCURRENT_READS_MAX = 16;
+/** The summaries of this many jobs share a record of the queue's state. */
+const SLICE_JOBS = 64;
+
+/** What the queues of one node share. */
+export interface RunSummariesDeps {
+  readonly summaryBudget: Pick<InlineBudget, "setSize" | "hasRoom" | "usedBytes">;
+  readonly engine: Pick<Engine, "space">;
+}
+
+export class RunSummaries {
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: RunSummariesDeps,
+    /** Whether the stream of finished jobs is down, or far behind. */
+    private readonly isStalled: () => boolean,
+  ) {
+    context.ended.addEventListener("abort", () => deps.summaryBudget.setSize(this, 0));
+    this.reportSize();
+  }
+
+  /** Call it after the state has forgotten summaries. */
+  reportSize(): void {
+    if (!this.context.ended.aborted) this.deps.summaryBudget.setSize(this, this.context.state.finished.summaries.sizeBytes);
+  }
+
+  /** Whether the job that was first sent there has a summary. This looks only at the memory. */
+  existsFor(first: JobOrigin): boolean {
+    const { state, jobStreams, queueId } = this.context;
+    if (!state.stepEnds.isTracking && state.finished.summaries.size === 0) return false;
+    const name = stepStreamName(queueId, first);
+    return jobStreams.exists(name) || state.finished.summaries.find(name) !== undefined;
+  }
+
+  /** Throws if the steps cannot be read now, but may be later. */
+  async read(first: JobOrigin, { outcome, endedAtMs }: FinishedRow): Promise<RunSummary> {
+    const { state, queueId } = this.context;
+    const { summaries } = state.finished;
+    const name = stepStreamName(queueId, first);
+    // A dead job may have been redriven, and have gone on, before the record of its death is made.
+    const untilMs = outcome === "dead" ? endedAtMs : Number.POSITIVE_INFINITY;
+    if (summaries.find(name) === undefined) {
+      const summary = await this.#summarize(name, untilMs);
+      // Otherwise the steps may have been deleted in the middle of that read.
+      if (summaries.find(name) === undefined) return summary;
+    }
+    const text = summaries.find(name)?.text ?? null;
+    if (text === null) return OMITTED_SUMMARY;
+    return outcome === "dead" ? summaryUntil(JSON.parse(text), untilMs) : JSON.parse(text);
+  }
+
+  /** Durably keeps the summaries that records still need. Returns the jobs whose steps may now be deleted, and postpones the others. */
+  async keep(ends: readonly StepEnd[]): Promise<readonly StepEnd[]> {
+    const { state, clock, ended, write, store } = this.context;
+    const waiting = ends.filter((end) => this.#mayAwaitRecord(end));
+    if (waiting.length === 0) return ends;
+    const postponed = new Set<StepEnd>();
+    for (let at = 0; at < waiting.length; at += SLICE_JOBS) {
+      // Reads of inline steps never wait for I/O, so nothing else would give other requests a turn.
+      if (at > 0) await new Promise<void>((resolve) => clock.soon(resolve));
+      if (ended.aborted) return [];
+      await mapConcurrently(waiting.slice(at, at + SLICE_JOBS), CONCURRENT_READS_MAX, async (end) => {
+        if (!(await this.#keepOne(end))) postponed.add(end);
+      });
+      write();
+    }
+    await store();
+    for (const end of postponed) state.stepEnds.postpone(end);
+    return ends.filter((end) => !postponed.has(end));
+  }
+
+  #mayAwaitRecord({ finishedBelow }: StepEnd): boolean {
+    const { finished } = this.context.state;
+    return finished.size > 0 && finished.firstSequence < finishedBelow;
+  }
+
+  /** Returns false if the job's steps must stay for now. */
+  async #keepOne(end: StepEnd): Promise<boolean> {
+    const { state, queueId } = this.context;
+    const { finished } = state;
+    const name = stepStreamName(queueId, end.first);
+    const isNeeded = (): boolean => this.#mayAwaitRecord(end) && finished.summaries.find(name) === undefined;
+    if (!isNeeded()) return true;
+    let text: string;
+    try {
+      text = JSON.stringify(await this.#summarize(name, Number.POSITIVE_INFINITY));
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      return false;
+    }
+    if (!isNeeded()) return true;
+    const fits = this.#hasRoom(sizeOfSummary(text));
+    // A stream that works will soon have the record, as after a large purge, or if another queue has used up the budget.
+    if (!fits && !this.isStalled()) return false;
+    finished.summaries.add({ name, neededBelow: finished.nextSequence, text: fits ? text : null });
+    this.reportSize();
+    return true;
+  }
+
+  /** Summaries, and the snapshots that repeat them, must leave the space that a full disk keeps for finishing jobs. */
+  #hasRoom(addedBytes: number): boolean {
+    const { summaryBudget, engine } = this.deps;
+    const fitsDisk = addedBytes + 2 * summaryBudget.usedBytes < engine.space.allowedBytes("wal", "progress");
+    return fitsDisk && summaryBudget.hasRoom(this, addedBytes);
+  }
+
+  async #summarize(name: string, untilMs: number): Promise<RunSummary> {
+    const { jobStreams, clock } = this.context;
+    const builder = new RunSummaryBuilder();
+    try {
+      const tail = (await jobStreams.open(name))?.tail ?? 0;
+      let readBytes = 0;
+      for (let next = 0; next < tail; ) {
+        if (next > 0) await new Promise<void>((resolve) => clock.soon(resolve));
+        const page = await jobStreams.read(name, next, tail, PAGE_BYTES);
+        for (const record of page.records) {
+          if (readBytes >= READ_BYTES_MAX) return builder.finish({ hasAllRecords: false });
+          readBytes += Buffer.byteLength(record.text);
+          const step = fromStepRecord(record);
+          if (step.atMs <= untilMs) builder.add(step, record.offset);
+        }
+        next = page.next;
+      }
+      return builder.finish({ hasAllRecords: true });
+    } catch (error) {
+      if (!isPicoError(error) || isTransientFailure(error)) throw error;
+      // Damaged steps must not hold up the endings after them.
+      return builder.finish({ hasAllRecords: false });
+    }
+  }
+}

@@ -1,0 +1,56 @@
+/** What a summary keeps of a job's steps. */
+import { expect, test } from "bun:test";
+import { isPortableJson } from "../../../../src/lib/encoding/json-text.ts";
+import { RunSummaryBuilder, summaryUntil } from "../../../../src/services/queues/finished/run-summary.ts";
+import type { NewStep } from "../../../../src/services/queues/queue-service.ts";
+import { toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
+import { call, step, wait } from "./stage.ts";
+
+/** The time of each record is its offset. */
+function summarize(steps: readonly NewStep[], hasAllRecords = true) {
+  const builder = new RunSummaryBuilder();
+  for (const [offset, each] of steps.entries()) builder.add({ ...each, atMs: offset }, offset);
+  return builder.finish({ hasAllRecords });
+}
+
+const signal = (name: string): NewStep => ({ ...step(name), type: "signal" });
+const ended = (name: string, index: number, type = "result") => toEndedStep(name, index, `{"type":"${type}","value":"secret"}`);
+const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
+
+test("a wait ends with its first end, and never before its start", () => {
+  const { steps } = summarize([signal("early"), wait("early"), wait("late"), wait("open"), signal("late"), signal("late"), step("late")]);
+  expect(steps.map(({ endedAtMs }) => endedAtMs ?? null)).toEqual([null, 1, 4, null, null, null, null]);
+});
+
+test("a call replaces its partial call, counts each child once, and lists ten", () => {
+  const refs = numbered(12);
+  const ends = refs.map((_, index) => ended("c", index, ["dead", "removed"][index]));
+  const children = { succeeded: 10, dead: 1, removed: 1, open: 0 };
+  expect(summarize([call("c (partial 0)", []), call("c", refs), call("c", ["repeat"]), ...ends, ended("c", 0)])).toEqual({
+    steps: [{ type: "call", name: "c", atMs: 0, endedAtMs: 14, queue: "children", count: 12, refs: numbered(10), children }],
+  });
+});
+
+test("only 100 entries are listed, but later records still end them", () => {
+  const hundred = [wait("w"), ...numbered(99).map((name) => step(name))];
+  expect(summarize(hundred).stepsOmitted).toBeUndefined();
+  const { steps, stepsOmitted } = summarize([...hundred, signal("w")]);
+  expect([steps.length, steps[0].endedAtMs, stepsOmitted]).toEqual([100, 100, true]);
+});
+
+test("long names end the list at 16 KiB", () => {
+  const { steps, stepsOmitted } = summarize(numbered(50, "€".repeat(250)).map((name) => step(name)));
+  expect(Buffer.byteLength(JSON.stringify(steps))).toBeWithin(15_000, 16_385);
+  expect(stepsOmitted).toBe(true);
+});
+
+test("half of a surrogate pair in a name leaves the record readable", () => {
+  expect(isPortableJson(JSON.stringify(summarize([step("\ud800"), call("\ud801", ["a"])])))).toBe(true);
+});
+
+test("a call has no counts if they are not known", () => {
+  const records = [call("c", ["a", "b"]), ended("c", 0)];
+  const steps = [{ type: "call", name: "c", atMs: 0, queue: "children", count: 2, refs: ["a", "b"] }];
+  expect(summarize(records, false)).toEqual({ steps, stepsOmitted: true });
+  expect(summaryUntil(summarize([...records, ended("c", 1), step("later")]), 1)).toEqual({ steps });
+});
