@@ -58,7 +58,7 @@ function joinColumns(columns: readonly (string | number)[], priority: number): s
   return [...columns, ...gap, priority].join("\t");
 }
 
-/** Prints it like a job that is done, but with its record. The JSON also has its start and its result. */
+/** Prints it like a job that is done, but with its record. The JSON also has its start, its steps and its result. */
 export function printFinishedJob({ self, values }: CommandCall, job: FinishedJob, movedTo?: string): Promise<unknown> {
   return printLines(self, [values.isOn("--json") ? finishedToJson(job, movedTo) : finishedToLine(job)]);
 }
@@ -81,6 +81,8 @@ function finishedToJson(job: FinishedJob, movedTo: string | undefined): string {
     failedStep: job.failedStep,
     parent: job.parent,
     priority: job.priority,
+    steps: job.steps,
+    stepsOmitted: job.stepsOmitted,
   });
   return resultJson === undefined ? json : `${json.slice(0, -1)},"result":${compactJson(resultJson)}}`;
 }

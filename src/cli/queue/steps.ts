@@ -2,18 +2,23 @@
 
 import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import type { JobCallStep } from "../../client/index.ts";
+import type { PicoJob } from "../../client/queue/job.ts";
 import { depthOf, isJson } from "../../lib/encoding/json-text.ts";
 import { PicoError } from "../../lib/errors.ts";
+import type { SummaryEntry } from "../../services/queues/finished/run-summary.ts";
 import { CallTable } from "../../services/queues/steps/call-table.ts";
 import { type JobStep, STEP_NAME_CHARACTERS_MAX, STEP_VALUE_DEPTH_MAX } from "../../wire/jobs.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { compactJson, parseExactJson } from "./exact-json.ts";
+import { finishedStreamOf, lookUpFinishedJob } from "./finished-lookup.ts";
 import { JOB_OPERANDS, noteOpenCall, withJob } from "./job-command.ts";
+import type { OpenQueue } from "./open-queue.ts";
 
 /** Its value is JSON text. */
 type Step = Omit<JobStep, "type"> & Pick<JobStep | JobCallStep, "type">;
@@ -25,7 +30,8 @@ export const QUEUE_STEPS_COMMAND: CommandDefinition = {
     "Prints them oldest first, in five tab-separated columns: when it was stored, its type, its name, when a wait or a sleep " +
       "ends at the latest, and its value as JSON. The types are step, sleep, wait, signal, elapsed and call.",
     "The value of a call has the queue of its children, and how many have succeeded, are dead, were removed and are still open.",
-    "A job that has ended has none, but a dead letter keeps them.",
+    "A dead letter keeps its steps. For any other job that has ended, it prints the summary from the queue's --finished-jobs, if that " +
+      "is set. A summary has no values of steps or signals, no lines of the type ended, and the first ten children of each call.",
   ],
   operands: JOB_OPERANDS,
   flags: [
@@ -37,9 +43,10 @@ export const QUEUE_STEPS_COMMAND: CommandDefinition = {
   examples: [{ line: 'pico queue steps orders "$ref"', description: "show how far a job has come" }],
   run(call) {
     const format = call.values.isOn("--json") ? toJson : toLine;
-    return withJob(call, async (job) => {
+    return withJob(call, async (job, _call, open) => {
       const steps = await job.steps({ parse: compactJson, calls: true });
-      for (const step of call.values.isOn("--children") ? steps : withCountedChildren(steps)) await printLines(call.self, [format(step)]);
+      const listed = call.values.isOn("--children") ? steps : withCountedChildren(steps);
+      for (const step of steps.length > 0 ? listed : await readSummary(job, call, open)) await printLines(call.self, [format(step)]);
     });
   },
 };
@@ -95,6 +102,22 @@ function readValue(json: string): unknown {
   if (isJson(json)) return parseExactJson(json);
   const remedy = `pass a value such as true or '{"id": 7}', and a string with its double quotes, as in '"yes"'`;
   throw new PicoError("settings", `VALUE ${quoteInput(json)} is not JSON; ${remedy}`, { flag: "VALUE" });
+}
+
+/** Returns nothing unless the job has ended, and its record among the finished jobs has a summary. */
+async function readSummary(job: PicoJob, { self, values }: CommandCall, open: OpenQueue): Promise<Step[]> {
+  if ((await finishedStreamOf(open)) === null) return [];
+  // The record of a lost job has no body, but it has a summary.
+  const { lost, ...status } = await job.describe();
+  const { steps = [], stepsOmitted } = (await lookUpFinishedJob(self, open, status)) ?? {};
+  if (steps.length > 0) printNote(self, "the job has ended, so this is the summary of its steps, which has no values");
+  if (stepsOmitted) printNote(self, steps.length > 0 ? "its later steps were not kept" : "the job has ended, and its steps were not kept");
+  return steps.map((entry) => fromSummary(entry, values.isOn("--children")));
+}
+
+function fromSummary({ queue, count, refs, children, ...step }: SummaryEntry, listsChildren: boolean): Step {
+  if (step.type !== "call") return step;
+  return { ...step, value: JSON.stringify(listsChildren ? { queue, count, refs } : { queue, ...(children ?? { count }) }) };
 }
 
 /** Leaves out the ends of children, and the calls that others have replaced. */

@@ -189,6 +189,39 @@ test("the stream of finished jobs is shown only while it is set", async () => {
   await client.queue("recorded").delete();
 });
 
+test("steps and job print the summary of a finished job, and steps prints nothing without one", async () => {
+  await start("create summed --finished-jobs /summed/finished");
+  const queue = client.queue("summed");
+  const ref = await queue.send("parent");
+  let child = "";
+  const stop = new AbortController();
+  await queue.work(
+    async (message) => {
+      if (message.ref !== ref) {
+        child = message.ref;
+        return;
+      }
+      await message.step("with\ttab", () => "secret");
+      await message.call("bill", queue, "child");
+      stop.abort();
+    },
+    { signal: stop.signal },
+  );
+  await eventually(async () => (await start(`steps summed ${ref}`)).errors.includes("this is the summary of its steps"));
+  expect((await start(`steps summed ${ref}`)).output.replaceAll(/^20[^\t]+Z/gm, "TIME").split("\n")).toEqual([
+    "TIME\tstep\twith\\ttab\t-\t-",
+    'TIME\tcall\tbill\t-\t{"queue":"summed","succeeded":1,"dead":0,"removed":0,"open":0}',
+    "",
+  ]);
+  const [, call] = (await start(`steps summed ${ref} --children --json`)).output.split("\n");
+  expect(JSON.parse(call)).toMatchObject({ endedAtMs: expect.any(Number), value: { queue: "summed", refs: [child] } });
+  expect(JSON.parse((await start(`job summed ${ref} --json`)).output).steps).toMatchObject([{ name: "with\ttab" }, { refs: [child] }]);
+  expect(await start(`steps summed ${child}`)).toMatchObject({ exitCode: 0, output: "" });
+  await start("set summed --finished-jobs none");
+  expect(await start(`steps summed ${ref}`)).toEqual({ exitCode: 0, output: "", errors: "" });
+  await queue.delete();
+});
+
 test("--finished-jobs does not take a word such as off or on for the name of a stream", async () => {
   const queue = client.queue("switched");
   await start("create switched");

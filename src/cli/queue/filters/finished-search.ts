@@ -12,6 +12,7 @@ import { membersOf } from "../../../lib/encoding/json-text.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { rejectEmptyTerms } from "../../../services/queues/filters/job-filter.ts";
 import { searchedHeadersOf } from "../../../services/queues/filters/searched-headers.ts";
+import type { RunSummary } from "../../../services/queues/finished/run-summary.ts";
 import { headerText, textHeader } from "../../../services/queues/message-format.ts";
 import { compileTextSearch } from "../../../services/search/byte-search.ts";
 import { type Condition, parseConditions } from "../../../services/search/condition-parser.ts";
@@ -24,7 +25,7 @@ import { shellQuote } from "../../framework/shell-quote.ts";
 import { fetchSearchPage } from "../../streams/print-matches.ts";
 import { type GivenFilters, noteNoMatch } from "./filter-flags.ts";
 
-interface FinishedFields {
+interface FinishedFields extends RunSummary {
   readonly ref: string;
   readonly firstRef?: string;
   readonly id?: string;
