@@ -1,8 +1,10 @@
 /** A call in a job's timeline: the counts of its children, and links to a few of them. */
 import { element, renderWhenChanged, setText } from "../../dom.js";
-import { formatCount } from "../../format.js";
+import { formatCount, formatNumberOf } from "../../format.js";
 import { queueHref } from "../../routes.js";
+import { summarizeError } from "../errors/summary.js";
 import { showOutcome } from "../outcomes.js";
+import { parseRef } from "../refs.js";
 
 const SHOWN_CHILDREN_MAX = 5;
 const DETAIL_CHARACTERS_MAX = 200;
@@ -20,36 +22,65 @@ export function describeChildren(counts) {
   return `${formatCount(total)} ${total === 1 ? "child" : "children"}: ${parts.join(", ")}`;
 }
 
-/** Completes the timeline's `item` for a call. Returns `{ item, end(step), show() }`, where `end` takes a record of the type `ended`. */
+/** Completes the timeline's `item` for a call. Returns `{ end(step), show(), endedAtMs() }`, where `end` takes an `ended` record. */
 export function makeCall(item, { queue, parent, refs }) {
   const children = refs.map((ref, index) => ({ ref, index, state: "open", detail: "" }));
   const summary = element("p", { class: "job-facts" });
   const list = element("div");
-  item.append(" in ", element("a", { href: queueHref(queue) }, queue), summary, list);
+  let lastEndMs;
+  complete(item, queue, summary, list);
 
-  const end = ({ value, resultJson }) => {
+  const end = ({ value, resultJson, atMs }) => {
     const child = children[value.index];
     // The first end of a child counts.
     if (child?.state !== "open") return;
+    lastEndMs = atMs;
     child.state = STATE_OF_END[value.end.type] ?? "removed";
+    const detail = value.end.error ? summarizeError(value.end.error) : (resultJson ?? "");
     // A plain slice would keep the whole result in memory.
-    child.detail = structuredClone((value.end.error?.split("\n")[0] ?? resultJson ?? "").slice(0, DETAIL_CHARACTERS_MAX));
+    child.detail = structuredClone(detail.slice(0, DETAIL_CHARACTERS_MAX));
   };
   const childLine = ({ ref, index, state, detail }) => {
     const tag = element("span", { class: "tag" });
     showOutcome(tag, state);
-    const link = element("a", { href: queueHref(queue, { job: ref }), title: ref }, refs.length === 1 ? "child" : `child ${index}`);
+    const link = childLink(queue, ref, index, refs.length);
     return element("p", { class: "job-child" }, tag, link, element("code", {}, detail));
   };
   const show = () => {
     const groups = SHOWN_ORDER.map((state) => children.filter((child) => child.state === state));
     const shown = groups.flat().slice(0, SHOWN_CHILDREN_MAX);
     const worst = shown[0]?.state ?? "open";
-    const href = queueHref(queue, { tab: TAB_OF_STATE[worst], search: `parent:${parent}` });
-    const more = children.length > shown.length ? [element("a", { href }, "Find all children")] : [];
+    const more = children.length > shown.length ? [searchLink(queue, parent, TAB_OF_STATE[worst])] : [];
     item.dataset.children = worst;
     setText(summary, describeChildren(Object.fromEntries(SHOWN_ORDER.map((state, at) => [state, groups[at].length]))));
     renderWhenChanged(list, shown, () => [...shown.map(childLine), ...more]);
   };
-  return { item, end, show };
+  const endedAtMs = () => (children.some(({ state }) => state === "open") ? undefined : lastEndMs);
+  return { end, show, endedAtMs };
+}
+
+/** Completes the timeline's `item` for a call in a summary, which has the counts of all children, but not how each one has ended. */
+export function showSummarizedCall(item, { queue, count, refs, children }, parent) {
+  const worst = SHOWN_ORDER.find((state) => children?.[state] > 0);
+  const links = refs.map((ref, index) => parseRef(ref) !== null && childLink(queue, ref, index, count));
+  const needsSearch = count > refs.length || (count > 1 && worst === "dead");
+  // The children that were open have usually been cancelled since.
+  const more = needsSearch && parseRef(parent ?? "") !== null && searchLink(queue, parent, worst === "dead" ? "dead" : "finished");
+  const counts = worst === undefined ? formatNumberOf(count, "child job") : describeChildren(children);
+  const summary = children?.open > 0 ? `${counts} when this job ended` : counts;
+  item.dataset.children = worst ?? "unknown";
+  complete(item, queue, element("p", { class: "job-facts" }, summary), element("p", { class: "timeline-children" }, links, more));
+}
+
+function complete(item, queue, ...details) {
+  item.querySelector(".timeline-label").append(" in ", element("a", { href: queueHref(queue) }, queue));
+  item.append(...details);
+}
+
+function childLink(queue, ref, index, count) {
+  return element("a", { href: queueHref(queue, { job: ref }), title: ref }, count === 1 ? "child" : `child ${index}`);
+}
+
+function searchLink(queue, parent, tab) {
+  return element("a", { href: queueHref(queue, { tab, search: `parent:${parent}` }) }, "Find all children");
 }

@@ -1,88 +1,67 @@
-/** The timeline of a job's steps, sleeps, waits, signals and calls. */
-import { element, renderWhenChanged, setText } from "../../dom.js";
-import { formatMoment } from "../../format.js";
+/** The timeline of a job's steps, sleeps, waits, signals and calls. That of a finished job comes from the summary in its record. */
+import { element, setText } from "../../dom.js";
 import { errorMessage } from "../../requests.js";
 import { readJobSteps } from "../api.js";
-import { makeCall } from "./job-call.js";
-import { formatEnd } from "./job-wait.js";
+import { StepList } from "./step-list.js";
 
-const VALUE_CHARACTERS_MAX = 500;
-/** Marks a call whose sends are not complete. The next record of that call has the same children, and replaces it. */
-const PARTIAL_SUFFIX = / \(partial \d+\)$/;
-const TYPE_LABELS = { step: "step", sleep: "sleep", wait: "wait for", signal: "signal", elapsed: "time is up for" };
+const STEP_NOTE = "A step's time counts from the end of what came before it, so it includes retries and waits for a worker.";
 
 /** Returns `{ node, show(job) }`. Call `show` only while the row is open, because it sends a request. A job without steps shows nothing. */
 export function makeTimeline(name, signal) {
-  const list = element("ol", { class: "timeline", "aria-label": "Steps", tabindex: "0" });
+  const live = new StepList();
+  const chart = element("div");
+  const omission = element("p", { class: "timeline-omission" });
+  const note = element("p", { class: "job-facts" });
   const problem = element("p", { class: "job-error" });
-  const node = element("div", { hidden: true }, element("h3", {}, "Steps"), list, problem);
+  const node = element("div", { hidden: true }, element("h3", {}, "Steps"), chart, omission, note, problem);
+  let job;
   /** A job's records only grow, so each is fetched once. */
   let next = 0;
   let isReading = false;
-  const calls = new Map();
-  const succeededSteps = new Set();
-  /** A step that throws stores no record, so the job's document supplies this item. */
-  const failure = element("li", { "data-type": "failed" });
+  let readError = null;
+  let summary = null;
 
-  const addCall = (step, item) => {
-    const wholeName = step.name.replace(PARTIAL_SUFFIX, "");
-    for (const [callName, call] of calls) {
-      if (!PARTIAL_SUFFIX.test(callName) || callName.replace(PARTIAL_SUFFIX, "") !== wholeName) continue;
-      call.item.remove();
-      calls.delete(callName);
-    }
-    calls.set(step.name, makeCall(item, step.value));
-  };
-  const add = (step) => {
-    if (step.type === "ended") return calls.get(step.name)?.end(step);
-    const item = timelineItem(step);
-    if (step.type === "step") succeededSteps.add(step.name);
-    if (step.type === "call") addCall(step, item);
-    list.append(item);
-  };
   const readNew = async (ref) => {
     for (let hasMore = true; hasMore; ) {
       const page = await readJobSteps(name, ref, next, signal);
-      for (const step of page.steps) add(step);
-      if (page.steps.length > 0) for (const call of calls.values()) call.show();
-      next = page.next;
+      live.addRecords(page.steps);
+      // A job that has just ended has no records, and its page begins at 0 again.
+      next = Math.max(next, page.next);
       hasMore = page.more;
     }
   };
-  const showFailure = ({ failedStep, error = "" }) => {
-    if (failedStep === undefined || succeededSteps.has(failedStep)) return failure.remove();
-    const [line] = error.split("\n");
-    renderWhenChanged(failure, [failedStep, line], () => ["failed in ", element("strong", {}, failedStep), element("code", {}, line)]);
-    if (list.lastChild !== failure) list.append(failure);
+  const summaryList = () => {
+    if (summary === null || summary.position !== job.position) {
+      summary = { position: job.position, list: new StepList() };
+      summary.list.addSummary(job.summary ?? [], job.firstRef ?? job.ref);
+    }
+    return summary.list;
   };
-  const show = async (job) => {
-    const { state } = job;
-    if (state === "done") node.hidden = true;
-    if (state === "done" || isReading) return;
+  const render = () => {
+    const isDone = job.state === "done";
+    const list = isDone ? summaryList() : live;
+    const hasFailed = !isDone && readError !== null;
+    if (chart.firstChild !== list.node) chart.replaceChildren(list.node);
+    list.show(job, Date.now());
+    setText(omission, describeOmission(job));
+    setText(note, list.hasSteps ? STEP_NOTE : "");
+    setText(problem, hasFailed ? `The steps cannot be read: ${errorMessage(readError)}` : "");
+    node.hidden = list.isEmpty && !hasFailed && !job.areStepsOmitted;
+  };
+  const show = async (current) => {
+    job = current;
+    if (job.state === "done") return render();
+    if (isReading) return;
     isReading = true;
-    const [{ status, reason }] = await Promise.allSettled([readNew(job.ref)]);
+    const [{ reason = null }] = await Promise.allSettled([readNew(job.ref)]);
     isReading = false;
-    showFailure(job);
-    setText(problem, status === "fulfilled" ? "" : `The steps cannot be read: ${errorMessage(reason)}`);
-    list.hidden = list.children.length === 0;
-    node.hidden = list.hidden && status === "fulfilled";
+    readError = reason;
+    render();
   };
   return { node, show };
 }
 
-function timelineItem({ type, name, valueJson, ms, atMs }) {
-  const nowMs = Date.now();
-  return element(
-    "li",
-    { "data-type": type },
-    element("time", { datetime: new Date(atMs).toISOString() }, formatMoment(atMs, nowMs)),
-    ` ${TYPE_LABELS[type] ?? type} `,
-    element("strong", {}, name),
-    ms !== undefined && ` ${formatEnd(atMs + ms, nowMs)}`,
-    valueJson !== undefined && element("code", {}, shorten(valueJson)),
-  );
-}
-
-function shorten(json) {
-  return json.length <= VALUE_CHARACTERS_MAX ? json : `${json.slice(0, VALUE_CHARACTERS_MAX)}… (pico queue steps prints all of it)`;
+function describeOmission({ areStepsOmitted, summary }) {
+  if (!areStepsOmitted) return "";
+  return summary.length === 0 ? "The job's steps were not kept." : "The job's later steps were not kept.";
 }

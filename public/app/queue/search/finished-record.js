@@ -4,8 +4,14 @@ import { searchedTextsOf } from "./searched-text.js";
 
 /** The members in which a user expects a text to be found. */
 const SEARCHED_MEMBERS = ["outcome", "failedStep", "body", "bodyText", "result"];
+const STEP_TYPES = ["step", "sleep", "wait", "signal", "elapsed", "call"];
+const CHILD_STATES = ["succeeded", "dead", "removed", "open"];
+/** A queue writes no more than these. */
+const SUMMARY_ENTRIES_MAX = 100;
+const LISTED_CHILDREN_MAX = 10;
 
 const textOf = (value) => (typeof value === "string" ? value : undefined);
+const listOf = (value, lengthMax) => (Array.isArray(value) ? value.slice(0, lengthMax) : []);
 const countOf = (value) => (Number.isSafeInteger(value) && value >= 0 && value < 1e15 ? value : undefined);
 
 /**
@@ -43,6 +49,26 @@ export function toFinishedJob({ segment = 0, seq, timestamp, key, key_b64: encod
     hasOutput: ending.output === true,
     resultJson: texts.get("result"),
     isResultOmitted: ending.resultOmitted === true,
+    summary: listOf(ending.steps, SUMMARY_ENTRIES_MAX).filter(isSummaryEntry).map(toSummaryEntry),
+    areStepsOmitted: ending.stepsOmitted === true,
+  };
+}
+
+function isSummaryEntry(entry) {
+  if (!STEP_TYPES.includes(entry?.type) || textOf(entry.name) === undefined || countOf(entry.atMs) === undefined) return false;
+  return entry.type !== "call" || textOf(entry.queue) !== undefined;
+}
+
+function toSummaryEntry({ type, name, atMs, ms, endedAtMs, queue, count, refs, children }) {
+  const entry = { type, name, atMs, ms: countOf(ms), endedAtMs: countOf(endedAtMs) };
+  if (type !== "call") return entry;
+  return {
+    ...entry,
+    // Half of a surrogate pair cannot be put into a link.
+    queue: queue.toWellFormed(),
+    count: countOf(count) ?? 0,
+    refs: listOf(refs, LISTED_CHILDREN_MAX).map((ref) => textOf(ref) ?? ""),
+    children: CHILD_STATES.every((state) => countOf(children?.[state]) !== undefined) ? children : undefined,
   };
 }
 

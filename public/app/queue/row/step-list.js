@@ -1,0 +1,137 @@
+/** Draws the entries of a job's timeline, each with a bar on a shared scale. They may be its records, or the entries of its summary. */
+import { element, renderWhenChanged, setText } from "../../dom.js";
+import { formatDuration, formatMoment } from "../../format.js";
+import { summarizeError } from "../errors/summary.js";
+import { makeCall, showSummarizedCall } from "./job-call.js";
+import { formatEnd } from "./job-wait.js";
+import { layOut } from "./step-spans.js";
+
+const VALUE_CHARACTERS_MAX = 500;
+/** Marks a call whose sends are not complete. The next record of that call has the same children, and replaces it. */
+const PARTIAL_SUFFIX = / \(partial \d+\)$/;
+const TYPE_LABELS = { step: "step", sleep: "sleep", wait: "wait for", signal: "signal", elapsed: "time is up for" };
+
+export class StepList {
+  /** Each is `{ entry, item, bar, duration, call? }`. An entry has no value, which may be large. */
+  #rows = [];
+  #list = element("ol", { class: "timeline", "aria-label": "Steps", tabindex: "0" });
+  #axis = element("p", { class: "timeline-axis" });
+  /** A step that throws stores no record, so the job's document supplies this item. */
+  #failure = element("li", { "data-type": "failed" });
+  node = element("div", { class: "timeline-chart" }, this.#axis, this.#list);
+
+  get isEmpty() {
+    return this.#list.children.length === 0;
+  }
+
+  get hasSteps() {
+    return this.#rows.some(({ entry }) => entry.type === "step");
+  }
+
+  addRecords(records) {
+    for (const record of records) {
+      if (record.type === "ended") this.#findCall((name) => name === record.name)?.call.end(record);
+      else if (record.type === "call") this.#addCall(record);
+      else this.#add(record);
+    }
+    if (records.length === 0) return;
+    for (const { entry, call } of this.#rows.filter((row) => row.call !== undefined)) {
+      call.show();
+      entry.endedAtMs = call.endedAtMs();
+    }
+  }
+
+  /** `parent` is the job's first reference, by which its children are found. */
+  addSummary(entries, parent) {
+    for (const entry of entries) {
+      const { item } = this.#add(entry);
+      if (entry.type === "call") showSummarizedCall(item, entry, parent);
+    }
+  }
+
+  /** Call it again as time passes, because the scale of an unfinished job ends now. */
+  show(job, nowMs) {
+    this.#showFailure(job);
+    this.node.hidden = this.isEmpty;
+    this.#axis.hidden = this.#rows.length === 0;
+    const entries = this.#rows.map(({ entry }) => entry);
+    const { fromMs, toMs, spans } = layOut(entries, job, nowMs);
+    const totalMs = Math.max(1, toMs - fromMs);
+    const labels = [formatMoment(fromMs, nowMs), `${formatDuration(toMs - fromMs)} later`];
+    renderWhenChanged(this.#axis, labels, () => labels.map((label) => element("span", {}, label)));
+    for (const [at, { bar, duration }] of this.#rows.entries()) {
+      const span = spans[at];
+      bar.dataset.kind = span.kind;
+      bar.style.setProperty("--start", String((span.fromMs - fromMs) / totalMs));
+      bar.style.setProperty("--length", String((span.toMs - span.fromMs) / totalMs));
+      setText(duration, describeSpan(span));
+    }
+  }
+
+  #add(step) {
+    const row = makeRow(step);
+    this.#rows.push(row);
+    this.#list.append(row.item);
+    return row;
+  }
+
+  #findCall(isWanted) {
+    return this.#rows.find(({ entry }) => entry.type === "call" && isWanted(entry.name));
+  }
+
+  /** As in a summary, a call takes the place and the time of the partial call that it replaces. */
+  #addCall(record) {
+    const wholeName = record.name.replace(PARTIAL_SUFFIX, "");
+    const earlier = this.#findCall((name) => name.replace(PARTIAL_SUFFIX, "") === wholeName);
+    const isRepeat = earlier?.entry.name === record.name || earlier?.entry.name === wholeName;
+    if (isRepeat) return;
+    const row = earlier === undefined ? this.#add(record) : this.#replace(earlier, record);
+    row.call = makeCall(row.item, record.value);
+  }
+
+  #replace(earlier, record) {
+    const row = makeRow({ ...record, atMs: earlier.entry.atMs });
+    this.#rows[this.#rows.indexOf(earlier)] = row;
+    earlier.item.replaceWith(row.item);
+    return row;
+  }
+
+  #showFailure({ failedStep, outcome, error = "" }) {
+    const failure = this.#failure;
+    const hasRecovered = outcome === "succeeded" || this.#rows.some(({ entry }) => entry.type === "step" && entry.name === failedStep);
+    if (failedStep === undefined || hasRecovered) return failure.remove();
+    const line = summarizeError(error);
+    renderWhenChanged(failure, [failedStep, line], () => [
+      element("p", {}, "failed in ", element("strong", {}, failedStep)),
+      element("code", {}, line),
+    ]);
+    if (this.#list.lastChild !== failure) this.#list.append(failure);
+  }
+}
+
+function makeRow({ type, name, valueJson, ms, atMs, endedAtMs }) {
+  const nowMs = Date.now();
+  const label = element(
+    "p",
+    { class: "timeline-label" },
+    element("time", { datetime: new Date(atMs).toISOString() }, formatMoment(atMs, nowMs)),
+    ` ${TYPE_LABELS[type] ?? type} `,
+    element("strong", {}, name),
+    ms !== undefined && endedAtMs === undefined && ` ${formatEnd(atMs + ms, nowMs)}`,
+  );
+  const bar = element("span", { class: "timeline-bar" });
+  const duration = element("span", { class: "timeline-duration" });
+  const value = valueJson !== undefined && element("code", {}, shorten(valueJson));
+  const item = element("li", { "data-type": type }, label, duration, element("span", { class: "timeline-track" }, bar), value);
+  return { entry: { type, name, ms, atMs, endedAtMs }, item, bar, duration };
+}
+
+function describeSpan({ fromMs, toMs, kind }) {
+  if (kind === "instant") return "";
+  const duration = formatDuration(toMs - fromMs);
+  return kind === "open" ? `${duration}, open` : duration;
+}
+
+function shorten(json) {
+  return json.length <= VALUE_CHARACTERS_MAX ? json : `${json.slice(0, VALUE_CHARACTERS_MAX)}… (pico queue steps prints all of it)`;
+}

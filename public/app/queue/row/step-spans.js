@@ -1,0 +1,40 @@
+/** Places the entries of a job's timeline in time. Pure. */
+
+const END_TYPES = ["signal", "elapsed"];
+
+/**
+ * Each entry has a `type`, a `name`, an `atMs`, and perhaps an `ms` and an `endedAtMs`. Returns `{ fromMs, toMs, spans }`, with one span
+ * for each entry. A span is `{ fromMs, toMs, kind }`, whose kind is "ended", "open", "instant" or "gap".
+ *
+ * A step's start is not stored. So its span is the gap since the last step, sleep, wait or call that had ended by then.
+ */
+export function layOut(entries, job, nowMs) {
+  const firstMs = Math.min(...entries.map(({ atMs }) => atMs), job.endedAt ?? job.deadAt ?? nowMs);
+  // A job that was redriven has steps from before its start, and a copy even from before its send.
+  const fromMs = [job.startedAt, job.timestamp].find((ms) => ms <= firstMs) ?? firstMs;
+  const ends = endsOf(entries);
+  const toMs = Math.max(job.endedAt ?? job.deadAt ?? nowMs, ...entries.map(({ atMs }, at) => ends[at] ?? atMs));
+  const spans = entries.map(({ type, atMs, ms = Number.POSITIVE_INFINITY }, at) => {
+    if (END_TYPES.includes(type)) return { fromMs: atMs, toMs: atMs, kind: "instant" };
+    if (type === "step") {
+      const earlier = [job.startedAt, ...ends.slice(0, at)].filter((endMs) => endMs <= atMs);
+      return { fromMs: Math.max(fromMs, ...earlier), toMs: atMs, kind: "gap" };
+    }
+    if (ends[at] === undefined) return { fromMs: atMs, toMs: Math.min(toMs, atMs + ms), kind: "open" };
+    return { fromMs: atMs, toMs: ends[at], kind: "ended" };
+  });
+  return { fromMs, toMs, spans };
+}
+
+/** Returns when each step, sleep, wait or call has ended, and undefined for any other entry. */
+function endsOf(entries) {
+  // The first end of a name counts.
+  const waitEnds = entries.filter(({ type }) => END_TYPES.includes(type)).reverse();
+  const waitEndsMs = new Map(waitEnds.map(({ name, atMs }) => [name, atMs]));
+  return entries.map(({ type, name, atMs, endedAtMs }) => {
+    if (type === "step") return atMs;
+    const endMs = type === "wait" || type === "sleep" ? (endedAtMs ?? waitEndsMs.get(name)) : endedAtMs;
+    // A signal may come before its wait.
+    return endMs === undefined ? undefined : Math.max(atMs, endMs);
+  });
+}

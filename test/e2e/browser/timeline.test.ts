@@ -1,0 +1,106 @@
+/** The timeline of a job's steps, while the job runs and once it has finished. */
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import type { Page } from "playwright-core";
+import { PicoClient } from "../../../src/client/index.ts";
+import { Dashboard, HOSTILE } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+
+const HOUR_MS = 3_600_000;
+
+/** Where each bar begins and ends, in percent of its track. */
+const MEASURE_BARS = `Array.from(document.querySelectorAll(".timeline-bar"), (bar) => {
+  const track = bar.parentNode.getBoundingClientRect();
+  const { left, right } = bar.getBoundingClientRect();
+  return [left, right].map((x) => Math.round((100 * (x - track.left)) / track.width)).join("-");
+})`;
+
+describeInBrowser("the timeline of a job", () => {
+  let dashboard: Dashboard;
+  let client: PicoClient;
+
+  beforeAll(async () => {
+    dashboard = await Dashboard.start();
+    client = new PicoClient({ url: dashboard.picoUrl });
+  }, TEST_MS_MAX);
+
+  afterEach(() => dashboard.closePages(), TEST_MS_MAX);
+  afterAll(() => dashboard[Symbol.asyncDispose](), TEST_MS_MAX);
+
+  const stepsIn = (page: Page) => page.getByRole("list", { name: "Steps" });
+
+  test(
+    "stays on the job's page after its end, without the values, and leads to its children",
+    async () => {
+      const albums = client.queue("albums");
+      const photos = client.queue("photos");
+      for (const queue of [albums, photos]) await queue.create({ finishedJobs: "/finished" });
+      const ref = await albums.send("album");
+      const children = Array.from({ length: 12 }, (_, at) => ({ value: `photo ${at}` }));
+      const stop = new AbortController();
+      const workers = [
+        photos.work(() => "resized", { signal: stop.signal }),
+        albums.work(
+          async (message) => {
+            await message.step(HOSTILE, () => "secret");
+            await message.callEach("resize", photos, children);
+            await message.waitFor("approval", HOUR_MS);
+          },
+          { signal: stop.signal },
+        ),
+      ];
+      const page = await dashboard.open(`#/queues/albums?job=${ref}`);
+      const steps = stepsIn(page);
+      try {
+        await steps.getByRole("listitem").filter({ hasText: "approval" }).getByText(", open").waitFor();
+        expect([await steps.getByText("secret").count(), await steps.getByText(", open").count()]).toEqual([1, 1]);
+        await albums.job(ref).signal("approval");
+        await steps.getByRole("link", { name: "child 9" }).waitFor();
+      } finally {
+        stop.abort();
+        await Promise.all(workers);
+      }
+      expect(await steps.locator("strong").allTextContents()).toEqual([HOSTILE, "resize", "approval", "approval"]);
+      expect(await steps.textContent()).toContain("12 children: 12 succeeded");
+      expect(await steps.textContent()).not.toMatch(/secret|open/);
+      expect(await dashboard.hasRun(page)).toBe(false);
+      expect(await page.evaluate('getComputedStyle(document.querySelector(".timeline a")).textDecorationLine')).toBe("underline");
+
+      await steps.getByRole("link", { name: "child 9" }).click();
+      await page.locator(".job-preview", { hasText: "photo 9" }).waitFor();
+      await page.getByRole("link", { name: "Parent job" }).click();
+      await steps.getByRole("link", { name: "Find all children" }).click();
+      await page.locator(".job-preview", { hasText: "photo 11" }).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "is to scale in a finished row at any width, and skips the entries that no queue would write",
+    async () => {
+      await client.stream("/written").create({ contentType: "application/json" });
+      await client.queue("scaled").create({ finishedJobs: "/written" });
+      const steps = [
+        { type: "step", name: "n".repeat(255), atMs: 2000 },
+        { type: "sleep", name: "rest", atMs: 2000, ms: 5000, endedAtMs: 7000 },
+        { type: "call", name: "bill", atMs: 8000, queue: `${HOSTILE}\ud800`, count: 2, refs: ["javascript:1", 7], children: { dead: "x" } },
+        null,
+        { type: "constructor", name: "type", atMs: 1 },
+        { type: "step", name: {}, atMs: 1 },
+        { type: "step", name: "time", atMs: 1e300 },
+      ];
+      const ending = { queue: "scaled", outcome: "cancelled", startedAtMs: 1000, endedAtMs: 11_000, steps, stepsOmitted: true };
+      await client.stream("/written").append(JSON.stringify(ending));
+      const page = await dashboard.open("#/queues/scaled?tab=finished");
+      await page.locator(".job summary").first().click();
+      await page.getByText("The job's later steps were not kept.").waitFor();
+      expect(await page.locator(".timeline-duration").allTextContents()).toEqual(["1 s", "5 s", "3 s, open"]);
+      for (const width of [1280, 360]) {
+        await page.setViewportSize({ width, height: 800 });
+        expect(await page.evaluate(MEASURE_BARS)).toEqual(["0-10", "10-60", "70-100"]);
+        expect(await stepsIn(page).evaluate((list) => list.scrollWidth <= list.clientWidth)).toBe(true);
+      }
+      expect([await stepsIn(page).getByRole("link").count(), await dashboard.hasRun(page)]).toEqual([1, false]);
+    },
+    TEST_MS_MAX,
+  );
+});

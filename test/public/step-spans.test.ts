@@ -1,0 +1,35 @@
+/** Where the bars of a job's timeline begin and end. */
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+
+const { layOut } = await import(join(import.meta.dir, "../../public/app/queue/row/step-spans.js"));
+
+const NOW_MS = 1000;
+
+const entry = (type: string, name: string, atMs: number, others = {}) => ({ type, name, atMs, ...others });
+const spansOf = (entries: object[], job: object) =>
+  layOut(entries, job, NOW_MS).spans.map(({ kind, fromMs, toMs }) => `${kind} ${fromMs}-${toMs}`);
+
+test("a step counts from the last end before it, and not from an early signal or a call that is still open", () => {
+  const entries = [
+    entry("call", "c", 12, { endedAtMs: 70 }),
+    entry("signal", "w", 15),
+    entry("step", "a", 30),
+    entry("wait", "w", 31, { ms: 500 }),
+    entry("step", "b", 90),
+    entry("step", "instant", 90),
+  ];
+  const expected = ["ended 12-70", "instant 15-15", "gap 10-30", "ended 31-31", "gap 70-90", "gap 90-90"];
+  expect(spansOf(entries, { timestamp: 0, startedAt: 10, endedAt: 100 })).toEqual(expected);
+});
+
+test("an open wait lasts until now, its job's death or its timeout", () => {
+  const entries = [entry("wait", "long", 10, { ms: 1e12 }), entry("sleep", "short", 10, { ms: 20 })];
+  expect(spansOf(entries, { timestamp: 0 })).toEqual(["open 10-1000", "open 10-30"]);
+  expect(spansOf(entries, { timestamp: 0, deadAt: 50 })).toEqual(["open 10-50", "open 10-30"]);
+});
+
+test("the time for which a job was dead counts for no step", () => {
+  const entries = [entry("step", "a", 10), entry("step", "b", 510)];
+  expect(spansOf(entries, { timestamp: 0, startedAt: 500, endedAt: 520 })).toEqual(["gap 0-10", "gap 500-510"]);
+});
