@@ -101,6 +101,27 @@ def test_a_process_that_dies_is_replaced_and_costs_no_other_job_an_attempt(queue
     assert neighbour.result() == survivor
 
 
+FAILS_BEFORE_ITS_WORK = """
+import sys
+from picomq_client._command.processes import is_supervisor, run_in_processes
+assert is_supervisor(2), "the settings are broken"
+sys.exit(run_in_processes(2, print))
+"""
+
+
+def test_it_ends_if_its_processes_fail_before_they_reach_their_work(start_python, read_log):
+    assert start_python("-c", FAILS_BEFORE_ITS_WORK).wait() == 1
+    assert "every worker process has failed" in read_log()
+
+
+def test_a_signal_does_not_wait_for_a_slow_import(start_command, tmp_path):
+    (tmp_path / "jobs.py").write_text("import os, time\nprint('import', os.getpid())\ntime.sleep(600)")
+    command = start_command("jobs:handlers", "--processes", "1", cwd=tmp_path)
+    next_process_of(command, "import")
+    command.terminate()
+    assert command.wait() == 0
+
+
 def test_the_backoff_grows_while_processes_keep_dying(start_command, read_log, tmp_path):
     (tmp_path / "jobs.py").write_text("import os\nos._exit(3)")
     command = start_command("jobs:handlers", "--processes", "1", cwd=tmp_path)
@@ -110,8 +131,9 @@ def test_the_backoff_grows_while_processes_keep_dying(start_command, read_log, t
     assert "0.25 0.5 1" in " ".join(re.findall(r"exited with code 3; starting another in (\S+) s", read_log()))
 
 
-def test_a_process_that_is_stopped_alone_is_replaced(queue, start_command):
-    start_command(HANDLERS, "--processes", "1")
+@pytest.mark.parametrize("target", [HANDLERS, "command_jobs:with_own_signal_handler", "command_jobs:on_a_thread"])
+def test_a_process_that_is_stopped_alone_is_replaced(queue, start_command, target):
+    start_command(target, "--processes", "1")
     first = run_quick_job(queue)
     os.kill(first, signal.SIGTERM)
     wait_until(lambda: has_ended(first))
@@ -119,7 +141,9 @@ def test_a_process_that_is_stopped_alone_is_replaced(queue, start_command):
 
 
 @pytest.mark.parametrize(
-    ("action", "settings"), [("hang", {}), ("hang", {"key_concurrency_max": 1}), ("hang-in-pool", {}), ("hold-gil", {})], ids=str
+    ("action", "settings"),
+    [("hang", {}), ("hang", {"key_concurrency_max": 1}), ("hang-in-pool", {}), ("hang-in-coroutine", {}), ("hold-gil", {})],
+    ids=str,
 )
 def test_a_process_with_a_hung_handler_is_replaced(pico, name, start_command, monkeypatch, action, settings):
     monkeypatch.setenv("TERM_SECONDS", "1")
@@ -154,10 +178,13 @@ def test_a_process_is_replaced_before_it_has_finished_its_other_jobs(pico, name,
     assert "timed out" in hung.describe().error
 
 
-@pytest.mark.parametrize(("number", "reaches_all"), [(signal.SIGTERM, False), (signal.SIGTERM, True), (signal.SIGINT, False)])
-def test_a_signal_lets_the_jobs_of_all_processes_finish(queue, start_command, read_log, tmp_path, number, reaches_all):
+@pytest.mark.parametrize(
+    ("target", "number", "reaches_all"),
+    [("command_jobs:on_a_thread", signal.SIGTERM, False), (HANDLERS, signal.SIGTERM, True), (HANDLERS, signal.SIGINT, False)],
+)
+def test_a_signal_lets_the_jobs_of_all_processes_finish(queue, start_command, read_log, tmp_path, target, number, reaches_all):
     refs = queue.send_many([{"do": "wait", "for": str(tmp_path / "end")}] * 2)
-    command = start_command(HANDLERS, "--processes", "2")
+    command = start_command(target, "--processes", "2")
     processes = {next_process_of(command, "wait") for _ in refs}
     for process_id in processes if reaches_all else ():
         os.kill(process_id, number)

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import threading
+import time
 
 import pytest
 
@@ -29,6 +30,8 @@ class Timeouts:
     def _on_error(self, error, job):
         self.errors.append(type(error))
         if isinstance(error, TimeoutError):
+            # This read must not count as the handler's.
+            bool(job.cancelled)
             self.is_due = False
             self._is_reported.set()
 
@@ -168,14 +171,33 @@ def test_a_late_return_after_the_lease_has_run_out_is_not_committed(start_proxy,
     assert (job.describe().state, wait_until(lambda: transaction.endings)) == ("dead", [TimeoutError])
 
 
-def test_a_cancelled_coroutine_keeps_no_lease(queue, start_worker, timeouts, may_end, monkeypatch):
+def test_a_cancelled_coroutine_keeps_its_lease_until_it_ends_and_then_fails(queue, timeouts):
+    states = []
+
     async def handler(job):
         timeouts.is_due = True
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.sleep(3600)
-        await asyncio.to_thread(may_end.wait)
+        await asyncio.sleep(0.3)
+        states.append((await handle.describe_async()).state)
 
-    monkeypatch.setattr(lease_hold, "TERM_SECONDS_MAX", 600)
-    job = queue.job(queue.send(1, attempts_max=1))
-    start_worker(queue, handler, **timeouts.options)
-    assert "timed out" in wait_until(lambda: job.describe().error)
+    handle = queue.job(queue.send(1, attempts_max=1))
+    queue.work(handler, until_empty=True, **timeouts.options)
+    assert (states, handle.describe().state) == (["leased"], "dead")
+
+
+def test_a_late_handler_succeeds_while_a_stop_waits_for_another_job(queue, timeouts):
+    stop = threading.Event()
+
+    def handler(job):
+        if job.ref == slow.ref:
+            timeouts.outlast()
+            stop.wait()
+            time.sleep(0.5)
+        else:
+            stop.set()
+            wait_until(lambda: slow.describe().state != "leased")
+
+    slow, _ = map(queue.job, queue.send_many([1, 2], attempts_max=1))
+    queue.work(handler, stop=stop, **timeouts.options)
+    assert slow.describe().outcome == "succeeded"

@@ -1,9 +1,11 @@
 """What the tests give to `picomq-worker`. A job's body names its action, and its handler first prints that with its process's id."""
 
+import asyncio
 import os
 import re
 import signal
 import subprocess
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -39,6 +41,8 @@ def handle(job):
         time.sleep(600)
     elif action == "hang-in-pool":
         ThreadPoolExecutor().submit(time.sleep, 600).result()
+    elif action == "hang-in-coroutine":
+        return asyncio.to_thread(time.sleep, 600)
     elif action == "hold-gil":
         re.match("(a+)+$", "a" * 34 + "b")
     elif action == "wait":
@@ -53,6 +57,16 @@ def main():
 
 async def main_async():
     await queue.work_async(handle, until_empty=True)
+
+
+def on_a_thread():
+    threading.Thread(target=queue.work, args=(handle,)).start()
+
+
+def with_own_signal_handler():
+    stop = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stop.set())
+    queue.work(handle, stop=stop)
 
 
 def make_handlers():

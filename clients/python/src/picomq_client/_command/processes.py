@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable
 
+from .._worker.signals import keep_handlers_installed
 from .._worker.supervisor_link import SupervisorLink, open_link
 from .supervisor import Supervisor
 from .worker_process import SUPERVISOR_VARIABLE
@@ -39,14 +40,16 @@ def run_in_processes(count: int | None, work: Callable[[], object]) -> int:
 
 
 def _work_for(supervisor_id: int, link: SupervisorLink, work: Callable[[], object]) -> None:
+    link.report()
+    keep_handlers_installed()
     threading.Thread(target=_report_while_alive, args=(supervisor_id, link), name="picomq-supervisor-link", daemon=True).start()
     try:
         work()
     except BaseException as error:
         is_clean_exit = isinstance(error, SystemExit) and not error.code
-        link.report_end("done" if is_clean_exit else "failed")
+        link.note_end("done" if is_clean_exit else "failed")
         raise
-    link.report_end("done")
+    link.note_end("done")
 
 
 def _report_while_alive(supervisor_id: int, link: SupervisorLink) -> None:

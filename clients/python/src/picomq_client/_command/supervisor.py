@@ -32,7 +32,12 @@ class _Position:
     process: WorkerProcess | None = None
     starts_at: float = 0
     backoff_seconds: float = BACKOFF_SECONDS_MIN
-    has_failed: bool = False
+    #: How many processes in a row have ended with an exception.
+    failure_count: int = 0
+
+    def is_failing(self) -> bool:
+        """After a single failure, a replacement that is running may well be healthy."""
+        return self.failure_count >= (1 if self.process is None else 2)
 
 
 class Supervisor:
@@ -68,7 +73,7 @@ class Supervisor:
         self._signals.append(number)
 
     def _have_all_failed(self) -> bool:
-        return bool(self._positions) and all(position.has_failed for position in self._positions)
+        return bool(self._positions) and all(position.is_failing() for position in self._positions)
 
     def _tick(self) -> None:
         """Silence is counted in ticks, so a pause of the whole machine does not look like a hung process."""
@@ -93,18 +98,19 @@ class Supervisor:
             return
         if time.monotonic() - process.started_at >= STABLE_SECONDS:
             position.backoff_seconds = BACKOFF_SECONDS_MIN
-            position.has_failed = False
+            position.failure_count = 0
         if process.state == "retiring":
             log.warning("worker process %d has a handler that hangs, so it is replaced, and exits after its other jobs", process.id)
             position.process = None
         elif process.exit_code is not None and process.state == "done":
+            log.info("worker process %d has finished its work", process.id)
             self._positions.remove(position)
         elif process.exit_code is not None:
-            self._replace_later(position, f"worker process {process.id} {process.describe_exit()}", has_failed=process.state == "failed")
+            self._replace_later(position, f"worker process {process.id} {process.describe_exit()}", has_failed=process.has_failed())
 
     def _replace_later(self, position: _Position, problem: str, *, has_failed: bool) -> None:
         position.process = None
-        position.has_failed = has_failed
+        position.failure_count = position.failure_count + 1 if has_failed else 0
         if not self._signals and not self._have_all_failed():
             log.warning("%s; starting another in %g s", problem, position.backoff_seconds)
         elif has_failed:

@@ -27,7 +27,8 @@ READ_BYTES = 1024 * 1024
 class WorkerProcess:
     def __init__(self, command: Sequence[str]) -> None:
         """Raises `OSError` if the process cannot be started."""
-        self.state: ProcessState = "working"
+        #: It is None until the first report. Django's management command loads the project before that.
+        self.state: ProcessState | None = None
         self.exit_code: int | None = None
         self.started_at = time.monotonic()
         self._silent_seconds_left = math.inf
@@ -75,6 +76,10 @@ class WorkerProcess:
         # macOS denies the permission if only zombies are left.
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.id, signal.SIGKILL)
+
+    def has_failed(self) -> bool:
+        """Whether it has ended with an exception, as opposed to a crash."""
+        return self.state == "failed" or (self.state is None and self.exit_code is not None and self.exit_code > 0)
 
     def describe_exit(self) -> str:
         assert self.exit_code is not None

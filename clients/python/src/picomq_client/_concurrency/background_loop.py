@@ -8,6 +8,7 @@ import queue
 import threading
 
 from .loops import schedule_unless_closed
+from .watched_pool import WatchedPool
 
 
 class LoopUnavailable(RuntimeError):
@@ -63,6 +64,7 @@ def _serve(closing: asyncio.Future[None], has_started: queue.SimpleQueue[bool]) 
         if _is_any_loop_running():
             has_started.put(False)
             return
+        loop.set_default_executor(WatchedPool(thread_name_prefix="asyncio"))
         has_started.put(True)
         asyncio.set_event_loop(loop)
         _run_until_done(closing)

@@ -76,13 +76,13 @@ class Attempt:
         self._close_output(outcome)
         return outcome
 
-    def take_over(self, free_slot: Callable[[], None]) -> Outcome:
+    def take_over(self, free_slot: Callable[[], None], would_delay_stop: Callable[[], bool]) -> Outcome:
         """Reports the timeout and calls `free_slot` immediately, but returns only when the lease should no longer be held."""
         outcome = self._conclude(lambda _: self.handling.take_over())
         self._leave_abandoned_attempt()
         free_slot()
         if outcome.kind != "release":
-            hold_lease(self.lease, self._message, self.handling, lambda: self._deps.routes.retries.stopped_at is not None)
+            hold_lease(self.lease, self._message, self.handling, would_delay_stop)
         if (late_return := self.handling.take_late_return()) is not None:
             outcome = self._succeed(late_return.value)
         self._close_output(outcome)

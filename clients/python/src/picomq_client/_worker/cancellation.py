@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import math
 import threading
 import time
@@ -13,6 +14,9 @@ from .._durations import Seconds, to_seconds
 
 #: A wait checks this often whether its own caller has been cancelled.
 SCOPE_CHECK_SECONDS = 0.25
+
+#: `on_error` gets the job too, but what it reads has not stopped the handler.
+is_in_error_listener: contextvars.ContextVar[bool] = contextvars.ContextVar("picomq_error_listener", default=False)
 
 
 class Cancellation:
@@ -39,9 +43,10 @@ class Cancellation:
         """Returns whether the handler should stop."""
         # After a call that has held the GIL, the handler may go on before the worker's threads do.
         self._check_lease()
-        if self._event.is_set():
+        is_set = self._event.is_set()
+        if is_set and not is_in_error_listener.get():
             self.was_seen = True
-        return self.was_seen
+        return is_set
 
     def wait(self, timeout: Seconds | None = None) -> bool:
         """Sleeps until it is set, or for `timeout` seconds. Returns whether it is set."""

@@ -17,10 +17,12 @@ import math
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from .._concurrency.loops import LOOP_CLOSED, Ending
+from .._concurrency.watched_pool import unfinished_calls
 from .._errors import LeaseLost
 from .._json import Document
 from .._log import log
@@ -72,6 +74,7 @@ class Handling:
         self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
         self._invocation = Invocation(deps.settings.handlers[lease.queue], deps.settings.around, deps.loop.get)
         self._started_at = math.inf
+        self._pool_calls: set[Future[Any]] = set()
         self._lock = threading.Lock()
         self._steps: Delivery | None = None
         #: What the steps raise once the worker has interrupted the handler.
@@ -93,6 +96,7 @@ class Handling:
     def run(self, job: Job) -> object:
         """Returns the job's result, or raises what decides its outcome."""
         self._started_at = time.monotonic()
+        unfinished_calls.set(self._pool_calls)
         ending = Ending.of(lambda: self._invocation.run(job, self._conclude, self._note_hook_error))
         with self._lock:
             if ending.error is None and self.may_still_succeed():
@@ -158,13 +162,18 @@ class Handling:
             raise NeverStarted
         raise reason.with_traceback(traceback)
 
-    def may_still_return(self) -> bool:
-        """Whether an abandoned handler, or its hook, runs on although the worker has done what it can to end it."""
-        return isinstance(self._abandoned_for, TimeoutError) and not self.has_ended and not self._invocation.has_failed()
+    def is_abandoned(self) -> bool:
+        return self._abandoned_for is not None
+
+    def holds_thread(self) -> bool:
+        """Whether the handler or its hook still runs, or a call that it has passed to `asyncio.to_thread` on the worker's own loop."""
+        return not self.has_ended or bool(self._pool_calls)
 
     def may_still_succeed(self) -> bool:
         """Whether an abandoned handler would succeed if it returned now."""
-        if not self.may_still_return() or self._is_decided or self._cancellation.was_seen:
+        if not isinstance(self._abandoned_for, TimeoutError) or self.has_ended or self._is_decided:
+            return False
+        if self._invocation.has_failed() or self._cancellation.was_seen:
             return False
         self._deps.leases.check(self._lease)
         return self._lease.loss is None and (self._steps is None or not self._steps.has_refused_call)

@@ -10,7 +10,6 @@ from __future__ import annotations
 import time
 
 from .attempt import Attempt
-from .lease_hold import term_of
 
 #: A handler that obeys its timeout also needs a moment to end, which deserves no warning.
 WARNING_SECONDS = 1
@@ -34,10 +33,6 @@ class Overruns:
 
     def discard(self, attempt: Attempt) -> None:
         self._attempts.pop(attempt, None)
-
-    def hung_attempts(self) -> set[Attempt]:
-        now = time.monotonic()
-        return {each for each, timed_out_at in self._attempts.items() if now - timed_out_at >= term_of(each.lease.milliseconds / 1000)}
 
     def are_too_many(self) -> bool:
         return len(self._attempts) > self._concurrency and self._recent_count() > self._concurrency

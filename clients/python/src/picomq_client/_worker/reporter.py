@@ -13,6 +13,7 @@ from .._concurrency.loops import call_on_loop
 from .._concurrency.threads import start_in_thread
 from .._errors import PicoError, RetryLater
 from .._log import log
+from .cancellation import is_in_error_listener
 from .job import Job
 from .options import ErrorListener
 
@@ -33,6 +34,7 @@ class Reporter:
         self._get_loop = get_loop
         self._stop_worker = stop_worker
         self._context = contextvars.copy_context()
+        self._context.run(is_in_error_listener.set, True)
         self._lock = threading.Lock()
         #: The first one is being reported.
         self._waiting: deque[tuple[BaseException, Job | None]] = deque()

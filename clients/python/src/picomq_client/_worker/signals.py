@@ -42,6 +42,8 @@ def stopping_on_signals(stop: Callable[[], None], is_enabled: bool) -> Iterator[
     listeners = _listeners.get()
     is_main_thread = threading.current_thread() is threading.main_thread()
     listeners.stops.append(stop)
+    if (link := current_link()) is not None and link.has_had_stop_signal:
+        stop()
     if is_main_thread:
         listeners.main_thread_count += 1
         _install()
@@ -53,6 +55,12 @@ def stopping_on_signals(stop: Callable[[], None], is_enabled: bool) -> Iterator[
             listeners.main_thread_count -= 1
             if listeners.main_thread_count == 0:
                 _restore()
+
+
+def keep_handlers_installed() -> None:
+    """For a supervised process, whose workers may all be on other threads. Call it on the main thread."""
+    _listeners.get().main_thread_count += 1
+    _install()
 
 
 def is_request_to_exit(error: BaseException) -> bool:
@@ -94,15 +102,21 @@ def _restore() -> None:
             signal.signal(number, _replaced[number])
 
 
-def _on_signal(_number: int, _frame: FrameType | None) -> None:
-    for stop in list(_listeners.get().stops):
+def _on_signal(number: int, _frame: FrameType | None) -> None:
+    stops = list(_listeners.get().stops)
+    for stop in stops:
         stop()
-    if (link := current_link()) is not None:
+    link = current_link()
+    if link is None:
+        # A second signal has its usual effect.
+        _restore()
+    elif stops or link.has_had_stop_signal:
         # systemd signals all processes of a service, and the supervisor passes its own signal on. That is not a second request.
         link.has_had_stop_signal = True
     else:
-        # A second signal has its usual effect.
+        # No worker is running, so there are no jobs to wait for.
         _restore()
+        signal.raise_signal(number)
 
 
 def _block_before_fork() -> None:

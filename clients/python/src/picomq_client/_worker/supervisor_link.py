@@ -10,9 +10,10 @@ import contextlib
 import math
 import os
 import threading
+from collections.abc import Iterator
 from typing import Literal
 
-#: `retiring`: a handler hangs, so the process finishes its other jobs and exits. `stopped`: a signal has ended its work.
+#: `retiring`: a handler hangs, so the process finishes its other jobs and exits. `stopped`: a signal or `stop` has ended its work.
 #: `done`: its work has ended by itself, as with `until_empty`. `failed`: its work has raised an exception.
 ProcessState = Literal["working", "retiring", "stopped", "done", "failed"]
 
@@ -22,38 +23,48 @@ EXIT_SECONDS_MAX = 10
 
 class SupervisorLink:
     def __init__(self, pipe: int) -> None:
-        self.state: ProcessState = "working"
+        self.is_retiring = False
+        self.was_stopped = False
         self.has_had_stop_signal = False
         self._pipe = pipe
         self._lock = threading.Lock()
-        self._silence_limits: set[float] = set()
-        self._has_ended = False
+        #: One for each worker that is running. The longest counts.
+        self._silence_limits: list[float] = []
+        self._ending: Literal["done", "failed"] | None = None
+        self._is_end_reported = False
 
-    def add_worker(self, silence_seconds_max: float) -> None:
-        """Call it before a worker takes a job. If the process has several workers, the longest limit counts."""
+    @contextlib.contextmanager
+    def running_worker(self, silence_seconds_max: float) -> Iterator[None]:
         with self._lock:
-            self._silence_limits.add(silence_seconds_max)
+            self._silence_limits.append(silence_seconds_max)
         self.report()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._silence_limits.remove(silence_seconds_max)
+            self.report()
 
-    def retire(self) -> None:
-        self.state = "retiring"
+    def note_end(self, ending: Literal["done", "failed"]) -> None:
+        """Call it when the main thread's work has ended. Workers on other threads may go on."""
+        self._ending = ending
+        self.report()
 
     def report(self) -> None:
         with self._lock:
-            if not self._has_ended:
-                self._write(max(self._silence_limits, default=math.inf))
+            if self._ending is None or self._silence_limits:
+                self._is_end_reported = False
+                self._write("working", max(self._silence_limits, default=math.inf))
+            elif not self._is_end_reported:
+                self._is_end_reported = True
+                is_stopped = self._ending == "done" and (self.was_stopped or self.has_had_stop_signal)
+                self._write("stopped" if is_stopped else self._ending, EXIT_SECONDS_MAX)
 
-    def report_end(self, state: Literal["done", "failed"]) -> None:
-        with self._lock:
-            self._has_ended = True
-            if self.state == "working":
-                self.state = "stopped" if state == "done" and self.has_had_stop_signal else state
-            self._write(EXIT_SECONDS_MAX)
-
-    def _write(self, silence_seconds_max: float) -> None:
+    def _write(self, state: ProcessState, silence_seconds_max: float) -> None:
+        line = f"{'retiring' if self.is_retiring else state} {silence_seconds_max}\n"
         # The pipe is full if the supervisor is suspended, and closed if it has died.
         with contextlib.suppress(BlockingIOError, BrokenPipeError):
-            os.write(self._pipe, f"{self.state} {silence_seconds_max}\n".encode())
+            os.write(self._pipe, line.encode())
 
 
 #: By process id, because a child that a handler forks has no supervisor.

@@ -94,7 +94,7 @@ class Worker:
         self._lock = threading.Lock()
         self._isolation = Isolation()
         self._overruns = Overruns(settings.concurrency)
-        self._retirement = Retirement(settings, self._overruns)
+        self._retirement = Retirement(settings)
         #: Those that have no outcome yet.
         self._attempts: set[Attempt] = set()
         #: It includes the threads of abandoned handlers, which have no slot.
@@ -115,8 +115,9 @@ class Worker:
     def run(self) -> None:
         """Returns after a stop, once every handler has ended or timed out, and its outcome is durable."""
         try:
-            self._start_task(self._tick_until_end)
-            self._slots.run_until_closed()
+            with self._retirement.reporting_to_supervisor():
+                self._start_task(self._tick_until_end)
+                self._slots.run_until_closed()
         finally:
             # After a KeyboardInterrupt, the other threads finish the running jobs for as long as the process lives.
             self.request_stop()
@@ -385,10 +386,15 @@ class Worker:
                 self._cleanup_ends_at = time.monotonic() + CLEANUP_SECONDS
                 if not attempt.handling.has_ended:
                     self._overruns.add(attempt)
+                self._retirement.note_timeout(attempt)
                 self._free_slot(attempt)
                 self._advance()
 
-        outcome = attempt.take_over(free_slot)
+        def would_delay_stop() -> bool:
+            with self._lock:
+                return self._is_stopping() and all(each.handling.is_abandoned() for each in self._attempts)
+
+        outcome = attempt.take_over(free_slot, would_delay_stop)
         with self._lock:
             self._end_attempt(attempt, outcome)
 
