@@ -298,6 +298,8 @@ export const QUEUE_ACTIONS: Actions = {
     prepare: sendJob({ delayMs: 3_600_000 }),
     ways: {
       HTTP: request("POST", "/messages/{ref}/retry"),
+      "HTTP, in a batch": (caller, scene) =>
+        request("POST", "/retries", { requests: [{ ref: scene.prepared, tag: "delayed-0" }] })(caller, scene),
       client: (caller, scene) => jobOf(caller, scene).retry(),
       pico: command("retry", "{ref}"),
     },

@@ -42,3 +42,19 @@ test.each([
   expect(await post(body)).toMatchObject({ status, message: expect.stringContaining(text) });
   expect(await jobs.describe()).toMatchObject({ ready: 1, leased: 0 });
 });
+
+test("a worker that is busy in one queue shows in its others, until it stops extending its lease", async () => {
+  await using cluster = new PayloadCluster();
+  const { jobs, mail, post } = await start(cluster);
+  await jobs.send("long");
+  await mail.send("waiting");
+  const queues = ["jobs", "mail"];
+  const [{ receipt }] = (await post({ queues, max: 1, leaseMs: 60_000 })).messages;
+  for (let round = 0; round < 2; round++) {
+    await cluster.clock.advance(55_000);
+    expect(await mail.describe()).toMatchObject({ lastReceiveAtMs: null, workerBusyUntilMs: expect.any(Number) });
+    await post({ queues, max: 0, extend: [{ receipt, leaseMs: 60_000 }] });
+  }
+  await cluster.clock.advance(100_000);
+  expect(await mail.describe()).not.toHaveProperty("workerBusyUntilMs");
+});

@@ -5,6 +5,7 @@ import { type FetchPage, filterList } from "../../../../services/queues/filters/
 import { compileJobFilter, type FilteredJob, type JobFilterTerms } from "../../../../services/queues/filters/job-filter.ts";
 import type { JobService } from "../../../../services/queues/queue-service.ts";
 import { listOmissions } from "../../../../services/search/omissions.ts";
+import { sizeOf } from "../../../../services/topics/segments/merge-runs.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import { Count } from "../../../../wire/schemas/parts.ts";
 import { TOKEN_PARAMETER } from "../../access/request-authenticator.ts";
@@ -76,4 +77,11 @@ export async function readList<Item extends FilteredJob>(
   const omissions = listOmissions(page.omissions);
   const skipped = omissions.reduce((sum, { count }) => sum + count, 0);
   return { messages: page.messages, others: { next: page.next ?? undefined, filtered: true, scanned: page.scanned, skipped, omissions } };
+}
+
+/** Drops the bodies and the headers. They have been read all the same, so the token is charged for them. */
+export function withoutContents<Item extends FilteredJob>({ exchange }: ListCall, jobs: readonly Item[]): Item[] {
+  const readBytes = jobs.reduce((sum, { record }) => sum + sizeOf(record), 0);
+  exchange.grant?.account?.charge("read", readBytes);
+  return jobs.map((job) => ({ ...job, record: { ...job.record, headers: [], body: null } }));
 }
