@@ -21,7 +21,7 @@ import { JOB_OPERANDS, noteOpenCall, withJob } from "./job-command.ts";
 import type { OpenQueue } from "./open-queue.ts";
 
 /** Its value is JSON text. */
-type Step = Omit<JobStep, "type"> & Pick<JobStep | JobCallStep, "type">;
+type Step = Omit<JobStep, "type"> & Pick<JobStep | JobCallStep, "type"> & { readonly summary?: true };
 
 export const QUEUE_STEPS_COMMAND: CommandDefinition = {
   name: "steps",
@@ -31,7 +31,8 @@ export const QUEUE_STEPS_COMMAND: CommandDefinition = {
       "ends at the latest, and its value as JSON. The types are step, sleep, wait, signal, elapsed and call.",
     "The value of a call has the queue of its children, and how many have succeeded, are dead, were removed and are still open.",
     "A dead letter keeps its steps. For any other job that has ended, it prints the summary from the queue's --finished-jobs, if that " +
-      "is set. A summary has no values of steps or signals, no lines of the type ended, and the first ten children of each call.",
+      "is set. A summary has no values of steps or signals, no lines of the type ended, and the first ten children of each call. " +
+      'With --json, its lines have "summary":true.',
   ],
   operands: JOB_OPERANDS,
   flags: [
@@ -112,7 +113,11 @@ async function readSummary(job: PicoJob, { self, values }: CommandCall, open: Op
   const { steps = [], stepsOmitted } = (await lookUpFinishedJob(self, open, status)) ?? {};
   if (steps.length > 0) printNote(self, "the job has ended, so this is the summary of its steps, which has no values");
   if (stepsOmitted) printNote(self, steps.length > 0 ? "its later steps were not kept" : "the job has ended, and its steps were not kept");
-  return steps.map((entry) => fromSummary(entry, values.isOn("--children")));
+  const listsChildren = values.isOn("--children");
+  if (listsChildren && steps.some(({ refs = [], count = 0 }) => refs.length < count)) {
+    printNote(self, "a summary lists only the first children of a call; search their queue with --header pico-parent=REF");
+  }
+  return steps.map((entry) => ({ ...fromSummary(entry, listsChildren), summary: true }));
 }
 
 function fromSummary({ queue, count, refs, children, ...step }: SummaryEntry, listsChildren: boolean): Step {
