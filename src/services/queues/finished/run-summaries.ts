@@ -78,7 +78,7 @@ export class RunSummaries {
   /** Durably keeps the summaries that records still need. Returns the jobs whose steps may now be deleted, and postpones the others. */
   async keep(ends: readonly StepEnd[]): Promise<readonly StepEnd[]> {
     const { state, clock, ended, write, store } = this.context;
-    const waiting = ends.filter((end) => this.#mayAwaitRecord(end));
+    const waiting = this.#withoutRecordedJobs(ends.filter((end) => this.#mayAwaitRecord(end)));
     if (waiting.length === 0) return ends;
     const postponed = new Set<StepEnd>();
     for (let at = 0; at < waiting.length; at += SLICE_JOBS) {
@@ -98,6 +98,24 @@ export class RunSummaries {
   #mayAwaitRecord({ finishedBelow }: StepEnd): boolean {
     const { finished } = this.context.state;
     return finished.size > 0 && finished.firstSequence < finishedBelow;
+  }
+
+  /**
+   * A dead letter got its record when it died, so discarding many must not fill the state with summaries. If there would be more summaries
+   * than waiting jobs, this keeps only the ends whose jobs were sent at the time of a waiting one.
+   */
+  #withoutRecordedJobs(ends: StepEnd[]): StepEnd[] {
+    const { rows, summaries } = this.context.state.finished;
+    const summaryCount = summaries.size + ends.length;
+    if (summaryCount <= rows.length || summaryCount <= rows.reduce((sum, { count }) => sum + count, 0)) return ends;
+    const sentTimes = new Set<number>();
+    for (const row of rows) {
+      const first = row.firstOrigin ?? row.origin;
+      if (first !== null) sentTimes.add(first.timestampMs);
+      // Only a read could tell which jobs a purge has taken.
+      else if (row.kind !== "counted") return ends;
+    }
+    return ends.filter(({ first }) => sentTimes.has(first.timestampMs));
   }
 
   /** Returns false if the job's steps must stay for now. */

@@ -187,6 +187,27 @@ describe("with room for two summaries", () => {
     }
   });
 
+  test("dead letters that have their records take no room if they are discarded while the stream is down", async () => {
+    using stage = await Stage.start({}, undefined, { budgets });
+    const letters: string[] = [];
+    for (let count = 0; count < 12; count++) {
+      const [ref] = await stage.send("flow");
+      await stage.settle({ reject: [{ receipt: await work(stage, ref, step("a")), error: "bad" }] });
+      await stage.letAppend();
+      letters.push(ref);
+    }
+    const resume = stage.failAppends();
+    await stage.run("in the failing batch");
+    await stage.letAppend();
+    for (const ref of letters) await settled(stage.jobs.change(ref, "cancel"));
+    await runWorkflow(stage, step("b"));
+    await untilStepsAreDeleted(stage);
+    await stage.send("plain");
+    expect(await stage.receive()).toHaveLength(1);
+    resume();
+    expect((await summaries(stage)).at(-1)).toBe("succeeded b");
+  });
+
   test("a stream that is only slow gets every summary", async () => {
     using stage = await Stage.start({}, undefined, { budgets });
     const { cluster } = stage.node;

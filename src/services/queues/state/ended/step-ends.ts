@@ -72,9 +72,11 @@ export class StepEnds {
   }
 
   /** Notes that the job's steps could not be deleted, so that the next cleanup tries again. */
-  postpone({ first, endedAtMs }: StepEnd): void {
+  postpone(end: StepEnd): void {
+    if (!this.#isTracking) return;
     this.#postponedCount += 1;
-    this.end(first, endedAtMs);
+    if (this.#ended.length >= ENDED_MAX) this.requestSweep(end.endedAtMs);
+    else this.#ended.push(end);
   }
 
   get hasManyEnded(): boolean {
