@@ -25,7 +25,11 @@ test.each([
   ["no such mailbox\n    at send (/app/mail.ts:3:9)", "no such mailbox"],
   ["", ""],
   ["TimeoutError\n  at handle (/app/worker.py:9)", "TimeoutError"],
-  ["\r\n  late start\r\nmore", "late start"],
+  ["\r\n  late start\r\nmore", "late start … more"],
+  ["Failed query: insert\nparams: anna,7: duplicate key\n    at f (/a.js:1:1)", "Failed query: insert … duplicate key"],
+  ["Failed query: insert\nparams: anna,7", "Failed query: insert"],
+  ["duplicate key\nDETAIL:  Key (name)=(anna) already exists.", "duplicate key"],
+  ["Command failed: x\nstarting\nno such file\n  ^\n    at f (/a.js:1:1) {\n  pid: 7\n}", "Command failed: x … no such file"],
   ["Invalid order:\n  at least one item is needed", "Invalid order: at least one item is needed"],
   [
     "PrismaError: \nInvalid `create()` invocation:\n\n\nUnique constraint failed",
@@ -58,6 +62,8 @@ test("names the fields of zod's error, even if the worker has cut it off", () =>
 test.each([
   ["7", "-1,234.5"],
   ["tenant-1", "tenant-20"],
+  ["order 404 with status 503 after 1 s", "order 500 with status 503 after 2 s"],
+  ["zip code 10115", "zip code 80331"],
   ["user7 after 30s", "user81 after 5s"],
   ["0b9f6c1e-abcd-4a1b-beef-3f2a9c7d1e55", "11111111-2222-4333-8444-555555555555"],
   ["507f1f77bcf86cd799439011", "abcdefabcdef"],
@@ -72,6 +78,14 @@ test.each([
 
 test.each([
   ["S3Error", "EC2Error"],
+  ["Request failed with status code 503", "Request failed with status code 404"],
+  ['{"statusCode": 503}', '{"statusCode": 404}'],
+  ["HTTP/1.1 503", "HTTP/1.1 404"],
+  ["APIError: 503 no body", "APIError: 404 no body"],
+  ["SMTP 421", "SMTP 550"],
+  ["exit code 1", "exit code 137"],
+  ["failed with P2002", "failed with P2025"],
+  ["query failed (23505)", "query failed (40P01)"],
   ["ECONNREFUSED", "ECONNRESET"],
   ["no order-7", "no tenant-7"],
   ["KeyError: 'email'", "KeyError: 'name'"],
@@ -79,6 +93,10 @@ test.each([
   ["SMTP 550", "SMTP 550 mailbox full"],
 ])("the errors %j and %j stay apart", (left, right) => {
   expect(patternOf({ error: left })).not.toBe(patternOf({ error: right }));
+});
+
+test("steps that differ in a number stay apart", () => {
+  expect(patternOf({ error: "bad", failedStep: "step1" })).not.toBe(patternOf({ error: "bad", failedStep: "step2" }));
 });
 
 test("groups come latest first, and tell steps apart", () => {

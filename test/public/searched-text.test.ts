@@ -45,6 +45,8 @@ test.each([
   [`${REF} 0a1b2c3d4e5f charge 4711`, false],
   [`${REF}-${DERIVED}`, false],
   ["abc-0-4711-1798677346061-0a1b2c3d4e5f0a1b2c3d4e5f", false],
+  ["dashboard-4711", true],
+  ["dashboard-abc-0-4711-1798677346061-1798677347110", false],
   [DERIVED, false],
   [SHA_256, false],
   [`shop ${SHA_256}`, false],

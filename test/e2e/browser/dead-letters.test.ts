@@ -38,8 +38,8 @@ describeInBrowser("dead letters", () => {
     async () => {
       const refs: string[] = [];
       for (const order of [1, 22, 333])
-        refs.push(await addLetter("mail", `SMTP ${order} ${HOSTILE}`, { body: `order ${order}`, key: "a" }));
-      await addLetter("mail", `SMTP 1 ${HOSTILE} and more`, { body: `SMTP 1 ${HOSTILE}`, key: "a" });
+        refs.push(await addLetter("mail", `no mailbox ${order} ${HOSTILE}`, { body: `order ${order}`, key: "a" }));
+      await addLetter("mail", `no mailbox 1 ${HOSTILE} and more`, { body: `no mailbox 1 ${HOSTILE}`, key: "a" });
       const page = await dashboard.open("#/queues/mail");
       await page.getByText("Looked at 4 dead letters").waitFor();
       await page.getByText("order 22").waitFor();
@@ -50,14 +50,14 @@ describeInBrowser("dead letters", () => {
       await page.reload();
       await page.getByText("order 22").waitFor();
       expect(await page.locator(".job-preview").allTextContents()).toEqual(["order 333", "order 22", "order 1"]);
-      await addLetter("mail", `SMTP 4 ${HOSTILE}`, { body: "late" });
+      await addLetter("mail", `no mailbox 4 ${HOSTILE}`, { body: "late" });
       await page.getByRole("link", { name: "Dead (5)" }).waitFor();
       const batch = page.waitForRequest("**/retries");
       await button(page, "Redrive 3 matching").click();
       await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
       await page.getByText("Redrove 3 dead letters.").waitFor();
       expect((await batch).postDataJSON().requests).toMatchObject(refs.map((ref) => ({ ref, key: "a" })));
-      expect(await bodiesOf("mail", "dead")).toEqual([`SMTP 1 ${HOSTILE}`, "late"]);
+      expect(await bodiesOf("mail", "dead")).toEqual([`no mailbox 1 ${HOSTILE}`, "late"]);
       await page.getByRole("link", { name: "All errors" }).click();
       await page.getByText("Looked at 2 dead letters").waitFor();
 
@@ -69,6 +69,23 @@ describeInBrowser("dead letters", () => {
       ]);
       await groups(page).getByText("anew").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a group's dialog lists its errors and warns about order, and a search cannot empty a protected queue",
+    async () => {
+      await call("PUT", "guarded", { ordered: true });
+      for (const error of ["down", "no order 1", "no order 1", "no order 2"]) await addLetter("guarded", error, { body: "job", key: "a" });
+      await call("PATCH", "guarded", { protected: true });
+      const page = await dashboard.open("#/queues/guarded?tab=dead&search=outcome:dead");
+      await button(page, "Discard 4 matching").click();
+      await page.locator(".toast", { hasText: "The queue is protected" }).waitFor();
+      await groups(page).getByText("no order").click();
+      await button(page, "Redrive 3 matching").click();
+      await page.getByText("would run before older letters").waitFor();
+      expect(await page.getByRole("dialog").getByRole("listitem").allTextContents()).toEqual(["2 × no order 1", "1 × no order 2"]);
     },
     TEST_MS_MAX,
   );
@@ -177,7 +194,7 @@ describeInBrowser("dead letters", () => {
       await button(page, "Replace the letter").click();
       await page.getByText("so this edit was dropped").waitFor();
       await button(page, "Replace the letter").click();
-      await page.getByText("The new job is sent, and the letter is discarded").waitFor();
+      await page.getByText("The earlier send stands, and the letter is discarded").waitFor();
       const ready = await jobsOf("edited", "ready");
       expect(ready).toMatchObject([{ body: body.replace('"x"', '"y"'), key: "anna", priority: 5 }]);
       expect(ready[0].headers.map(({ value, value_b64 }) => value ?? value_b64)).toEqual([

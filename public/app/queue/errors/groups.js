@@ -1,4 +1,4 @@
-/** Sorts dead letters into groups by their *pattern*: the line of their error, with `#` for each id and number in it. */
+/** Sorts dead letters into groups by their *pattern*: their step and error, with `#` for each id and number that is not a code. */
 import { errorLineOf } from "../row/job-facts.js";
 
 const WHOLE_IDS = [
@@ -14,11 +14,23 @@ const HEXADECIMAL = /^(?:0x[0-9a-f]+|[0-9a-f]{6,})$/i;
 const WORD_WITH_NUMBER = /^(?:[a-z]*|[A-Z][a-z]*|[A-Z]+)\d+(?:[a-z]{0,3}|[KMGT]i?B|[A-Z]|(?:[A-Z][a-z]{2,})+)$/;
 const ERROR_NAME = /(?:Error|Exception)$/;
 const SIGNED_NUMBERS = /(?:(?<!\w)-)?#(?:[-.,:_]#)*/g;
+/** Numbers that tell causes apart. */
+const CODES = [
+  /(?:[Ss]tatus|[Cc]ode|HTTP(?:\/[\d.]+)?|SMTP|http|smtp|[Ss]ignal|returned|responded with)[ :="'(]{1,4}-?\d{1,3}\b/,
+  /(?:[Ee]rrno|[Ee]rror[ _]?[Cc]ode|SQLSTATE|ORA)[ :="'[-]{1,4}\d[\dA-Z]{0,4}\b/,
+  // An HTTP status at the start of a message.
+  /(?:^|(?:Error|Exception):? )[45]\d\d\b/,
+  // Prisma's codes.
+  /\bP\d{4}\b/,
+  // Our client appends an error's `code` in parentheses.
+  / \([\dA-Z]{1,6}\)(?=$|[:;])/,
+];
+const CODE = new RegExp(`(${CODES.map(({ source }) => source).join("|")})`);
 
 const patterns = new WeakMap();
 
 export function patternOf(letter) {
-  if (!patterns.has(letter)) patterns.set(letter, withoutIds(lineOf(letter)));
+  if (!patterns.has(letter)) patterns.set(letter, computePattern(letter));
   return patterns.get(letter);
 }
 
@@ -33,6 +45,19 @@ export function groupByError(letters) {
     return { pattern, line, count: members.length, latestAt: latest.deadAt, isUniform };
   });
   return groups.sort((left, right) => right.latestAt - left.latestAt || right.count - left.count);
+}
+
+/** Returns `{ line, count }` for each distinct error, with the most frequent first. */
+export function countLines(letters) {
+  const counts = Array.from(Map.groupBy(letters, lineOf), ([line, members]) => ({ line, count: members.length }));
+  return counts.sort((left, right) => right.count - left.count);
+}
+
+function computePattern({ error, failedStep }) {
+  // The split leaves the codes at the odd indexes.
+  const parts = lineOf({ error }).split(CODE);
+  const pattern = parts.map((part, at) => (at % 2 === 1 ? part : withoutIds(part))).join("");
+  return failedStep === undefined ? pattern : `Step "${failedStep}" failed: ${pattern}`;
 }
 
 function lineOf(letter) {

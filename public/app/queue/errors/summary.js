@@ -14,6 +14,8 @@ const JSON_MESSAGE = /"(?:message|msg)":\s*"((?:[^"\\\n]|\\.)*)/g;
 const JSON_PATH = /"(?:path|loc)":\s*\[([^\]]*)\]/g;
 /** A line that only announces the next one. */
 const HEADING = /:$|^[\w.$]*(?:Error|Exception)$/;
+/** Drizzle and Postgres print a query's values, which differ for each job. Drizzle's may be followed by the cause. */
+const QUERY_VALUES = /^params:.*?(?:: |$)|^DETAIL: .*/;
 
 /** Returns one line. */
 export function summarizeError(error) {
@@ -25,8 +27,7 @@ export function summarizeError(error) {
     .filter((line) => line !== "");
   const start = startOfPythonException(lines) ?? (prefix === "" ? 0 : startOfCommandError(lines));
   const [first = "", ...later] = lines.slice(start);
-  const details = later.filter((line) => !isFrame(line));
-  return (prefix + summarizeMessage(first, details)).replace(/\s+/g, " ").trim();
+  return (prefix + summarizeMessage(first, later)).replace(/\s+/g, " ").trim();
 }
 
 /** Python prints the exception after its frames. If that end is cut off, the innermost frame says most. Returns null for other errors. */
@@ -46,15 +47,25 @@ function startOfCommandError(lines) {
   return Math.max(0, lastUnindented);
 }
 
-function summarizeMessage(first, details) {
+function summarizeMessage(first, later) {
+  const details = later.filter((line) => !isFrame(line));
   if (PYDANTIC_HEADING.test(first)) return withIssues(first, pydanticIssuesOf(details));
   if (JSON_START.test(first)) {
     const issues = jsonIssuesOf(details.join("\n"));
     return issues.length === 0 ? [first, ...details].join(" ") : withIssues(first.replace(JSON_START, ""), issues);
   }
-  const [next, ...rest] = details;
-  if (next === undefined || !HEADING.test(first)) return first;
-  return withIssues(first, [summarizeMessage(next, rest)]);
+  const [next] = details;
+  if (next === undefined || !HEADING.test(first)) return withLastLine(first, later);
+  return withIssues(first, [summarizeMessage(next, later.slice(later.indexOf(next) + 1))]);
+}
+
+/** A message of several lines ends with its cause, or with the end of a command's stderr. */
+function withLastLine(first, later) {
+  if (PYTHON_FRAME.test(first)) return first;
+  const firstFrame = later.findIndex(isFrame);
+  const message = firstFrame < 0 ? later : later.slice(0, firstFrame);
+  const last = message.map((line) => line.replace(QUERY_VALUES, "")).findLast((line) => /\p{L}/u.test(line));
+  return last === undefined ? first : `${first} … ${last}`;
 }
 
 function withIssues(heading, issues) {

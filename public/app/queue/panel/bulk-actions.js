@@ -6,12 +6,14 @@ import { mapLimited } from "../../map-limited.js";
 import { errorMessage, waitingOutLimits } from "../../requests.js";
 import { changeJob, listAllJobs, redriveQueue, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
 import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
+import { countLines } from "../errors/groups.js";
 import { waitsForOthers } from "../row/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
 import { describeSuccesses, resend, selectForResend } from "./resend.js";
 
 const BATCH_JOBS_MIN = 3;
 const BATCH_JOBS_MAX = 100;
+const LISTED_ERRORS_MAX = 5;
 
 const changing = (change) => async (name, job) => (await changeJob(name, job, change)).changed;
 
@@ -69,7 +71,6 @@ const RESEND = {
   apply: (name, job) => resend(name, job).then(() => true),
   keepsOrder: true,
 };
-const REORDER_TEXT = "These jobs would run before any older letters of their keys. To keep the order, count all letters first.";
 const ACTIONS = { ready: [CANCEL], leased: [CANCEL], delayed: [RUN, CANCEL], dead: [REDRIVE, DISCARD], done: [RESEND] };
 const NOUNS = { ready: "ready job", leased: "leased job", delayed: "delayed job", dead: "dead letter", done: "finished job" };
 
@@ -87,19 +88,18 @@ function lanesOf({ keepsOrder }, jobs) {
 }
 
 /**
- * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, where the selection is null,
- * `{ state, count, isProtected }` for a whole tab, or `{ state, matches, isRunning, isPartial, mayReorder }` for a search. The labels
- * change in place, so that a button keeps the focus.
+ * `onChanged` gets the jobs that were acted on. Returns `{ node, show(selection) }`, which takes the result of `selectionOf`.
+ * The labels change in place, so that a button keeps the focus.
  */
 export function makeBulkActions(name, onChanged, signal) {
   let selection = null;
   let isListing = false;
   const begin = async (action) => {
-    const { state, count, matches, isPartial, mayReorder, isProtected } = selection;
-    const request = { name, action, noun: NOUNS[state], isPartial, mayReorder, onChanged };
-    if (matches !== undefined) return confirmEach(request, matches);
+    const { state, count, matches, isPartial, orderWarning, isProtected } = selection;
+    const request = { name, action, state, noun: NOUNS[state], isPartial, orderWarning, onChanged };
     // The server refuses a purge, but cannot tell that a cancel of every job amounts to one.
     if (action.isDanger && isProtected) return showToast(PROTECTED_TEXT);
+    if (matches !== undefined) return confirmEach(request, matches);
     if (action.applyToAll !== undefined) return confirmAll(request, count);
     if (isListing) return;
     isListing = true;
@@ -146,6 +146,15 @@ function confirmAll(request, count) {
     showToast(`${action.done} ${formatNumberOf(await action.applyToAll(name), noun)}`);
     await onChanged([]);
   });
+}
+
+/** A group or a search may cover more causes than its first rows show. */
+function listErrors(letters) {
+  const counts = countLines(letters);
+  const lines = counts.slice(0, LISTED_ERRORS_MAX).map(({ line, count }) => `${formatCount(count)} × ${line}`);
+  if (counts.length > lines.length) lines.push(`and ${formatNumberOf(counts.length - lines.length, "other error")}`);
+  const items = lines.map((line) => element("li", { class: "job-error", title: line }, line));
+  return element("ul", { class: "error-counts" }, items);
 }
 
 /** After a failure, the dialog's button goes on with the remaining jobs. Closing the dialog stops it. */
@@ -209,7 +218,8 @@ function confirmEach(request, candidates) {
   const progress = element("p", { class: "list-status" }, "This goes job by job, and stops if you close the dialog.");
   const notes = leftCount === 0 ? [progress] : [element("p", {}, `This leaves ${left}.`), progress];
   if (request.isPartial) notes.unshift(element("p", {}, `Not every ${noun} has been looked at. Any matches among the others are left.`));
-  const warning = request.mayReorder && action.keepsOrder ? REORDER_TEXT : action.warningFor?.(jobs);
+  if (request.state === "dead") notes.unshift(listErrors(jobs));
+  const warning = (action.keepsOrder && request.orderWarning?.()) || action.warningFor?.(jobs);
   if (warning) notes.unshift(element("p", { class: "warning" }, warning));
   const dialog = confirm(request, `${action.verb} ${formatNumberOf(jobs.length, noun)}`, notes, submit);
 }

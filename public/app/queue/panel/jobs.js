@@ -20,6 +20,7 @@ import { makeFocusedList } from "./list-focus.js";
 import { openListView } from "./list-view.js";
 import { makeSearchBox } from "./search-box.js";
 import { makeSearchBar, openSearchView } from "./search-view.js";
+import { selectionOf } from "./selection.js";
 import { makeTabs, stateOfTab, TABS } from "./tabs.js";
 
 /** The queue's own list of finished jobs has nothing that a filter could match. */
@@ -203,17 +204,6 @@ function showPageButton(button, label, turn) {
   setText(button, label);
   button.hidden = turn === null;
   button.onclick = turn;
-}
-
-/** Returns what the bulk buttons act on, or null for nothing. */
-function selectionOf({ jobs, matches, search }, state, route, queue) {
-  if (jobs.length === 0) return null;
-  if (route.search !== "" || route.error !== "") {
-    const isPartial = !search.scan.isDone;
-    return { state, matches, isRunning: search.isRunning, isPartial, mayReorder: isPartial && queue.ordered && search.scan.isNewestFirst };
-  }
-  if (state === "done") return null;
-  return { state, count: queue[state], isProtected: queue.protected };
 }
 
 function emptyTextOf({ search, forward }, state, route, { historyMax, finishedJobs }) {

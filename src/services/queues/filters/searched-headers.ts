@@ -36,6 +36,8 @@ const GENERATED_IN_BAGGAGE = /(?:^|,)\s*sentry-[^,]*/g;
 const LISTED_CHILD_ID = /^[0-9a-z]{1,7}-\d+-\d+-\d{13} [0-9a-f]{12} (.*) \d+$/s;
 /** What was generated of the id of a moved job, a schedule's job, any other child, or a job that has inherited its headers. */
 const GENERATED_START = /^(?:moved-\d+-\d+-\d+$|tick-\d+-\d+-|[0-9a-z]{1,7}-\d+-\d+-\d{13}(?: |-[0-9a-f]{24}$))/;
+/** The id of a dead letter's edited copy: the letter's reference, and the time of its death. */
+const EDITED_LETTER_ID = /^dashboard-[0-9a-z]{1,7}-\d+-\d+-\d{13}-\d{13}$/;
 /** An inherited unique name, or the hash of a body with which SQS deduplicates. A sender may also choose an id of these forms. */
 const DIGEST = /^[0-9a-f]{24}$|(?:^| )[0-9a-f]{64}$/;
 /** The frames of a stack, with their line numbers, and the references of jobs. */
@@ -64,6 +66,7 @@ function searchedPartOf(header: RecordHeader, text: string): RecordHeader | null
 }
 
 function chosenPartOfId(id: string): string {
+  if (EDITED_LETTER_ID.test(id)) return "";
   return LISTED_CHILD_ID.exec(id)?.[1] ?? id.replace(GENERATED_START, "");
 }
 
