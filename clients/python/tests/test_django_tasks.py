@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import importlib
 import math
+import socket
 import subprocess
 import sys
 import time
@@ -14,15 +16,17 @@ import pytest
 pytest.importorskip("django.tasks", reason="the tasks framework came with Django 6.0")
 
 from django.core.management import CommandError, call_command
-from django.db import connection
+from django.db import connection, transaction
 from django.tasks import default_task_backend as backend
 from django.tasks import signals, task
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
 from django.test import override_settings
-from django.utils import timezone
+from django.utils import timezone, translation
 
 from picomq_client import JobError, PermanentError, PicoError, RetryLater, Snooze
+from picomq_client._worker.handling import Handling
 from picomq_client._worker.routes import Routes
+from picomq_client.django._tasks import options as backend_options
 from picomq_client.testing import raise_error
 from support.django_setup import set_up_django
 from support.node import PICO, Node
@@ -34,6 +38,7 @@ calls = []
 ERRORS = {
     "ValueError": lambda: ValueError("declined"),
     "SystemExit": lambda: SystemExit("declined"),
+    "CancelledError": lambda: asyncio.CancelledError("declined"),
     "PermanentError": lambda: PermanentError("declined"),
     "RetryLater": lambda: RetryLater("declined", 0),
     "Snooze": lambda: Snooze(0),
@@ -95,14 +100,31 @@ def fail_after_timeout(context):
         raise ValueError("too late")
 
 
+@task
+async def block_until_timeout():
+    calls.append("started")
+    wait_until(lambda: "timed out" in calls)
+
+
+@task(takes_context=True)
+def cancel_itself(context):
+    backend.client.queue(context.task_result.task.queue_name).job(context.task_result.id).cancel()
+
+
+@task
+def add_lazy_text(text):
+    return [text, translation.gettext_lazy("No")]
+
+
 def undeclared():
     calls.append("undeclared")
 
 
 @pytest.fixture(autouse=True)
-def configure(node, name):
+def configure(node, name, monkeypatch):
     """The backend has two queues, neither of which exists."""
     calls.clear()
+    monkeypatch.setattr(backend_options, "TIMEOUT_SECONDS", WAIT_SECONDS_MAX, raising=False)
     with contextlib.ExitStack() as cleanups:
 
         def configure(queues=(f"{name}-first", name), **options):
@@ -139,6 +161,21 @@ def statuses():
         yield seen
 
 
+@pytest.fixture
+def ends():
+    """For each `task_finished`: its status, the status after a refresh, and the type of the exception that is being handled."""
+    seen = []
+
+    def receive(task_result, **kwargs):
+        status = task_result.status
+        task_result.refresh()
+        seen.append((status, task_result.status, sys.exc_info()[0]))
+
+    signals.task_finished.connect(receive)
+    yield seen
+    signals.task_finished.disconnect(receive)
+
+
 @pytest.mark.parametrize("declared", [echo, echo_async])
 def test_a_result_goes_from_ready_to_successful(name, statuses, declared):
     chosen = declared.using(queue_name=name, priority=3, run_after=timezone.now())
@@ -169,7 +206,7 @@ def test_the_async_methods_work_with_any_queue_name(configure, name, statuses):
 
 @pytest.mark.parametrize("declared", [fail, fail_async])
 class TestATaskThatRaises:
-    @pytest.mark.parametrize("error", [ValueError, SystemExit])
+    @pytest.mark.parametrize("error", [ValueError, SystemExit, asyncio.CancelledError])
     def test_fails_at_once_and_can_be_redriven(self, pico, name, run, statuses, declared, error):
         result = run(declared, error.__name__)
         assert (result.status, result.attempts, statuses) == ("FAILED", 1, ["READY", "RUNNING", "FAILED"])
@@ -231,7 +268,8 @@ def test_a_receiver_that_raises_does_not_fail_the_task(run):
         signals.task_finished.disconnect(receive)
 
 
-def test_a_timeout_is_an_error_of_the_result(configure, name):
+def test_a_timeout_is_an_error_of_the_result(configure, name, statuses, ends, monkeypatch):
+    monkeypatch.setattr(Handling, "_has_timed_out", lambda self: "RUNNING" in statuses)
     configure(queue_settings={"attempts_max": 1})
     result = hang.using(queue_name=name).enqueue()
     backend.work(until_empty=True, timeout=0.2)
@@ -239,6 +277,7 @@ def test_a_timeout_is_an_error_of_the_result(configure, name):
     [error] = result.errors
     assert (result.status, error.exception_class) == ("FAILED", JobError)
     assert "timed out" in error.traceback
+    assert ends == [("FAILED", "FAILED", None)]
 
 
 @pytest.mark.parametrize("exists_without_fair", [False, True])
@@ -270,7 +309,8 @@ def test_a_task_waits_for_run_after_or_a_retry(pico, name, start_worker, days, f
         assert result.finished_at < due
 
 
-def test_a_job_that_is_not_a_declared_task_dies_and_nothing_is_imported_or_called(queue, tmp_path, monkeypatch):
+def test_a_job_that_is_not_a_declared_task_dies_and_nothing_is_imported_or_called(configure, queue, tmp_path, monkeypatch):
+    configure(queue_settings={"backoff": 0})
     (tmp_path / "never_imported.py").write_text("")
     monkeypatch.syspath_prepend(tmp_path)
     paths = ["never_imported.run", f"{__name__}.undeclared", f"{__name__}.echo.func", "", 7]
@@ -279,7 +319,7 @@ def test_a_job_that_is_not_a_declared_task_dies_and_nothing_is_imported_or_calle
     backend.work(until_empty=True)
     for ref in refs:
         status = queue.job(ref).describe()
-        assert (status.state, status.attempts) == ("dead", 1)
+        assert (status.state, status.attempts) == ("dead", 3 if ref in refs[:4] else 1)
         with pytest.raises(TaskResultDoesNotExist):
             backend.get_result(ref)
     assert "task_modules" in queue.job(refs[0]).describe().error
@@ -457,3 +497,95 @@ def test_djangos_hook_runs_around_each_task(run):
     connection.queries_log.append({"sql": "SELECT 1"})
     run(echo)
     assert connection.queries == []
+
+
+def test_task_finished_agrees_with_the_stored_result(run, ends):
+    run(fail, "ValueError")
+    run(echo)
+    run(cancel_itself)
+    assert ends == [("FAILED", "FAILED", ValueError), ("SUCCESSFUL", "SUCCESSFUL", None), ("FAILED", "FAILED", None)]
+
+
+@pytest.mark.parametrize(("declared", "status"), [(echo, "SUCCESSFUL"), (cancel_itself, "FAILED")])
+def test_task_finished_has_the_true_status_of_a_job_without_output(queue, statuses, declared, status):
+    warnings = []
+    queue.send({"task": declared.module_path})
+    backend.work(until_empty=True, on_error=lambda error, job: warnings.append(error))
+    assert statuses == ["RUNNING", status]
+    assert bool(warnings) == (status == "FAILED")
+
+
+def test_an_async_task_that_blocks_beyond_its_timeout_succeeds(name, ends, monkeypatch):
+    monkeypatch.setattr(Handling, "_has_timed_out", lambda self: "started" in calls)
+    backend.client.queue(name).create(attempts_max=1)
+    block_until_timeout.using(queue_name=name).enqueue()
+    backend.work(until_empty=True, timeout=600, on_error=lambda error, job: calls.append("timed out"))
+    assert ends == [("SUCCESSFUL", "SUCCESSFUL", None)]
+
+
+def test_two_tasks_cannot_share_a_path_except_through_a_reload(name, tmp_path, monkeypatch):
+    (tmp_path / "reloaded.py").write_text(f"from django.tasks import task\n\n@task(queue_name={name!r})\ndef run(): pass\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("reloaded")
+    earlier = module.run
+    importlib.reload(module)
+    assert [each.enqueue().status for each in (earlier, module.run)] == ["READY", "READY"]
+    with pytest.raises(InvalidTask, match="two different tasks"):
+        task(transaction.atomic(module.run.func), queue_name=name)
+
+
+def test_the_system_check_runs_in_a_project_that_has_not_imported_tasks(tmp_path):
+    tasks = {"default": {"BACKEND": "picomq_client.django.backend.PicoBackend", "OPTIONS": {"URL": "x"}}}
+    (tmp_path / "checked.py").write_text(f"INSTALLED_APPS = ['picomq_client.django']\nTASKS = {tasks}\n")
+    command = [sys.executable, "-m", "django", "check", "--settings", "checked", "--pythonpath", tmp_path]
+    assert "picomq.E001" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
+
+
+def test_only_the_web_process_has_a_short_timeout_for_a_frozen_node(configure, name, monkeypatch):
+    monkeypatch.setattr(backend_options, "TIMEOUT_SECONDS", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        configure(url=f"http://127.0.0.1:{silent.getsockname()[1]}", retry_for=0)
+        assert (backend.client._transport.timeout, backend._task_queues.worker_client._transport.timeout) == (0.05, 30)
+        with pytest.raises(PicoError, match="timed out"):
+            echo.using(queue_name=name).enqueue()
+
+
+def test_an_unknown_task_waits_for_a_newer_worker(queue):
+    job = queue.job(queue.send({"task": "shop.tasks.added_later"}))
+    with pytest.raises(RetryLater, match="not a declared task"):
+        backend.work(until_empty=True, on_error=raise_error)
+    assert job.describe().state in ("delayed", "ready")
+
+
+def test_a_result_follows_a_job_that_redrives_have_moved(pico, name, run):
+    pico.queue(f"{name}-failed").create()
+    queue = pico.queue(name)
+    queue.create(dead_letters=f"/{name}-failed")
+    result = run(fail, "ValueError", times=2)
+    for status in ("FAILED", "SUCCESSFUL"):
+        queue.redrive()
+        assert queue.job(result.id).describe().moved_to
+        backend.work(until_empty=True)
+        result.refresh()
+        assert result.status == status
+
+
+def test_arguments_and_return_values_may_be_lazy_strings(name):
+    declared = add_lazy_text.using(queue_name=name)
+    text = translation.gettext_lazy("Yes")
+    with translation.override("de"):
+        results = [declared.enqueue(text), asyncio.run(declared.aenqueue(text=text))]
+    backend.work(until_empty=True)
+    assert [backend.get_result(result.id).return_value for result in results] == [["Ja", "No"]] * 2
+
+
+@pytest.mark.parametrize("days", [1, 400])
+def test_a_task_that_was_run_early_does_not_sleep_after_a_redrive(pico, name, start_worker, days):
+    job = pico.queue(name).job(fail.using(queue_name=name, run_after=timedelta(days=days)).enqueue("ValueError").id)
+    start_worker(backend, [name])
+    wait_until(lambda: job.describe().state == "delayed")
+    job.retry()
+    wait_until(lambda: job.describe().state == "dead")
+    pico.queue(name).redrive()
+    wait_until(lambda: job.describe().state in ("delayed", "done"))
+    assert job.describe().outcome == "succeeded"

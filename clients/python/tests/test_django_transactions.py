@@ -48,9 +48,9 @@ def count_invoices():
     return execute("SELECT * FROM invoices")
 
 
-def run(queue, handler):
+def run(queue, handler, around=DjangoJob):
     job = queue.job(queue.send(None, output=True))
-    queue.work(handler, until_empty=True, around=DjangoJob)
+    queue.work(handler, until_empty=True, around=around)
     return job
 
 
@@ -211,3 +211,52 @@ def test_a_tests_transaction_stays_open_and_allows_steps_but_does_not_hide_the_h
         assert count_invoices() == 1
         transaction.set_rollback(True)
     assert count_invoices() == 0
+
+
+def test_a_transaction_in_the_users_hook_is_not_a_tests(queue):
+    @contextlib.contextmanager
+    def around(job):
+        with transaction.atomic(), DjangoJob(job):
+            yield
+
+    with pytest.raises(JobError, match="cannot run inside the handler's transaction"):
+        run(queue, step, around).result(0)
+
+
+@pytest.mark.parametrize("inner", [step, lambda job: async_to_sync(step_async)(job)], ids=["plain", "async"])
+@pytest.mark.parametrize("is_atomic", [True, False])
+def test_an_inner_step_is_not_replayed_in_a_transaction_even_after_a_redrive(queue, inner, is_atomic):
+    errors = [ValueError("only the first attempt fails")]
+
+    def outer(job):
+        with contextlib.suppress(Exception):
+            inner(job)
+        if errors:
+            raise errors.pop()
+
+    def handle(job):
+        job.step("outer", transaction.atomic(outer) if is_atomic else outer, job)
+
+    job = run(queue, handle)
+    if not is_atomic:
+        assert (job.result(0), count_invoices()) == (None, 1)
+        return
+    assert job.retry()
+    queue.work(handle, until_empty=True, around=DjangoJob)
+    with pytest.raises(JobError, match=r"the step 'invoice' is stored, but .* may have been rolled back"):
+        job.result(0)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_call_in_a_transaction_works_and_gets_one_warning(queue, caplog, is_async):
+    def handle(job):
+        if job.json() == "child":
+            return 7
+        call = async_to_sync(job.call_async) if is_async else job.call
+        call("outside", queue, "child")
+        with transaction.atomic():
+            return call("inside", queue, "child")
+
+    assert run(queue, handle).result(0) == 7
+    [warning] = [message for message in caplog.messages if "commit the rows in a step" in message]
+    assert "'inside'" in warning

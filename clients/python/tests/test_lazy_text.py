@@ -1,6 +1,7 @@
 """Django's lazy strings, wherever the client takes text or JSON."""
 
 import asyncio
+import dataclasses
 import json
 import subprocess
 import sys
@@ -44,6 +45,35 @@ def test_steps_reports_and_results_take_lazy_strings(queue):
     reports = []
     assert job.result(on_progress=reports.append) == ["Yes", {"Yes": "Yes"}]
     assert reports == ["Yes"]
+
+
+@dataclasses.dataclass(frozen=True)
+class Answer:
+    text: object
+
+
+def answer(job):
+    return {YES: (Answer(YES),)}
+
+
+async def activate_and_answer(job):
+    translation.activate("de")
+    return answer(job)
+
+
+@pytest.mark.parametrize(("handler", "around"), [(answer, lambda job: translation.override("de")), (activate_and_answer, None)])
+def test_a_result_has_the_language_of_its_handler(queue, handler, around):
+    job = queue.job(queue.send(None, output=True))
+    queue.work(handler, until_empty=True, around=around)
+    assert job.result() == {"Ja": [{"text": "Ja"}]}
+
+
+def test_a_result_with_a_cycle_does_not_fail_the_job(queue):
+    cycle = [YES]
+    cycle.append(cycle)
+    job = queue.job(queue.send(None, output=True))
+    queue.work(lambda job: cycle, until_empty=True)
+    assert job.describe().outcome == "succeeded"
 
 
 def test_the_outbox_schedules_and_appends_take_lazy_strings(pico, queue):

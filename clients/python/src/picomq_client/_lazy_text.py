@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import copy
+import dataclasses
+import enum
 import sys
+from collections.abc import Mapping
 from typing import TypeVar
 
 from ._concurrency.loops import call_on_loop
@@ -35,3 +39,20 @@ def resolve_keys(value: object) -> object:
     if isinstance(value, list | tuple):
         return [resolve_keys(part) for part in value]
     return value
+
+
+def resolve_texts(value: object) -> object:
+    """Returns a copy with text in place of each lazy string, at any depth. Without Django, it returns the value itself."""
+    if isinstance(value, str | int | float | None) or "django.utils.functional" not in sys.modules:
+        return value
+    if isinstance(value, Mapping):
+        return {resolve_text(key): resolve_texts(part) for key, part in value.items()}
+    if isinstance(value, list | tuple):
+        return [resolve_texts(part) for part in value]
+    if dataclasses.is_dataclass(value) and not isinstance(value, type | enum.Enum):
+        resolved = copy.copy(value)
+        for field in dataclasses.fields(value):
+            # The class may be frozen.
+            object.__setattr__(resolved, field.name, resolve_texts(getattr(value, field.name)))
+        return resolved
+    return resolve_text(value)

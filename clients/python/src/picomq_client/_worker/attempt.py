@@ -19,9 +19,11 @@ from .._concurrency.background_loop import LoopUnavailable
 from .._concurrency.frames import clear_finished_frames
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
 from .._json import Document
+from .._log import log
 from .handling import Abandoned, AttemptDeps, Handling, NeverStarted
 from .invocation import UnusableHook
 from .job import Job
+from .job_end import JobEnd, settle_if_final
 from .lease_hold import hold_lease
 from .leases import Lease
 from .outcomes import Outcome, describe_failure, only_error_of
@@ -72,8 +74,9 @@ class Attempt:
             self._errors.append(error)
             self._leave_abandoned_attempt()
             return None
-        self._free_locals()
         self._close_output(outcome)
+        outcome = self._announce_end(outcome)
+        self._free_locals()
         return outcome
 
     def take_over(self, free_slot: Callable[[], None], would_delay_stop: Callable[[], bool]) -> Outcome:
@@ -86,6 +89,28 @@ class Attempt:
         if (late_return := self.handling.take_late_return()) is not None:
             outcome = self._succeed(late_return.value)
         self._close_output(outcome)
+        return self._announce_end(outcome)
+
+    def _announce_end(self, outcome: Outcome) -> Outcome:
+        """Calls the job's listener, if it has one and has ended. Returns the outcome that is left for the worker to send."""
+        assert self._job is not None
+        listener = self._job._on_end
+        if listener is None:
+            return outcome
+        # It refers to the job, which would make a cycle.
+        self._job._on_end = None
+        reason = outcome.error
+        end: JobEnd | None = "succeeded"
+        if not self.handling.is_result_stored:
+            end, outcome = settle_if_final(self._deps.routes, self._deps.leases, outcome)
+        try:
+            if end is not None:
+                listener(end, reason)
+        except BaseException as error:
+            if is_request_to_exit(error):
+                self._deps.on_exit(error)
+            else:
+                log.exception("queue %s: job %s has ended, but announcing that has failed", self.lease.queue, self.lease.ref)
         return outcome
 
     def _leave_abandoned_attempt(self) -> None:
@@ -134,7 +159,9 @@ class Attempt:
     def _succeed(self, result: object) -> Outcome:
         if self.output is not None and not self.handling.is_result_stored:
             self._deps.leases.end_handler(self.lease)
-            return self._outcome_of_result(self.output.finish(result))
+            status = self.output.finish(result)
+            self.handling.is_result_stored = status == "finished"
+            return self._outcome_of_result(status)
         return Outcome("ack", self.lease)
 
     def _outcome_of_result(self, status: str | None) -> Outcome:

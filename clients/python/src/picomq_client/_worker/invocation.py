@@ -32,6 +32,7 @@ from typing import Any
 
 from .._concurrency.loops import Ending, LoopCall, call_on_loop, schedule_unless_closed
 from .._concurrency.stacks import traceback_of_coroutine, traceback_of_thread
+from .._lazy_text import resolve_texts
 from .callbacks import HOOK_REMEDY, is_async
 from .job import Job
 from .options import ContextManager, Handler, Hook
@@ -69,6 +70,7 @@ class Invocation:
         self._task: asyncio.Task[Any] | None = None
         self._is_task_cancelled = False
         self._thread_id = 0
+        self._stores_result = False
         #: What the handler has returned for the task to await.
         self._awaitable: object = None
         self._overruling: BaseException | None = None
@@ -76,6 +78,7 @@ class Invocation:
     def run(self, job: Job, conclude: Conclude, on_hook_error: Callable[[BaseException], None]) -> object:
         """Returns the handler's result, or raises its error or the hook's. If both have failed, `on_hook_error` gets the hook's error."""
         self._thread_id = threading.get_ident()
+        self._stores_result = job._output is not None
         if self._around is None:
             return conclude(lambda: self._result_of(self._call_function(job)))
         self._conclude = conclude
@@ -147,7 +150,7 @@ class Invocation:
     def _result_of(self, returned: object) -> object:
         if inspect.isawaitable(returned):
             return call_on_loop(self._use_loop(), lambda: self._await(returned))
-        return _checked_result(returned)
+        return self._checked_result(returned)
 
     def _result_of_call(self, call: Ending[object]) -> object:
         return self._result_of(call.unwrap())
@@ -161,7 +164,7 @@ class Invocation:
                     self._raise_if_overruled()
                     returned = await returned
                     self._note_return(returned)
-            return _checked_result(returned)
+            return self._checked_result(returned)
         finally:
             self._task = None
             # Python would warn of a coroutine that was overruled before its start.
@@ -237,8 +240,12 @@ class Invocation:
         self._ending = ending
         ending.unwrap()
 
-
-def _checked_result(result: object) -> object:
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError("the handler has returned a generator, which nothing runs; iterate over it in the handler")
-    return result
+    def _checked_result(self, result: object) -> object:
+        """Call it in the handler's context, which has the language for lazy strings."""
+        if inspect.isgenerator(result) or inspect.isasyncgen(result):
+            raise TypeError("the handler has returned a generator, which nothing runs; iterate over it in the handler")
+        try:
+            return resolve_texts(result) if self._stores_result else result
+        except Exception:
+            # An invalid result does not fail the job. It is reported when it is encoded.
+            return result

@@ -22,11 +22,13 @@ from .._records import Record, sent_id_of
 from .._value_types import Body_co, JsonValue, Value
 from .cancellation import Cancellation
 from .children.new_children import NewChildren, Parent, encode_children
+from .job_end import EndListener
 from .leases import Lease
 from .output import Output
 from .steps import calling
 from .steps.delivery import Delivery
 from .steps.guard import NO_GUARD
+from .steps.outer_transactions import count_atomic_blocks
 
 P = ParamSpec("P")
 
@@ -68,6 +70,9 @@ class Job(Record[Body_co]):
         self._open_steps = open_steps
         #: A hook may replace it.
         self._step_guard = NO_GUARD
+        self._outer_atomic_blocks = count_atomic_blocks()
+        #: A framework's handler may set it. It is called after the hook, if this attempt has ended the job.
+        self._on_end: EndListener | None = None
 
     def __repr__(self) -> str:
         return f"<Job {self.ref}, attempt {self.attempt}>"
@@ -230,7 +235,8 @@ class Job(Record[Body_co]):
             attempts_max=attempts_max,
             priority=priority,
         )
-        ends = calling.call_children(self._open_steps(), name, self._encoder(name, queue, [value], options, is_list=False))
+        encode = self._encoder(name, queue, [value], options, is_list=False)
+        ends = calling.call_children(self._open_steps(), self._step_guard, name, encode)
         return calling.only_result(ends)
 
     async def call_async(
@@ -260,7 +266,8 @@ class Job(Record[Body_co]):
             attempts_max=attempts_max,
             priority=priority,
         )
-        ends = await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, [value], options, is_list=False))
+        encode = self._encoder(name, queue, [value], options, is_list=False)
+        ends = await calling.call_children_async(self._open_steps(), self._step_guard, name, encode)
         return calling.only_result(ends)
 
     def call_each(
@@ -286,7 +293,8 @@ class Job(Record[Body_co]):
             Each child's result or `JobError`, in order, as `asyncio.gather` does with `return_exceptions=True`.
         """
         options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, priority=priority)
-        return calling.call_children(self._open_steps(), name, self._encoder(name, queue, values, options, is_list=True))
+        encode = self._encoder(name, queue, values, options, is_list=True)
+        return calling.call_children(self._open_steps(), self._step_guard, name, encode)
 
     async def call_each_async(
         self,
@@ -303,7 +311,8 @@ class Job(Record[Body_co]):
     ) -> list[Any | JobError]:
         """Like `call_each`, for an `async def` handler."""
         options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, priority=priority)
-        return await calling.call_children_async(self._open_steps(), name, self._encoder(name, queue, values, options, is_list=True))
+        encode = self._encoder(name, queue, values, options, is_list=True)
+        return await calling.call_children_async(self._open_steps(), self._step_guard, name, encode)
 
     def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_list: bool) -> Callable[[], NewChildren]:
         ordered_key = self.key if self._is_ordered else None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from django import db
 
@@ -19,7 +19,7 @@ class DjangoJob:
     It closes or returns the job's database connections, and gives an async job its own thread and connections. It refuses a step that
     would run inside the handler's own transaction, which makes the job a dead letter.
 
-    A transaction that is open before the hook, such as that of a test, keeps its connection and may contain steps.
+    A transaction that is open before the job, such as that of a test, keeps its connection and may contain steps.
     """
 
     def __init__(self, job: Job | None) -> None:
@@ -33,9 +33,7 @@ class DjangoJob:
         if not in_use:
             db.reset_queries()
         _close_old_connections(in_use)
-        guard = TransactionGuard()
-        guard.watch_this_thread()
-        self._exits.enter_context(self._guarding_steps(guard))
+        self._exits.enter_context(self._guarding_steps(lambda function: function()))
         # An idle thread would otherwise keep its connection from the pool.
         self._exits.callback(_close_old_connections, in_use)
 
@@ -44,20 +42,20 @@ class DjangoJob:
 
     async def __aenter__(self) -> None:
         thread = await self._async_exits.enter_async_context(job_thread())
-        guard = TransactionGuard()
-        thread.submit(guard.watch_this_thread)
-        self._async_exits.enter_context(self._guarding_steps(guard))
+        self._async_exits.enter_context(self._guarding_steps(thread.submit))
 
     async def __aexit__(self, *error: object) -> None:
         await self._async_exits.aclose()
 
     @contextlib.contextmanager
-    def _guarding_steps(self, guard: TransactionGuard) -> Iterator[None]:
+    def _guarding_steps(self, run_on_job_thread: Callable[[Callable[[], None]], object]) -> Iterator[None]:
         """`on_error` may use the hook too, without a job or while the handler still runs."""
         job = self._job
         if not isinstance(job, Job) or job._step_guard is not NO_GUARD:
             yield
             return
+        guard = TransactionGuard(job)
+        run_on_job_thread(guard.watch_this_thread)
         job._step_guard = guard
         try:
             yield

@@ -1,5 +1,8 @@
-"""Gives the app a label, which would otherwise be `django`."""
+"""Gives the app a label, which would otherwise be `django`, and registers the system check of task backends."""
 
+import importlib
+
+import django
 from django.apps import AppConfig
 
 
@@ -7,3 +10,8 @@ class PicoConfig(AppConfig):
     name = "picomq_client.django"
     label = "picomq"
     verbose_name = "PicoMQ"
+
+    def ready(self) -> None:
+        # Django registers that check only when this package is imported, and does not import it itself.
+        if django.VERSION >= (6, 0):
+            importlib.import_module("django.tasks")

@@ -121,7 +121,7 @@ class PicoBackend(BaseTaskBackend):
         for name in names:
             self._task_queues.prepare_for_worker(name, waits_in_outage)
         deps = TaskDeps(type(self), self.alias, self._task_queues, worker_id=f"{socket.gethostname()}:{os.getpid()}")
-        self.client.work(dict.fromkeys(names, functools.partial(run_task, deps)), fair=fair, **options)
+        self._task_queues.worker_client.work(dict.fromkeys(names, functools.partial(run_task, deps)), fair=fair, **options)
 
     def check(self, **kwargs: object) -> list[checks.CheckMessage]:
         """It sends no request, so that other management commands work without the server."""

@@ -36,6 +36,9 @@ def step(
             checks.check_not_awaitable(name, value)
             delivery.store_value(call, value)
         reply = _next_reply(delivery, call)
+    elif call.ancestors and isinstance(reply, Result):
+        with _halting_if_refused(delivery, call):
+            guard.check_inner_replay(name)
     return _unwrap(reply)
 
 
@@ -55,6 +58,9 @@ async def step_async(
                             value = await value
                         delivery.store_value(call, value)
             reply = await _next_reply_async(delivery, call)
+        elif call.ancestors and isinstance(reply, Result):
+            with _halting_if_refused(delivery, call):
+                await guard.check_inner_replay_async(name)
     return _unwrap(reply)
 
 
@@ -70,13 +76,15 @@ async def wait_async(delivery: Delivery, call_type: CallType, name: str, duratio
     return _unwrap(await _next_reply_async(delivery, call))
 
 
-def call_children(delivery: Delivery, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
+def call_children(delivery: Delivery, guard: StepGuard, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
+    guard.note_call(name)
     call = ChildCall(name, None)
     _admit_children(delivery, call, encode)
     return list(_unwrap(_next_reply(delivery, call)))
 
 
-async def call_children_async(delivery: Delivery, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
+async def call_children_async(delivery: Delivery, guard: StepGuard, name: str, encode: Callable[[], NewChildren]) -> list[Any]:
+    await guard.note_call_async(name)
     call = ChildCall(name, asyncio.get_running_loop())
     _admit_children(delivery, call, encode)
     return list(_unwrap(await _next_reply_async(delivery, call)))
@@ -129,6 +137,15 @@ async def _confirm_start(delivery: Delivery, call: Call) -> bool:
 
 def _guard_of(call: Call, guard: StepGuard) -> StepGuard:
     return NO_GUARD if call.ancestors else guard
+
+
+@contextlib.contextmanager
+def _halting_if_refused(delivery: Delivery, call: Call) -> Iterator[None]:
+    try:
+        yield
+    except StepRefused as refusal:
+        delivery.refuse(call, refusal)
+        raise
 
 
 def _call_and_warn_if_slow(

@@ -152,7 +152,7 @@ class Delivery:
                 call.reply(error)
 
     def refuse(self, call: Call, reason: BaseException) -> None:
-        """Call it if a step's function must not run."""
+        """Call it if a step's function must not run, or its stored value must not be used."""
         with self._event():
             self._state.refuse(call, reason)
 

@@ -14,8 +14,9 @@ from ..._queue.settings import encode_settings
 CLIENT_OPTIONS = tuple(inspect.signature(Client).parameters)
 OPTIONS = (*CLIENT_OPTIONS, "queue_settings", "task_modules")
 CLIENT_VARIABLES = {"url": "PICO_ENDPOINT", "token": "PICO_TOKEN"}
-#: A web request waits for an enqueue, and the client's own default would outlast the timeout of most web servers.
+#: A web request waits for an enqueue, and the client's own defaults would outlast the timeout of most web servers.
 RETRY_SECONDS = 5
+TIMEOUT_SECONDS = 5
 
 
 class BackendOptions:
@@ -41,7 +42,8 @@ class BackendOptions:
 
         from_environment = {name: os.environ[variable] for name, variable in CLIENT_VARIABLES.items() if os.environ.get(variable)}
         given = {name: value for name, value in options.items() if name in CLIENT_OPTIONS}
-        self.client: dict[str, Any] = {"retry_for": RETRY_SECONDS, **from_environment, **given}
+        self.worker_client: dict[str, Any] = {"retry_for": RETRY_SECONDS, **from_environment, **given}
+        self.client: dict[str, Any] = {"timeout": TIMEOUT_SECONDS, **self.worker_client}
 
 
 def checked_names(subject: str, names: object) -> list[str]:

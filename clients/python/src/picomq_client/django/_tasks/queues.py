@@ -32,6 +32,8 @@ class TaskQueues:
     def __init__(self, options: BackendOptions) -> None:
         self.options = options
         self.client = Client(**options.client)
+        #: It keeps the usual timeout, because a receive that is given up costs its jobs an attempt.
+        self.worker_client = Client(**options.worker_client)
         self._names_by_ref_prefix: dict[str, str] = {}
 
     def send(self, name: str, job: NewJob) -> str:
@@ -54,7 +56,7 @@ class TaskQueues:
         """Creates the queue, or applies the project's settings to it."""
         while True:
             try:
-                return self._ensure_if_permitted(self.client.queue(name))
+                return self._ensure_if_permitted(self.worker_client.queue(name))
             except PicoError as error:
                 if not error.is_temporary or not waits_in_outage():
                     raise

@@ -16,6 +16,7 @@ from ..._records import read_body
 from .calls import InvalidCall, TaskCall
 from .declared import find_task, import_task_modules
 from .history import INTERRUPTED, History
+from .moves import find_move
 from .queues import TaskQueues
 
 
@@ -25,6 +26,9 @@ def read_result(queues: TaskQueues, backend: str, result_id: str) -> TaskResult:
         raise _missing(result_id, f"it belongs to no queue that the backend {backend!r} can read")
     job, history = _read_job(queue, result_id)
     status = _conclude(job, history)
+    if status is None and (moved_to := find_move(queues.client, queue.name, result_id)) is not None:
+        job, history = _read_job(queue, moved_to)
+        status = _conclude(job, history)
     if status is None:
         raise _missing(result_id, "it is unknown or has expired, or its job was removed")
     try:

@@ -19,15 +19,20 @@ from ..._json import Document
 from ..._log import log
 from ..._new_jobs import current_time
 from ..._worker.job import Job
+from ..._worker.job_end import JobEnd
 from ..._worker.options import ErrorListener
 from ..._worker.outcomes import summarize
 from ..._worker.signals import is_request_to_exit
+from .._hook import DjangoJob
 from . import history
-from .calls import InvalidCall, TaskCall, through_json
+from .calls import InvalidCall, TaskCall, UnknownTask, through_json
+from .moves import store_move
 from .queues import TaskQueues
 
 #: A task runs after this long, even if its start is not stored yet.
 START_WAIT_SECONDS_MAX = 10
+#: The default backoff would use up the attempts of a new task before a deploy has replaced the old workers.
+UNKNOWN_TASK_RETRY_SECONDS = 30
 
 
 class TaskFailed(PermanentError):
@@ -53,12 +58,17 @@ def run_task(deps: TaskDeps, job: Job) -> object:
     try:
         call = TaskCall.from_body(job.body)
         task = call.to_task(deps.alias, job.queue, job.priority)
+    except UnknownTask as error:
+        if "backoff" in deps.queues.options.queue_settings:
+            raise
+        raise RetryLater(str(error), UNKNOWN_TASK_RETRY_SECONDS) from None
     except InvalidCall as error:
         raise PermanentError(str(error)) from None
     # If the job has a delay, the queue decides when it is due, so that `JobHandle.retry` can run it early.
-    if call.run_after is not None and call.run_after > current_time() and "pico-deliver-at" not in job.headers:
+    if call.run_after is not None and call.run_after > current_time() and not call.is_delayed:
         job.sleep("run_after", call.run_after - current_time())
     attempt = _TaskAttempt(deps, job, task, call)
+    job._on_end = attempt.announce_end
     return attempt.run_async() if inspect.iscoroutinefunction(task.func) else attempt.run()
 
 
@@ -78,6 +88,8 @@ class _TaskAttempt:
         self._task = task
         self._call = call
         self._history = history.History()
+        self._returned: Document | None = None
+        self._error: BaseException | None = None
 
     def run(self) -> Document:
         result = self._start()
@@ -85,18 +97,45 @@ class _TaskAttempt:
             value = self._task.call(*self._arguments(result), **result.kwargs)
         except BaseException as error:
             self._fail(error)
-        return self._succeed(value)
+        return self._note_return(value)
 
     async def run_async(self) -> object:
+        """It awaits nothing after the task, because a timeout would cancel that although the work is done."""
         result = await sync_to_async(self._start)()
         try:
             value = await self._task.acall(*self._arguments(result), **result.kwargs)
-        except (asyncio.CancelledError, GeneratorExit):
-            # The worker has ended the attempt, and gives the queue its reason.
+        except GeneratorExit:
             raise
         except BaseException as error:
-            await sync_to_async(self._fail)(error)
-        return await sync_to_async(self._succeed)(value)
+            if isinstance(error, asyncio.CancelledError) and self._job._lease.stop_handler.is_set():
+                # The worker has ended the attempt, and gives the queue its reason.
+                raise
+            self._fail(error)
+        return self._note_return(value)
+
+    def announce_end(self, end: JobEnd, reason: str | None) -> None:
+        if end == "succeeded":
+            self._history.add(self._returned)
+            self._send_finished(TaskResultStatus.SUCCESSFUL)
+            return
+        if end == "removed":
+            self._history.add_queue_error("the job was cancelled or purged", current_time())
+        elif self._error is None:
+            self._history.add_queue_error(reason or history.INTERRUPTED, current_time())
+        if self._error is None:
+            self._send_finished(TaskResultStatus.FAILED)
+            return
+        # Receivers, including Django's own, log the exception that is being handled.
+        traceback = self._error.__traceback__
+        try:
+            raise self._error
+        except BaseException as error:
+            error.__traceback__ = traceback
+            self._send_finished(TaskResultStatus.FAILED)
+
+    def _send_finished(self, status: TaskResultStatus) -> None:
+        with DjangoJob(None):
+            task_finished.send_robust(self._deps.backend_class, task_result=self._result(status))
 
     def _arguments(self, result: TaskResult) -> list[object]:
         context = [TaskContext(task_result=result)] if self._task.takes_context else []
@@ -107,6 +146,8 @@ class _TaskAttempt:
         self._read_earlier_attempts()
         self._record(history.started(self._deps.worker_id, self._call, job.priority))
         if job._output is not None:
+            if job.ref != job.first_ref:
+                store_move(self._deps.queues, job)
             # The attempt must be on record even if the task kills its process.
             job._output.flush(START_WAIT_SECONDS_MAX)
         result = self._result(TaskResultStatus.RUNNING)
@@ -118,34 +159,29 @@ class _TaskAttempt:
         if job._output is None or job._lease.is_first_delivery:
             return
         try:
-            self._history = history.History.read(self._deps.queues.client.queue(job.queue).job(job.ref))
+            self._history = history.History.read(self._deps.queues.worker_client.queue(job.queue).job(job.ref))
         except PicoError as error:
             log.warning("queue %s: the context of job %s lacks its earlier errors, which cannot be read: %s", job.queue, job.ref, error)
 
-    def _succeed(self, value: object) -> Document:
+    def _note_return(self, value: object) -> Document:
         try:
             event = history.returned(through_json("the return value", value))
         except Exception as error:
             # A retry would repeat the task's effects, and fail likewise.
             self._fail(error, may_retry=False)
-        self._history.add(event)
-        task_finished.send_robust(self._deps.backend_class, task_result=self._result(TaskResultStatus.SUCCESSFUL))
+        self._returned = event
         return event
 
     def _fail(self, error: BaseException, *, may_retry: bool = True) -> NoReturn:
-        """Call it while the error is being handled, because Django's receiver logs the current exception."""
         if is_request_to_exit(error):
             raise error
         if isinstance(error, Snooze):
             self._record(history.SNOOZED)
             raise error
         self._record(history.failed(error))
+        self._error = error
         wants_retry = self._deps.queues.options.retries_errors or isinstance(error, RetryLater)
         is_retryable = may_retry and wants_retry and not isinstance(error, PermanentError)
-        # After a timeout or a lost lease, the queue retries the job whatever it raises.
-        is_overruled = self._job._lease.stop_handler.is_set()
-        if self._job.is_last_attempt or not (is_retryable or is_overruled):
-            task_finished.send_robust(self._deps.backend_class, task_result=self._result(TaskResultStatus.FAILED))
         if is_retryable or isinstance(error, PermanentError):
             raise error
         raise TaskFailed(self._call.path, error)
