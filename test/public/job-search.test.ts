@@ -7,9 +7,12 @@ import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue", path));
 const refs = await load("refs.js");
-const { finishedFilterOf, hintFor, listFilterOf } = await load("search/query.js");
+const { finishedFilterOf, hintFor, listFilterOf, quotingAdviceFor } = await load("search/query.js");
 const { toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
+const { JobSearch } = await load("search/job-search.js");
+const { ListScan } = await load("search/list-scan.js");
+const { openSearchView } = await load("panel/search-view.js");
 const { openJobView } = await load("panel/job-view.js");
 const { describeSuccesses, selectForResend } = await load("panel/resend.js");
 const { describeFateOfDead } = await load("sending.js");
@@ -193,4 +196,31 @@ test.each([
 
 test("an outcome selects no job that has yet to end", () => {
   expect(listFilterOf("outcome:dead key:a", "ready")).toBeNull();
+});
+
+test.each([
+  ["key:Anna Smith", { key: "Anna Smith" }],
+  ["id:abc-0-1-1798677346061 bill 0", { id: "abc-0-1-1798677346061 bill 0" }],
+  ['no "user" id:42', { text: 'no "user" id:42' }],
+])("if %j finds nothing, the advice has a search for %j", (query, filter) => {
+  expect(listFilterOf(quotingAdviceFor(query).split("search for ")[1], "dead")).toEqual(filter);
+});
+
+test.each(["key: anna", "mailbox full", 'key:"Anna Smith" SMTP', "outcome:dead SMTP"])("the search %j needs no more quotes", (query) => {
+  expect(quotingAdviceFor(query)).toBe("");
+});
+
+test.each([
+  { isOlderNode: false, shown: ["fourth", "third"] },
+  { isOlderNode: true, shown: ["second", "first"] },
+])("a partial search of dead letters shows the newest first, and redrives the oldest first: %j", async ({ isOlderNode, shown }) => {
+  spyOn(globalThis, "fetch").mockImplementation((async (path) => {
+    const isNewestFirst = !isOlderNode && String(path).includes("order=newest");
+    const page = isNewestFirst ? { messages: ["fourth", "third"], order: "newest" } : { messages: ["first", "second"] };
+    return Response.json({ ...page, filtered: true, next: "more" });
+  }) as typeof fetch);
+  const search = new JobSearch(new ListScan({ queue: "orders", state: "dead", filter: { text: "SMTP" }, total: 4 }), () => {});
+  await search.run({ steps: 1 });
+  const view = openSearchView({ search, isFiltered: true, isNewestFirst: true, signal: new AbortController().signal });
+  expect(view.content()).toMatchObject({ jobs: shown, matches: shown.toReversed() });
 });

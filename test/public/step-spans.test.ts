@@ -33,3 +33,13 @@ test("the time for which a job was dead counts for no step", () => {
   const entries = [entry("step", "a", 10), entry("step", "b", 510)];
   expect(spansOf(entries, { timestamp: 0, startedAt: 500, endedAt: 520 })).toEqual(["gap 0-10", "gap 500-510"]);
 });
+
+test("a missing end is unknown if the summary is partial", () => {
+  const entries = [entry("step", "a", 10), entry("call", "c", 20), entry("failed", "b", 90)];
+  expect(spansOf(entries, { timestamp: 0, endedAt: 90, areStepsOmitted: true })).toEqual(["gap 0-10", "unknown 20-20", "unknown 90-90"]);
+});
+
+test("a failed step lasts until its job's death, and is open while it is retried", () => {
+  expect(spansOf([entry("step", "a", 10), entry("failed", "b", 600)], { timestamp: 0, deadAt: 600 })).toEqual(["gap 0-10", "gap 10-600"]);
+  expect(spansOf([entry("failed", "b", NOW_MS)], { timestamp: 0 })).toEqual(["open 0-1000"]);
+});

@@ -58,6 +58,8 @@ describeInBrowser("dead letters", () => {
       await page.getByText("Redrove 3 dead letters.").waitFor();
       expect((await batch).postDataJSON().requests).toMatchObject(refs.map((ref) => ({ ref, key: "a" })));
       expect(await bodiesOf("mail", "dead")).toEqual([`no mailbox 1 ${HOSTILE}`, "late"]);
+      const countedAtMs = Date.now();
+      await page.clock.setFixedTime(countedAtMs);
       await page.getByRole("link", { name: "All errors" }).click();
       await page.getByText("Looked at 2 dead letters").waitFor();
 
@@ -67,6 +69,10 @@ describeInBrowser("dead letters", () => {
         call("DELETE", `mail/messages/${oldest.ref}`),
         call("POST", "mail/settle", { reject: [{ receipt, error: "anew" }] }),
       ]);
+      await page.locator(".job-error", { hasText: "anew" }).waitFor();
+      await page.waitForResponse(/state=dead(?!.*brief)/);
+      expect(await groups(page).getByText("anew").count()).toBe(0);
+      await page.clock.setFixedTime(countedAtMs + 15_000);
       await groups(page).getByText("anew").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
     },
@@ -129,6 +135,10 @@ describeInBrowser("dead letters", () => {
       await addLetter("tenants", "SMTP is down", { body: '{"n":4}', key: "tenant-1" });
       const page = await dashboard.open("#/queues/tenants?tab=dead&search=key:tenant-1+SMTP");
       await page.getByRole("link", { name: "Dead (2 of 4)" }).waitFor();
+      expect(await page.locator(".job-preview").allTextContents()).toEqual(['{"n":4}', '{"n":1}']);
+      await page.getByLabel("Find jobs").fill("key:Anna Smith");
+      await page.keyboard.press("Enter");
+      await page.getByText('search for key:"Anna Smith"').waitFor();
       await page.getByLabel("Find jobs").fill("SMTP .n < 4 key:tenant-1");
       await page.keyboard.press("Enter");
       await page.getByRole("link", { name: "Finished (1)" }).waitFor();

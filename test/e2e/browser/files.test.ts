@@ -70,6 +70,11 @@ describeInBrowser("files", () => {
         `select * from read_parquet('${literal}/orders/date=*/*.parquet', union_by_name = true) limit 100;`,
       );
 
+      await page.getByRole("button", { name: "Delete", exact: true }).click();
+      await page.getByRole("dialog").getByText("The export is failing, so the last records will be in no file").waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+      await page.getByRole("button", { name: "Go back" }).click();
+
       rmSync(join(root, "orders"));
       await stream.flushFiles();
       await panel.getByText("0 records").waitFor();

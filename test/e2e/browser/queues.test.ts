@@ -61,10 +61,16 @@ describeInBrowser("work queues", () => {
       await click("Redrive all 25");
       await page.getByRole("dialog").getByRole("button", { name: "Redrive", exact: true }).click();
       await Promise.all([tile("Ready", 30), tile("Dead", 0), page.getByText("None. A job appears here").waitFor()]);
+      const readers = [{ kind: "subscription", name: HOSTILE }, ...[null, "billing", "audit"].map((name) => ({ kind: "group", name }))];
+      await page.route(/purge\?readers=true/, async (route) => {
+        const response = await route.fetch();
+        await route.fulfill({ json: { ...(await response.json()), readers } });
+      });
       await page.getByRole("button", { name: "Purge" }).click();
       await page.getByLabel("Type the name of the queue to confirm").fill(QUEUE);
       await page.getByRole("button", { name: "Purge permanently" }).click();
-      await page.getByText("Discarded 30 jobs").waitFor();
+      const note = `not yet read by the subscription ${HOSTILE}, a group, the group billing, 1 other reader`;
+      await Promise.all([page.getByText("Discarded 30 jobs").waitFor(), page.getByText(note).waitFor()]);
       await queue.delete();
       await page.getByText("Queue not found").waitFor();
     },
@@ -103,7 +109,10 @@ describeInBrowser("work queues", () => {
       await click("Delete");
       await page.getByText("The queue made has 2 unfinished jobs here").waitFor();
       await page.goBack();
+      const filesStatus = { error: "the disk is full", lagRecords: 2 };
+      await page.route("**/_streams/made", (route) => route.fulfill({ json: { filesStatus } }));
       await click("Delete queue");
+      await page.getByRole("dialog").getByText("will be in no file: the disk is full").waitFor();
       await page.getByLabel("Keep the source").check();
       await page.getByLabel("Type the name").fill("made");
       await click("Delete permanently");

@@ -48,11 +48,15 @@ describeInBrowser("the timeline of a job", () => {
           { signal: stop.signal },
         ),
       ];
-      const page = await dashboard.open(`#/queues/albums?job=${ref}`);
+      const context = await dashboard.newContext();
+      // The browser's clock is wrong.
+      await context.clock.setSystemTime(Date.now() + 5 * HOUR_MS);
+      const page = await dashboard.open(`#/queues/albums?job=${ref}`, context);
       const steps = stepsIn(page);
       try {
         await steps.getByRole("listitem").filter({ hasText: "approval" }).getByText(", open").waitFor();
         expect([await steps.getByText("secret").count(), await steps.getByText(", open").count()]).toEqual([1, 1]);
+        expect(await steps.getByText(", open").textContent()).not.toMatch(/ h|60 min/);
         await albums.job(ref).signal("approval");
         await steps.getByRole("link", { name: "child 9" }).waitFor();
       } finally {
@@ -88,18 +92,26 @@ describeInBrowser("the timeline of a job", () => {
         { type: "step", name: {}, atMs: 1 },
         { type: "step", name: "time", atMs: 1e300 },
       ];
-      const ending = { queue: "scaled", outcome: "cancelled", startedAtMs: 1000, endedAtMs: 11_000, steps, stepsOmitted: true };
+      const ending = { queue: "scaled", outcome: "cancelled", startedAtMs: 1000, endedAtMs: 11_000, steps, failedStep: "ship" };
       await client.stream("/written").append(JSON.stringify(ending));
       const page = await dashboard.open("#/queues/scaled?tab=finished");
       await page.locator(".job summary").first().click();
-      await page.getByText("The job's later steps were not kept.").waitFor();
-      expect(await page.locator(".timeline-duration").allTextContents()).toEqual(["1 s", "5 s", "3 s, open"]);
+      await page.getByText("failed in ship").waitFor();
+      expect(await page.locator(".timeline-duration").allTextContents()).toEqual(["1 s", "5 s", "3 s, open", "4 s"]);
       for (const width of [1280, 360]) {
         await page.setViewportSize({ width, height: 800 });
-        expect(await page.evaluate(MEASURE_BARS)).toEqual(["0-10", "10-60", "70-100"]);
+        expect(await page.evaluate(MEASURE_BARS)).toEqual(["0-10", "10-60", "70-100", "60-100"]);
         expect(await stepsIn(page).evaluate((list) => list.scrollWidth <= list.clientWidth)).toBe(true);
       }
       expect([await stepsIn(page).getByRole("link").count(), await dashboard.hasRun(page)]).toEqual([1, false]);
+
+      const call = { ...steps[2], children: { succeeded: 1, dead: 0, removed: 0, open: 1 } };
+      await client.stream("/written").append(JSON.stringify({ ...ending, outcome: "succeeded", steps: [call], stepsOmitted: true }));
+      await page.reload();
+      await page.locator(".job summary").first().click();
+      await page.getByText("The job's later steps were not kept.").waitFor();
+      expect(await page.locator(".timeline-duration").allTextContents()).toEqual(["unknown"]);
+      expect(await stepsIn(page).textContent()).not.toContain("open");
     },
     TEST_MS_MAX,
   );

@@ -12,6 +12,7 @@ import { makeGroupList, surveyErrors } from "../errors/group-list.js";
 import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
 import { makeJobRow } from "../row/job-row.js";
+import { quotingAdviceFor } from "../search/query.js";
 import { TabSearches } from "../search/tab-searches.js";
 import { makeBulkActions } from "./bulk-actions.js";
 import { offerNodes } from "./finished-offer.js";
@@ -22,6 +23,9 @@ import { makeSearchBox } from "./search-box.js";
 import { makeSearchBar, openSearchView } from "./search-view.js";
 import { selectionOf } from "./selection.js";
 import { makeTabs, stateOfTab, TABS } from "./tabs.js";
+
+/** While jobs keep failing, a count on every poll would read megabytes each time, and move the groups under the pointer. */
+const SURVEY_INTERVAL_MS = 15_000;
 
 /** The queue's own list of finished jobs has nothing that a filter could match. */
 const NO_VIEW = { start: () => {}, content: () => ({ jobs: [], error: null, isLoading: false, back: null, forward: null }) };
@@ -39,6 +43,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
   let survey = null;
   /** The queue's description when that count began. */
   let surveyed = null;
+  let nextSurveyAtMs = 0;
   let view = NO_VIEW;
   let viewAbort = new AbortController();
   /** Rows outlive a reload, so that an open one stays open. */
@@ -61,9 +66,11 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
       const isOutdated = surveyed.dead !== queue.dead || surveyed.failed !== queue.failed;
       const isEmptied = queue.dead === 0 || (survey.jobs.length === 0 && survey.scan.scanned > 0);
       const mayRepeat = !survey.isRunning && route.error === "" && (survey.scan.pageCount === 1 || isEmptied);
-      if (!isOutdated || !mayRepeat) return;
+      const isDue = Date.now() >= nextSurveyAtMs || isEmptied || survey.jobs.length === 0;
+      if (!isOutdated || !mayRepeat || !isDue) return;
     }
     surveyed = queue;
+    nextSurveyAtMs = Date.now() + SURVEY_INTERVAL_MS;
     survey = surveyErrors(name, queue.dead, render);
   };
   const restart = () => {
@@ -82,6 +89,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
     searches.clear(state);
     if (state !== "done") searches.get(state)?.remove(jobs);
     survey?.remove(jobs);
+    nextSurveyAtMs = 0;
     render();
     await refresh();
   };
@@ -154,7 +162,7 @@ export function makeJobs(firstRoute, { refresh, navigate, signal }) {
     const isFiltered = route.search !== "";
     const search = searches.covers(state) ? searches.open(state, queue) : null;
     if (route.error !== "") return openGroupView({ ...common, search: search ?? survey, pattern: route.error, isFiltered });
-    if (search !== null) return openSearchView({ ...common, search, isFiltered, isReversed: state === "dead" });
+    if (search !== null) return openSearchView({ ...common, search, isFiltered, isNewestFirst: state === "dead" });
     return route.search === "" ? openListView({ ...common, state }) : NO_VIEW;
   };
   const openView = () => {
@@ -208,7 +216,8 @@ function showPageButton(button, label, turn) {
 
 function emptyTextOf({ search, forward }, state, route, { historyMax, finishedJobs }) {
   if (route.error !== "") return "None of the letters that were looked at is still dead with this error.";
-  if (route.search !== "") return search === undefined ? "Only a reference can find a finished job here." : "No job in this tab matches.";
+  if (route.search !== "" && search === undefined) return "Only a reference can find a finished job here.";
+  if (route.search !== "") return `No job in this tab matches. ${quotingAdviceFor(route.search)}`.trim();
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";
   return state === "done" && historyMax === 0

@@ -60,7 +60,9 @@ export function makeCall(item, { queue, parent, refs }) {
 }
 
 /** Completes the timeline's `item` for a call in a summary, which has the counts of all children, but not how each one has ended. */
-export function showSummarizedCall(item, { queue, count, refs, children }, parent) {
+export function showSummarizedCall(item, { queue, count, refs, children: counted }, { parent, isPartial }) {
+  // A partial summary may lack the ends of the children that it counts as open.
+  const children = isPartial && counted?.open > 0 ? undefined : counted;
   const worst = SHOWN_ORDER.find((state) => children?.[state] > 0);
   const links = refs.map((ref, index) => parseRef(ref) !== null && childLink(queue, ref, index, count));
   const needsSearch = count > refs.length || (count > 1 && worst === "dead");

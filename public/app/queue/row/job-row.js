@@ -1,6 +1,7 @@
 /** One job in the list: a summary with its buttons, which opens to show its steps, body, result, error, headers and output. */
 import { showToast } from "../../dialogs.js";
 import { element, renderWhenChanged, setText } from "../../dom.js";
+import { nodeNowMs } from "../../node-clock.js";
 import { indentJson } from "../../record-body.js";
 import { errorMessage } from "../../requests.js";
 import { queueHref } from "../../routes.js";
@@ -105,7 +106,7 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
     const waits = await readOpenWaits(name, job, signal);
     isReadingWaits = false;
     // The summary has a single one already.
-    sections.waits.show(waits.length > 1 ? waits.map((wait) => describeWait(wait, Date.now())).join("\n") : "");
+    sections.waits.show(waits.length > 1 ? waits.map((wait) => describeWait(wait, nodeNowMs())).join("\n") : "");
   };
   const showDetails = () => {
     const isDone = job.state === "done";
@@ -132,7 +133,7 @@ export function makeJobRow(name, { isAlone, onChanged, signal }) {
     if (job.state === "delayed") showDelayReason(tag, job);
     else showOutcome(tag, tag.hidden ? "" : (job.outcome ?? (job.lost ? "lost" : job.state)));
     setText(preview, (bodyOf(job) ?? job.ref ?? "").slice(0, PREVIEW_CHARACTERS));
-    setText(facts, factsOf(job, Date.now()));
+    setText(facts, factsOf(job, nodeNowMs()));
     setText(error, errorLineOf(job));
     if (job.state !== "leased") bar.hidden = true;
     renderWhenChanged(buttons, [job.state, waitsForSignal(job) && job.wait.name, canRetry(job), canSendAgain(job)], makeButtons);

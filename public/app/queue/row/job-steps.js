@@ -1,5 +1,6 @@
 /** The timeline of a job's steps, sleeps, waits, signals and calls. That of a finished job comes from the summary in its record. */
 import { element, setText } from "../../dom.js";
+import { nodeNowMs } from "../../node-clock.js";
 import { errorMessage } from "../../requests.js";
 import { readJobSteps } from "../api.js";
 import { StepList } from "./step-list.js";
@@ -33,7 +34,7 @@ export function makeTimeline(name, signal) {
   const summaryList = () => {
     if (summary === null || summary.position !== job.position) {
       summary = { position: job.position, list: new StepList() };
-      summary.list.addSummary(job.summary ?? [], job.firstRef ?? job.ref);
+      summary.list.addSummary(job.summary ?? [], { parent: job.firstRef ?? job.ref, isPartial: job.areStepsOmitted });
     }
     return summary.list;
   };
@@ -42,7 +43,7 @@ export function makeTimeline(name, signal) {
     const list = isDone ? summaryList() : live;
     const hasFailed = !isDone && readError !== null;
     if (chart.firstChild !== list.node) chart.replaceChildren(list.node);
-    list.show(job, Date.now());
+    list.show(job, nodeNowMs());
     setText(omission, describeOmission(job));
     setText(note, list.hasSteps ? STEP_NOTE : "");
     setText(problem, hasFailed ? `The steps cannot be read: ${errorMessage(readError)}` : "");

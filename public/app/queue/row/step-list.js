@@ -1,6 +1,7 @@
 /** Draws the entries of a job's timeline, each with a bar on a shared scale. They may be its records, or the entries of its summary. */
 import { element, renderWhenChanged, setText } from "../../dom.js";
 import { formatDuration, formatMoment } from "../../format.js";
+import { nodeNowMs } from "../../node-clock.js";
 import { summarizeError } from "../errors/summary.js";
 import { makeCall, showSummarizedCall } from "./job-call.js";
 import { formatEnd } from "./job-wait.js";
@@ -17,7 +18,11 @@ export class StepList {
   #list = element("ol", { class: "timeline", "aria-label": "Steps", tabindex: "0" });
   #axis = element("p", { class: "timeline-axis" });
   /** A step that throws stores no record, so the job's document supplies this item. */
-  #failure = element("li", { "data-type": "failed" });
+  #failure = {
+    item: element("li", { "data-type": "failed" }),
+    bar: element("span", { class: "timeline-bar" }),
+    duration: element("span", { class: "timeline-duration" }),
+  };
   node = element("div", { class: "timeline-chart" }, this.#axis, this.#list);
 
   get isEmpty() {
@@ -25,7 +30,7 @@ export class StepList {
   }
 
   get hasSteps() {
-    return this.#rows.some(({ entry }) => entry.type === "step");
+    return this.#list.contains(this.#failure.item) || this.#rows.some(({ entry }) => entry.type === "step");
   }
 
   addRecords(records) {
@@ -42,24 +47,24 @@ export class StepList {
   }
 
   /** `parent` is the job's first reference, by which its children are found. */
-  addSummary(entries, parent) {
+  addSummary(entries, { parent, isPartial }) {
     for (const entry of entries) {
       const { item } = this.#add(entry);
-      if (entry.type === "call") showSummarizedCall(item, entry, parent);
+      if (entry.type === "call") showSummarizedCall(item, entry, { parent, isPartial });
     }
   }
 
   /** Call it again as time passes, because the scale of an unfinished job ends now. */
   show(job, nowMs) {
-    this.#showFailure(job);
+    const failure = this.#showFailure(job, nowMs);
+    const rows = failure === null ? this.#rows : [...this.#rows, failure];
     this.node.hidden = this.isEmpty;
-    this.#axis.hidden = this.#rows.length === 0;
-    const entries = this.#rows.map(({ entry }) => entry);
+    const entries = rows.map(({ entry }) => entry);
     const { fromMs, toMs, spans } = layOut(entries, job, nowMs);
     const totalMs = Math.max(1, toMs - fromMs);
     const labels = [formatMoment(fromMs, nowMs), `${formatDuration(toMs - fromMs)} later`];
     renderWhenChanged(this.#axis, labels, () => labels.map((label) => element("span", {}, label)));
-    for (const [at, { bar, duration }] of this.#rows.entries()) {
+    for (const [at, { bar, duration }] of rows.entries()) {
       const span = spans[at];
       bar.dataset.kind = span.kind;
       bar.style.setProperty("--start", String((span.fromMs - fromMs) / totalMs));
@@ -96,21 +101,28 @@ export class StepList {
     return row;
   }
 
-  #showFailure({ failedStep, outcome, error = "" }) {
-    const failure = this.#failure;
+  /** Returns the failed step's row, or null if there is none. */
+  #showFailure({ failedStep, outcome, error = "", endedAt, deadAt }, nowMs) {
+    const { item, bar, duration } = this.#failure;
     const hasRecovered = outcome === "succeeded" || this.#rows.some(({ entry }) => entry.type === "step" && entry.name === failedStep);
-    if (failedStep === undefined || hasRecovered) return failure.remove();
+    if (failedStep === undefined || hasRecovered) {
+      item.remove();
+      return null;
+    }
     const line = summarizeError(error);
-    renderWhenChanged(failure, [failedStep, line], () => [
-      element("p", {}, "failed in ", element("strong", {}, failedStep)),
+    renderWhenChanged(item, [failedStep, line], () => [
+      element("p", { class: "timeline-label" }, "failed in ", element("strong", {}, failedStep)),
+      duration,
+      element("span", { class: "timeline-track" }, bar),
       element("code", {}, line),
     ]);
-    if (this.#list.lastChild !== failure) this.#list.append(failure);
+    if (this.#list.lastChild !== item) this.#list.append(item);
+    return { ...this.#failure, entry: { type: "failed", name: failedStep, atMs: endedAt ?? deadAt ?? nowMs } };
   }
 }
 
 function makeRow({ type, name, valueJson, ms, atMs, endedAtMs }) {
-  const nowMs = Date.now();
+  const nowMs = nodeNowMs();
   const label = element(
     "p",
     { class: "timeline-label" },
@@ -128,6 +140,7 @@ function makeRow({ type, name, valueJson, ms, atMs, endedAtMs }) {
 
 function describeSpan({ fromMs, toMs, kind }) {
   if (kind === "instant") return "";
+  if (kind === "unknown") return "unknown";
   const duration = formatDuration(toMs - fromMs);
   return kind === "open" ? `${duration}, open` : duration;
 }

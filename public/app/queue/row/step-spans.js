@@ -4,7 +4,8 @@ const END_TYPES = ["signal", "elapsed"];
 
 /**
  * Each entry has a `type`, a `name`, an `atMs`, and perhaps an `ms` and an `endedAtMs`. Returns `{ fromMs, toMs, spans }`, with one span
- * for each entry. A span is `{ fromMs, toMs, kind }`, whose kind is "ended", "open", "instant" or "gap".
+ * for each entry. A span is `{ fromMs, toMs, kind }`, whose kind is "ended", "open", "instant", "gap" or "unknown".
+ * An entry of the type "failed" is a step that has stored no record. Its `atMs` is the job's end, or now.
  *
  * A step's start is not stored. So its span is the gap since the last step, sleep, wait or call that had ended by then.
  */
@@ -16,9 +17,12 @@ export function layOut(entries, job, nowMs) {
   const toMs = Math.max(job.endedAt ?? job.deadAt ?? nowMs, ...entries.map(({ atMs }, at) => ends[at] ?? atMs));
   const spans = entries.map(({ type, atMs, ms = Number.POSITIVE_INFINITY }, at) => {
     if (END_TYPES.includes(type)) return { fromMs: atMs, toMs: atMs, kind: "instant" };
-    if (type === "step") {
+    // Its end, or the start of a failed step, may be among the records that the summary has left out.
+    if (job.areStepsOmitted && ends[at] === undefined) return { fromMs: atMs, toMs: atMs, kind: "unknown" };
+    if (type === "step" || type === "failed") {
+      const isRetrying = type === "failed" && (job.endedAt ?? job.deadAt) === undefined;
       const earlier = [job.startedAt, ...ends.slice(0, at)].filter((endMs) => endMs <= atMs);
-      return { fromMs: Math.max(fromMs, ...earlier), toMs: atMs, kind: "gap" };
+      return { fromMs: Math.max(fromMs, ...earlier), toMs: atMs, kind: isRetrying ? "open" : "gap" };
     }
     if (ends[at] === undefined) return { fromMs: atMs, toMs: Math.min(toMs, atMs + ms), kind: "open" };
     return { fromMs: atMs, toMs: ends[at], kind: "ended" };

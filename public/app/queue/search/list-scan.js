@@ -1,4 +1,4 @@
-/** Scans the jobs that a queue holds in one state, oldest first. */
+/** Scans the jobs that a queue holds in one state: dead letters newest first, and other jobs oldest first. */
 import { waitingOutLimits } from "../../requests.js";
 import { listJobs } from "../api.js";
 
@@ -10,6 +10,8 @@ export class ListScan {
   scanned = 0;
   total;
   omissions = [];
+  /** A node of an older release ignores the order. */
+  isNewestFirst = false;
   #queue;
   #request;
 
@@ -17,10 +19,12 @@ export class ListScan {
     this.total = total;
     this.#queue = queue;
     this.#request = { state, ...(Object.keys(filter).length > 0 && { filter }), limit: PAGE_MATCHES, cursor: "" };
+    if (state === "dead") this.#request.order = "newest";
   }
 
   async next(signal) {
     const page = await waitingOutLimits(() => listJobs(this.#queue, { ...this.#request, signal }));
+    if (this.#request.cursor === "") this.isNewestFirst = page.order === "newest";
     this.#request.cursor = page.next;
     this.isDone = page.next === undefined;
     this.scanned = page.scanned ?? this.scanned + page.messages.length;

@@ -48,6 +48,15 @@ export function hintFor(query) {
   return OUTCOMES.includes(word) ? `This looks in the jobs' bodies. For only the jobs that ended this way, use outcome:${word}` : "";
 }
 
+/** For a query that has found nothing. Returns advice if its terms may have been meant as one value or text, or "". */
+export function quotingAdviceFor(query) {
+  const hasTerms = Object.keys(parseQuery(query).terms).length > 0;
+  const [, name, value = query] = /^(id|key|parent|outcome):\s*(.*)$/.exec(query) ?? [];
+  if (!hasTerms || !/\s/.test(value) || value.startsWith('"') || name === "parent" || name === "outcome") return "";
+  const quoted = `"${value.replace(/["\\]/g, "\\$&")}"`;
+  return name === undefined ? `If this is one text, search for ${quoted}` : `If this is one ${name}, search for ${name}:${quoted}`;
+}
+
 export function equals(member, text) {
   return `.${member} = ${JSON.stringify(text)}`;
 }
