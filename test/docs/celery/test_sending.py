@@ -112,7 +112,7 @@ def test_fail_soon_in_an_outage():
     with start_pico() as node:
         node.client.queue("jobs").create()
     with pytest.raises(PicoError):
-        Client(node.url, retry_for=1).queue("jobs").send({})
+        Client(node.url, timeout=1, retry_for=1).queue("jobs").send({})
     assert seconds_until(PicoError, Client(node.url).queue("jobs").send, {}) > 45
 
 
