@@ -44,7 +44,7 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
     try {
       if ((await submit()) !== STAY_OPEN) return dialog.close();
     } catch (error) {
-      // The user may have closed the dialog while its request was under way.
+      // The user may have closed the dialog while its request was in flight.
       if (!dialog.open) showToast(errorMessage(error));
       problem.textContent = errorMessage(error);
     }

@@ -1,7 +1,8 @@
 /** The Details tab: a stream's owner, producers, forks and data objects. */
 import { element, renderWhenChanged } from "../dom.js";
-import { formatBytes, formatCount, formatDuration, formatInstant, NO_VALUE } from "../format.js";
+import { formatBytes, formatCount, formatInstant, NO_VALUE } from "../format.js";
 import { streamHref } from "../routes.js";
+import { formatRetention } from "../settings/retention.js";
 
 export function showDetailsView(container, { name, stream, signal }) {
   const grid = element("div", { class: "detail-grid" });
@@ -42,14 +43,6 @@ function streamProperties(inspection) {
     ["Retention", formatRetention(inspection)],
     ["Transfer", pendingTransfer === null ? "none pending" : `to node ${pendingTransfer.toNode}`],
   ];
-}
-
-export function formatRetention({ retentionMs, retentionBytes }) {
-  const limits = [
-    retentionMs === null ? [] : formatDuration(retentionMs),
-    retentionBytes === null ? [] : formatBytes(retentionBytes),
-  ].flat();
-  return limits.length === 0 ? "keeps everything" : limits.join(" or ");
 }
 
 function expiry(atMs, ttlSeconds) {

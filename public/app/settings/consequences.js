@@ -1,16 +1,8 @@
 /** Finds the changes of settings that do what other buttons do only after a confirmation. */
+import { removesRecords } from "./retention.js";
 
 export const GROWTH_TEXT =
   "Most keys move to another partition, so their new records are not ordered after their old ones. Partitions cannot be removed.";
-
-/** Takes all settings before and after a change. These are the changes that the server refuses for a protected stream. */
-export function removesRecords(before, after) {
-  const isLower = (from, to) => (to ?? Number.POSITIVE_INFINITY) < (from ?? Number.POSITIVE_INFINITY);
-  const limitOf = (settings, name) => (settings.compact && settings.compactRetention === "ignore" ? null : settings[name]);
-  if (["retentionMs", "retentionBytes"].some((name) => isLower(limitOf(before, name), limitOf(after, name)))) return true;
-  if (!after.compact) return false;
-  return !before.compact || ["compactMinLagMs", "tombstoneRetentionMs"].some((name) => isLower(before[name], after[name]));
-}
 
 /** Returns a sentence for each effect that needs a confirmation. */
 export function consequencesOf(before, after) {

@@ -4,8 +4,9 @@ import { element } from "../dom.js";
 import { queueWarning } from "../pages/removal-warnings.js";
 import { errorMessage } from "../requests.js";
 import { changeConfig, readConfig } from "../topic/api.js";
-import { consequencesOf, removesRecords } from "./consequences.js";
+import { consequencesOf } from "./consequences.js";
 import { makeSettingsForm, readSettings } from "./form.js";
+import { removesRecords } from "./retention.js";
 
 export async function openSettingsDialog(name, stream) {
   const [result] = await Promise.allSettled([Promise.all([readSettings(), readConfig(name)])]);

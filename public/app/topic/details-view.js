@@ -1,8 +1,9 @@
 /** A topic's Details tab: its identity and retention, and the policy of an elastic topic. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCount, formatDuration } from "../format.js";
-import { definitionList, formatRetention, panel } from "../pages/details-view.js";
+import { definitionList, panel } from "../pages/details-view.js";
 import { errorMessage } from "../requests.js";
+import { formatRetention } from "../settings/retention.js";
 import { readConfig } from "./api.js";
 import { nounOf } from "./layout.js";
 
