@@ -27,6 +27,10 @@ test.each([
   ["TimeoutError\n  at handle (/app/worker.py:9)", "TimeoutError"],
   ["\r\n  late start\r\nmore", "late start … more"],
   ["Failed query: insert\nparams: anna,7: duplicate key\n    at f (/a.js:1:1)", "Failed query: insert … duplicate key"],
+  [
+    `Failed query: insert into orders (${"column,".repeat(40)})\nparams: 7: duplicate key`,
+    "Failed query: insert into orders … duplicate key",
+  ],
   ["Failed query: insert\nparams: anna,7", "Failed query: insert"],
   ["duplicate key\nDETAIL:  Key (name)=(anna) already exists.", "duplicate key"],
   ["Command failed: x\nstarting\nno such file\n  ^\n    at f (/a.js:1:1) {\n  pid: 7\n}", "Command failed: x … no such file"],
@@ -71,7 +75,7 @@ test.each([
   ["V1StGXR8_Z5jdHi6B-myT", "01ARZ3NDEKTSV4RRFFQ69G5FAV"],
   ["anna@example.com", "b.o+b@mail.example.org"],
   ["abcdxy-0-1-1798677344700", "px551t-2-70-1798677344999"],
-  ["10.0.0.1:25 at 2030-01-31T12:00:00.000Z", "192.168.1.20:587 at 2030-02-01T01:02:03.456Z"],
+  ["10.0.0.1:25 at 2030-01-31T12:00:00.000Z", "192.168.1.20:25 at 2030-02-01T01:02:03.456Z"],
 ])("errors with %s and %s fall together", (left, right) => {
   expect(patternOf({ error: `failed for ${left}.` })).toBe(patternOf({ error: `failed for ${right}.` }));
 });
@@ -83,6 +87,9 @@ test.each([
   ["HTTP/1.1 503", "HTTP/1.1 404"],
   ["APIError: 503 no body", "APIError: 404 no body"],
   ["SMTP 421", "SMTP 550"],
+  ["all recipients were rejected: 450 4.1.1 try again", "all recipients were rejected: 550 5.1.1 try again"],
+  ["connect ECONNREFUSED 127.0.0.1:5432", "connect ECONNREFUSED 127.0.0.1:6379"],
+  ["no connection to db, port 5432", "no connection to db, port 6379"],
   ["exit code 1", "exit code 137"],
   ["failed with P2002", "failed with P2025"],
   ["query failed (23505)", "query failed (40P01)"],

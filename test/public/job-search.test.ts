@@ -7,7 +7,7 @@ import { eventually } from "../support/eventually.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue", path));
 const refs = await load("refs.js");
-const { finishedFilterOf, hintFor, listFilterOf, quotingAdviceFor } = await load("search/query.js");
+const { finishedFilterOf, hintFor, listFilterOf, adviceWithoutMatches } = await load("search/query.js");
 const { toFinishedJob } = await load("search/finished-record.js");
 const { FinishedScan } = await load("search/finished-scan.js");
 const { JobSearch } = await load("search/job-search.js");
@@ -203,11 +203,11 @@ test.each([
   ["id:abc-0-1-1798677346061 bill 0", { id: "abc-0-1-1798677346061 bill 0" }],
   ['no "user" id:42', { text: 'no "user" id:42' }],
 ])("if %j finds nothing, the advice has a search for %j", (query, filter) => {
-  expect(listFilterOf(quotingAdviceFor(query).split("search for ")[1], "dead")).toEqual(filter);
+  expect(listFilterOf(adviceWithoutMatches(query).split("search for ")[1], "dead")).toEqual(filter);
 });
 
 test.each(["key: anna", "mailbox full", 'key:"Anna Smith" SMTP', "outcome:dead SMTP"])("the search %j needs no more quotes", (query) => {
-  expect(quotingAdviceFor(query)).toBe("");
+  expect(adviceWithoutMatches(query)).toBe("");
 });
 
 test.each([
@@ -223,4 +223,11 @@ test.each([
   await search.run({ steps: 1 });
   const view = openSearchView({ search, isFiltered: true, isNewestFirst: true, signal: new AbortController().signal });
   expect(view.content()).toMatchObject({ jobs: shown, matches: shown.toReversed() });
+});
+
+test.each([
+  ["ZodError: to: Invalid email address; …", "Invalid email address"],
+  ["Failed query: insert … duplicate key", "duplicate key"],
+])("a search for the summary %j suggests a part that the error has", (query, part) => {
+  expect(adviceWithoutMatches(query)).toEndWith(`such as: ${part}`);
 });

@@ -67,13 +67,13 @@ describeInBrowser("dead letters", () => {
       const [{ receipt }] = (await call("POST", "mail/receive")).messages;
       await Promise.all([
         call("DELETE", `mail/messages/${oldest.ref}`),
-        call("POST", "mail/settle", { reject: [{ receipt, error: "anew" }] }),
+        call("POST", "mail/settle", { reject: [{ receipt, error: "another cause" }] }),
       ]);
-      await page.locator(".job-error", { hasText: "anew" }).waitFor();
+      await page.locator(".job-error", { hasText: "another cause" }).waitFor();
       await page.waitForResponse(/state=dead(?!.*brief)/);
-      expect(await groups(page).getByText("anew").count()).toBe(0);
+      expect(await groups(page).getByText("another cause").count()).toBe(0);
       await page.clock.setFixedTime(countedAtMs + 15_000);
-      await groups(page).getByText("anew").waitFor();
+      await groups(page).getByText("another cause").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
     },
     TEST_MS_MAX,

@@ -20,6 +20,10 @@ const CODES = [
   /(?:[Ee]rrno|[Ee]rror[ _]?[Cc]ode|SQLSTATE|ORA)[ :="'[-]{1,4}\d[\dA-Z]{0,4}\b/,
   // An HTTP status at the start of a message.
   /(?:^|(?:Error|Exception):? )[45]\d\d\b/,
+  // A mail server's reply, such as "550 5.1.1", or only its first number after a rejection.
+  /\b[45]\d\d[ -][45]\.\d{1,3}\.\d{1,3}\b|(?:rejected|failed): [45]\d\d\b/,
+  // A port names a service, whereas its address may change. The port of a client has five digits.
+  /(?<=\d\.\d{1,3}|localhost|::1|\]):\d{2,4}\b|\bport[ =]\d{2,5}\b/,
   // Prisma's codes.
   /\bP\d{4}\b/,
   // Our client appends an error's `code` in parentheses.

@@ -4,6 +4,9 @@ import { isFrame } from "./stack.js";
 const ISSUES_MAX = 3;
 /** The queue keeps less of an error, but anyone who may append can write a finished job's record. */
 const CHARACTERS_MAX = 2000;
+/** Such a first line only quotes a query or a command. A long one would push the cause after it out of view. */
+const INTRODUCTION = /^(?:\w*Error: )?(?:Failed query|Command failed): /;
+const INTRODUCTION_CHARACTERS_MAX = 60;
 /** What `pico queue work` puts before the end of a command's stderr. */
 const COMMAND_PREFIX = /^(?:exit code \d+|ended by \w+): /;
 const EXCEPTION_LINE = /^(?:(?:Uncaught |Exception in thread ".*" )?[\w.$]*(?:Error|Exception)\b|(?:error|panic|fatal):)/;
@@ -65,7 +68,13 @@ function withLastLine(first, later) {
   const firstFrame = later.findIndex(isFrame);
   const message = firstFrame < 0 ? later : later.slice(0, firstFrame);
   const last = message.map((line) => line.replace(QUERY_VALUES, "")).findLast((line) => /\p{L}/u.test(line));
-  return last === undefined ? first : `${first} … ${last}`;
+  return last === undefined ? first : `${shortened(first)} … ${last}`;
+}
+
+/** It ends with a whole word if it can, because half of an id would keep equal errors from forming a group. */
+function shortened(line) {
+  if (line.length <= INTRODUCTION_CHARACTERS_MAX || !INTRODUCTION.test(line)) return line;
+  return line.slice(0, INTRODUCTION_CHARACTERS_MAX).replace(/\s\S*$/, "");
 }
 
 function withIssues(heading, issues) {

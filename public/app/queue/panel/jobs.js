@@ -12,7 +12,7 @@ import { makeGroupList, surveyErrors } from "../errors/group-list.js";
 import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
 import { makeJobRow } from "../row/job-row.js";
-import { quotingAdviceFor } from "../search/query.js";
+import { adviceWithoutMatches } from "../search/query.js";
 import { TabSearches } from "../search/tab-searches.js";
 import { makeBulkActions } from "./bulk-actions.js";
 import { offerNodes } from "./finished-offer.js";
@@ -217,7 +217,7 @@ function showPageButton(button, label, turn) {
 function emptyTextOf({ search, forward }, state, route, { historyMax, finishedJobs }) {
   if (route.error !== "") return "None of the letters that were looked at is still dead with this error.";
   if (route.search !== "" && search === undefined) return "Only a reference can find a finished job here.";
-  if (route.search !== "") return `No job in this tab matches. ${quotingAdviceFor(route.search)}`.trim();
+  if (route.search !== "") return `No job in this tab matches. ${adviceWithoutMatches(route.search)}`.trim();
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";
   return state === "done" && historyMax === 0

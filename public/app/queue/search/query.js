@@ -48,8 +48,21 @@ export function hintFor(query) {
   return OUTCOMES.includes(word) ? `This looks in the jobs' bodies. For only the jobs that ended this way, use outcome:${word}` : "";
 }
 
-/** For a query that has found nothing. Returns advice if its terms may have been meant as one value or text, or "". */
-export function quotingAdviceFor(query) {
+/** Returns advice for a query that has found nothing, or "". */
+export function adviceWithoutMatches(query) {
+  return quotingAdviceFor(query) || pastedErrorAdviceFor(query);
+}
+
+/** `summarizeError` joins the parts of an error with these separators, so its line is not in the stored text. */
+function pastedErrorAdviceFor(query) {
+  const parts = parseQuery(query)
+    .text.split(/[:;] | ?… ?/)
+    .filter(Boolean);
+  return parts.length < 2 ? "" : `A row shows a summary of its error, so search for one part of it, such as: ${parts.at(-1)}`;
+}
+
+/** The query's terms may have been meant as one value or text. */
+function quotingAdviceFor(query) {
   const hasTerms = Object.keys(parseQuery(query).terms).length > 0;
   const [, name, value = query] = /^(id|key|parent|outcome):\s*(.*)$/.exec(query) ?? [];
   if (!hasTerms || !/\s/.test(value) || value.startsWith('"') || name === "parent" || name === "outcome") return "";
