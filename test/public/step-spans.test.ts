@@ -10,7 +10,7 @@ const entry = (type: string, name: string, atMs: number, others = {}) => ({ type
 const spansOf = (entries: object[], job: object) =>
   layOut(entries, job, NOW_MS).spans.map(({ kind, fromMs, toMs }) => `${kind} ${fromMs}-${toMs}`);
 
-test("a step counts from the last end before it, and not from an early signal or a call that is still open", () => {
+test("a step without a start counts from the last end before it, and not from an early signal or a call that is still open", () => {
   const entries = [
     entry("call", "c", 12, { endedAtMs: 70 }),
     entry("signal", "w", 15),
@@ -21,6 +21,16 @@ test("a step counts from the last end before it, and not from an early signal or
   ];
   const expected = ["ended 12-70", "instant 15-15", "gap 10-30", "ended 31-31", "gap 70-90", "gap 90-90"];
   expect(spansOf(entries, { timestamp: 0, startedAt: 10, endedAt: 100 })).toEqual(expected);
+});
+
+test("a step counts from its own start, but not from before its job's delivery or after its own end", () => {
+  const entries = [
+    entry("step", "fast", 30, { fromMs: 0 }),
+    entry("step", "slow", 40, { fromMs: 0 }),
+    entry("step", "after fast", 50, { fromMs: 30 }),
+    entry("step", "clock set back", 45, { fromMs: 50 }),
+  ];
+  expect(spansOf(entries, { timestamp: 5, startedAt: 10, endedAt: 60 })).toEqual(["gap 10-30", "gap 10-40", "gap 30-50", "gap 45-45"]);
 });
 
 test("an open wait lasts until now, its job's death or its timeout", () => {

@@ -63,7 +63,7 @@ export async function readJobOutput(name, ref, signal) {
 
 /** Returns `{ steps, next, more }`. A step's `valueJson`, and the `resultJson` of a child's end, keep all the digits of their numbers. */
 export async function readJobSteps(name, ref, from, signal) {
-  const { value: page, text } = await sendForJson(`${jobPath(name, ref)}/steps${encodeQuery({ from })}`, { signal });
+  const { value: page, text } = await sendForJson(`${jobPath(name, ref)}/steps${encodeQuery({ from, marks: true })}`, { signal });
   const exact = parseExactJson(text);
   const steps = page.steps.map((step, at) => {
     const { value } = exact.steps[at];

@@ -122,7 +122,7 @@ async function readSummary(job: PicoJob, { self, values }: CommandCall, open: Op
 
 function fromSummary({ queue, count, refs, children, ...step }: SummaryEntry, listsChildren: boolean): Step {
   if (step.type !== "call") return step;
-  return { ...step, value: JSON.stringify(listsChildren ? { queue, count, refs } : { queue, ...(children ?? { count }) }) };
+  return { ...step, value: JSON.stringify(listsChildren ? { queue, count, ...children, refs } : { queue, ...(children ?? { count }) }) };
 }
 
 /** Leaves out the ends of children, and the calls that others have replaced. */

@@ -383,6 +383,11 @@ export interface StepPage {
   readonly more: boolean;
 }
 
+export interface StepListOptions {
+  /** Keeps `seen` and `outer` in the records. A coordinator of 0.7.0 ignores it. */
+  readonly withMarks?: boolean;
+}
+
 export interface StepExchange extends StepPage {
   readonly status: "running" | "stale";
   readonly stored: boolean;
@@ -436,7 +441,7 @@ export interface JobService {
    * two may still store their steps.
    */
   exchangeStepBatch(requests: JobBatch<StepRequest>): Promise<(StepExchange | null)[]>;
-  listSteps(ref: string, from: number, pageBytes?: number): Promise<StepPage>;
+  listSteps(ref: string, from: number, pageBytes?: number, options?: StepListOptions): Promise<StepPage>;
   /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
   signal(ref: string, name: string, value: string): Promise<boolean>;
   locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }>;

@@ -215,6 +215,7 @@ test("steps and job print the summary of a finished job, and steps prints nothin
   ]);
   const [, call] = (await start(`steps summed ${ref} --children --json`)).output.split("\n");
   expect(JSON.parse(call)).toMatchObject({ summary: true, endedAtMs: expect.any(Number), value: { queue: "summed", refs: [child] } });
+  expect(JSON.parse(call).value).toMatchObject({ count: 1, succeeded: 1, dead: 0, removed: 0, open: 0 });
   expect(JSON.parse((await start(`job summed ${ref} --json`)).output).steps).toMatchObject([{ name: "with\ttab" }, { refs: [child] }]);
   expect(await start(`steps summed ${child}`)).toMatchObject({ exitCode: 0, output: "" });
   await start("set summed --finished-jobs none");

@@ -260,7 +260,7 @@ describeInBrowser("the jobs of a queue", () => {
       expect(retryCount).toBe(1);
 
       const deep = `{"type":"signal","name":"old","value":${"[".repeat(100_000)}${"]".repeat(100_000)},"atMs":5}`;
-      await page.route(/\/steps(\?from=0)?$/, (route) => route.fulfill({ body: `{"next":4,"more":false,"steps":[${deep}]}` }));
+      await page.route(/\/steps\?from=0&/, (route) => route.fulfill({ body: `{"next":4,"more":false,"steps":[${deep}]}` }));
       await rowOf(page, 'waits for the signal "approval"').locator("summary").click();
       await page.getByRole("list", { name: "Steps" }).getByText("[[[[").waitFor();
       await page.getByText('waits for the signal "cancel"').waitFor();

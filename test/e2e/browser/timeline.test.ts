@@ -13,6 +13,7 @@ const MEASURE_BARS = `Array.from(document.querySelectorAll(".timeline-bar"), (ba
   const { left, right } = bar.getBoundingClientRect();
   return [left, right].map((x) => Math.round((100 * (x - track.left)) / track.width)).join("-");
 })`;
+const READ_STARTS = `Array.from(document.querySelectorAll(".timeline-bar"), (bar) => Number(bar.style.getPropertyValue("--start")))`;
 
 describeInBrowser("the timeline of a job", () => {
   let dashboard: Dashboard;
@@ -74,6 +75,62 @@ describeInBrowser("the timeline of a job", () => {
       await page.getByRole("link", { name: "Parent job" }).click();
       await steps.getByRole("link", { name: "Find all children" }).click();
       await page.locator(".job-preview", { hasText: "photo 11" }).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "starts concurrent and nested steps together in a running, dead and finished job, and leads to a dead child that is not listed",
+    async () => {
+      const books = client.queue("books");
+      const pages = client.queue("pages");
+      await books.create({ finishedJobs: "/books-finished", attemptsMax: 1 });
+      await pages.create({ attemptsMax: 1 });
+      const ref = await books.send("book");
+      const children = Array.from({ length: 14 }, (_, at) => ({ value: `page ${at}` }));
+      const mayEnd = Promise.withResolvers<void>();
+      let isFixed = false;
+      const stop = new AbortController();
+      const workers = [
+        pages.work((message) => (message.text().includes("page 12") ? Promise.reject(new Error("torn")) : null), { signal: stop.signal }),
+        books.work(
+          async (message) => {
+            const pause = (name: string) => message.step(name, () => Bun.sleep(10));
+            await Promise.all([pause("cover"), pause("index")]);
+            await message.callEach("print", pages, children);
+            await message.step("outer", () => pause("inner"));
+            await mayEnd.promise;
+            if (!isFixed) throw new Error("out of glue");
+          },
+          { signal: stop.signal },
+        ),
+      ];
+      const page = await dashboard.open(`#/queues/books?job=${ref}`);
+      const expectSharedStarts = async () => {
+        await stepsIn(page).getByText("outer").waitFor();
+        const [cover, index, call, inner, outer] = await page.evaluate<number[]>(READ_STARTS);
+        expect([cover, index, outer]).toEqual([0, 0, inner]);
+        expect(inner).toBeGreaterThan(call);
+      };
+      try {
+        await expectSharedStarts();
+        mayEnd.resolve();
+        await page.getByText("out of glue").first().waitFor();
+        await page.reload();
+        await expectSharedStarts();
+        // Only the dashboard asks for the marks.
+        expect(await (await fetch(`${dashboard.picoUrl}/_sys/queues/books/messages/${ref}/steps`)).text()).not.toContain('"seen"');
+        isFixed = true;
+        await books.job(ref).retry();
+        await stepsIn(page).getByRole("link", { name: "child 9" }).waitFor();
+        await expectSharedStarts();
+      } finally {
+        mayEnd.resolve();
+        stop.abort();
+        await Promise.all(workers);
+      }
+      await stepsIn(page).getByRole("link", { name: "Find dead children" }).click();
+      await page.locator(".job-preview", { hasText: "page 12" }).waitFor();
     },
     TEST_MS_MAX,
   );

@@ -65,13 +65,14 @@ export function showSummarizedCall(item, { queue, count, refs, children: counted
   const children = isPartial && counted?.open > 0 ? undefined : counted;
   const worst = SHOWN_ORDER.find((state) => children?.[state] > 0);
   const links = refs.map((ref, index) => parseRef(ref) !== null && childLink(queue, ref, index, count));
-  const needsSearch = count > refs.length || (count > 1 && worst === "dead");
+  const canSearch = parseRef(parent ?? "") !== null;
+  const dead = canSearch && count > 1 && worst === "dead" && searchLink(queue, parent, "dead", "Find dead children");
   // The children that were open have usually been cancelled since.
-  const more = needsSearch && parseRef(parent ?? "") !== null && searchLink(queue, parent, worst === "dead" ? "dead" : "finished");
+  const more = canSearch && count > refs.length && searchLink(queue, parent, "finished");
   const counts = worst === undefined ? formatNumberOf(count, "child job") : describeChildren(children);
   const summary = children?.open > 0 ? `${counts} when this job ended` : counts;
   item.dataset.children = worst ?? "unknown";
-  complete(item, queue, element("p", { class: "job-facts" }, summary), element("p", { class: "timeline-children" }, links, more));
+  complete(item, queue, element("p", { class: "job-facts" }, summary), element("p", { class: "timeline-children" }, links, dead, more));
 }
 
 function complete(item, queue, ...details) {
@@ -83,6 +84,6 @@ function childLink(queue, ref, index, count) {
   return element("a", { href: queueHref(queue, { job: ref }), title: ref }, count === 1 ? "child" : `child ${index}`);
 }
 
-function searchLink(queue, parent, tab) {
-  return element("a", { href: queueHref(queue, { tab, search: `parent:${parent}` }) }, "Find all children");
+function searchLink(queue, parent, tab, label = "Find all children") {
+  return element("a", { href: queueHref(queue, { tab, search: `parent:${parent}` }) }, label);
 }

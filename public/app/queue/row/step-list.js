@@ -15,6 +15,8 @@ const TYPE_LABELS = { step: "step", sleep: "sleep", wait: "wait for", signal: "s
 export class StepList {
   /** Each is `{ entry, item, bar, duration, call? }`. An entry has no value, which may be large. */
   #rows = [];
+  /** By a step's mark `seen`, the time of the last result that its handler had. Mark 0 means none, and mark N the record N - 1. */
+  #seenTimesMs = [0];
   #list = element("ol", { class: "timeline", "aria-label": "Steps", tabindex: "0" });
   #axis = element("p", { class: "timeline-axis" });
   /** A step that throws stores no record, so the job's document supplies this item. */
@@ -29,15 +31,20 @@ export class StepList {
     return this.#list.children.length === 0;
   }
 
+  get hasFailure() {
+    return this.#list.contains(this.#failure.item);
+  }
+
   get hasSteps() {
-    return this.#list.contains(this.#failure.item) || this.#rows.some(({ entry }) => entry.type === "step");
+    return this.hasFailure || this.#rows.some(({ entry }) => entry.type === "step");
   }
 
   addRecords(records) {
     for (const record of records) {
       if (record.type === "ended") this.#findCall((name) => name === record.name)?.call.end(record);
       else if (record.type === "call") this.#addCall(record);
-      else this.#add(record);
+      else this.#add({ ...record, fromMs: this.#seenTimesMs[record.seen] });
+      this.#seenTimesMs.push(record.atMs);
     }
     if (records.length === 0) return;
     for (const { entry, call } of this.#rows.filter((row) => row.call !== undefined)) {
@@ -121,7 +128,7 @@ export class StepList {
   }
 }
 
-function makeRow({ type, name, valueJson, ms, atMs, endedAtMs }) {
+function makeRow({ type, name, valueJson, ms, atMs, fromMs, endedAtMs }) {
   const nowMs = nodeNowMs();
   const label = element(
     "p",
@@ -135,7 +142,7 @@ function makeRow({ type, name, valueJson, ms, atMs, endedAtMs }) {
   const duration = element("span", { class: "timeline-duration" });
   const value = valueJson !== undefined && element("code", {}, shorten(valueJson));
   const item = element("li", { "data-type": type }, label, duration, element("span", { class: "timeline-track" }, bar), value);
-  return { entry: { type, name, ms, atMs, endedAtMs }, item, bar, duration };
+  return { entry: { type, name, ms, atMs, fromMs, endedAtMs }, item, bar, duration };
 }
 
 function describeSpan({ fromMs, toMs, kind }) {

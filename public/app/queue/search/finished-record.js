@@ -59,8 +59,8 @@ function isSummaryEntry(entry) {
   return entry.type !== "call" || textOf(entry.queue) !== undefined;
 }
 
-function toSummaryEntry({ type, name, atMs, ms, endedAtMs, queue, count, refs, children }) {
-  const entry = { type, name, atMs, ms: countOf(ms), endedAtMs: countOf(endedAtMs) };
+function toSummaryEntry({ type, name, atMs, fromMs, ms, endedAtMs, queue, count, refs, children }) {
+  const entry = { type, name, atMs, fromMs: countOf(fromMs), ms: countOf(ms), endedAtMs: countOf(endedAtMs) };
   if (type !== "call") return entry;
   return {
     ...entry,

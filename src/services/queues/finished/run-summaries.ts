@@ -19,7 +19,7 @@ import type { StepEnd } from "../state/ended/step-ends.ts";
 import type { FinishedRow } from "../state/format/record.ts";
 import { fromStepRecord, stepStreamName } from "../steps/step-format.ts";
 import type { InlineBudget } from "../storage/inline-budget.ts";
-import { OMITTED_SUMMARY, type RunSummary, RunSummaryBuilder, summaryUntil } from "./run-summary.ts";
+import { OMITTED_SUMMARY, type RunSummary, RunSummaryBuilder, summaryUntil, withJobStart } from "./run-summary.ts";
 
 /** A job may have a gigabyte of steps. This is enough for the largest call, if its children's results are small. */
 const READ_BYTES_MAX = 4 * MIB;
@@ -59,7 +59,11 @@ export class RunSummaries {
   }
 
   /** Throws if the steps cannot be read now, but may be later. */
-  async read(first: JobOrigin, { outcome, endedAtMs }: FinishedRow): Promise<RunSummary> {
+  async read(first: JobOrigin, row: FinishedRow): Promise<RunSummary> {
+    return withJobStart(await this.#findOrSummarize(first, row), { sentAtMs: first.timestampMs, startedAtMs: row.startedAtMs });
+  }
+
+  async #findOrSummarize(first: JobOrigin, { outcome, endedAtMs }: FinishedRow): Promise<RunSummary> {
     const { state, queueId } = this.context;
     const { summaries } = state.finished;
     const name = stepStreamName(queueId, first);

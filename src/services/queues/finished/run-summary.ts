@@ -13,6 +13,8 @@ export interface SummaryEntry {
   readonly type: Exclude<StoredStep["type"], "ended">;
   readonly name: string;
   readonly atMs: number;
+  /** The time from which a step counts. One that followed no result lacks it until `withJobStart`. */
+  readonly fromMs?: number | undefined;
   readonly ms?: number;
   /** When a sleep, a wait or a call ended. */
   readonly endedAtMs?: number | undefined;
@@ -34,6 +36,8 @@ export const OMITTED_SUMMARY: RunSummary = { stepsOmitted: true };
 interface Listed {
   entry: SummaryEntry;
   call?: CallProgress;
+  /** The mark of a step's record, if it has one that is possible at its position. */
+  readonly seen?: number | undefined;
 }
 
 export class RunSummaryBuilder {
@@ -43,15 +47,19 @@ export class RunSummaryBuilder {
   readonly #childEndsMs = new Map<CallProgress, number>();
   /** By name, the time of the first `signal` or `elapsed`. */
   readonly #waitEndsMs = new Map<string, number>();
+  /** By offset, the time of each record. */
+  readonly #timesMs = new Map<number, number>();
   #hasUnlisted = false;
 
   /** Call it with each record in order, even if the list is full. A later record may end a wait or a call that is listed. */
   add(step: StoredStep, offset: number): void {
     const { type, name, ms, atMs } = step;
+    const seen = step.seen !== undefined && step.seen <= offset ? step.seen : undefined;
+    this.#timesMs.set(offset, atMs);
     if (type === "ended") this.#addEndOfChild(step, offset);
     else if (type === "call") this.#addCall(step, offset);
     // Half of a surrogate pair would make the whole record unreadable for other programs.
-    else this.#list({ entry: { type, name: name.toWellFormed(), atMs, ...(ms !== null && { ms }) } });
+    else this.#list({ entry: { type, name: name.toWellFormed(), atMs, ...(ms !== null && { ms }) }, seen });
     const endsWait = type === "signal" || type === "elapsed";
     if (endsWait && !this.#waitEndsMs.has(name.toWellFormed())) this.#waitEndsMs.set(name.toWellFormed(), atMs);
   }
@@ -61,8 +69,10 @@ export class RunSummaryBuilder {
     const steps: SummaryEntry[] = [];
     let sizeBytes = "[]".length;
     for (const listed of this.#listed) {
-      const entry = this.#withEnd(listed, hasAllRecords);
-      sizeBytes += Buffer.byteLength(JSON.stringify(entry)) + ",".length;
+      const isStep = listed.entry.type === "step";
+      const entry = isStep ? this.#withStart(listed, steps) : this.#withEnd(listed, hasAllRecords);
+      // Leave room for the time that `withJobStart` adds.
+      sizeBytes += Buffer.byteLength(JSON.stringify(isStep ? { ...entry, fromMs: entry.atMs } : entry)) + ",".length;
       if (sizeBytes > SUMMARY_BYTES_MAX) break;
       steps.push(entry);
     }
@@ -102,6 +112,12 @@ export class RunSummaryBuilder {
     this.#childEndsMs.set(call, step.atMs);
   }
 
+  /** A step's start is not stored, but it came after the last result that its handler had. The dashboard has the same rule for records. */
+  #withStart({ entry, seen }: Listed, earlier: readonly SummaryEntry[]): SummaryEntry {
+    const resultMs = seen === undefined ? lastEndUntil(earlier, entry.atMs) : this.#timesMs.get(seen - 1);
+    return resultMs === undefined ? entry : { ...entry, fromMs: Math.min(resultMs, entry.atMs) };
+  }
+
   #withEnd({ entry, call }: Listed, hasAllRecords: boolean): SummaryEntry {
     if (call !== undefined) {
       const { result: succeeded, dead, removed } = call.counts;
@@ -113,6 +129,25 @@ export class RunSummaryBuilder {
     // A signal may come before its wait.
     return endedAtMs === undefined ? entry : { ...entry, endedAtMs: Math.max(entry.atMs, endedAtMs) };
   }
+}
+
+function lastEndUntil(entries: readonly SummaryEntry[], untilMs: number): number | undefined {
+  const endsMs = entries.flatMap(({ type, atMs, endedAtMs }) => (type === "step" ? atMs : (endedAtMs ?? [])));
+  const earlierMs = endsMs.filter((endMs) => endMs <= untilMs);
+  return earlierMs.length === 0 ? undefined : Math.max(...earlierMs);
+}
+
+/**
+ * Lets no step count from before its job's first delivery, which is 0 if there was none. A redrive resets that time, so the steps from
+ * before it are only known to have followed the first send.
+ */
+export function withJobStart(summary: RunSummary, job: { readonly sentAtMs: number; readonly startedAtMs: number }): RunSummary {
+  const steps = summary.steps?.map((entry) => {
+    if (entry.type !== "step") return entry;
+    const boundsMs = [entry.fromMs ?? Math.min(job.sentAtMs, entry.atMs), job.startedAtMs];
+    return { ...entry, fromMs: Math.max(...boundsMs.filter((boundMs) => boundMs <= entry.atMs)) };
+  });
+  return steps === undefined ? summary : { ...summary, steps };
 }
 
 /** Leaves out what has happened after this time. The counts of a call that was still open then are not known. */

@@ -93,10 +93,10 @@ test("the guide to finished jobs leads from the setting to DuckDB", async () => 
   await orders.job(await orders.send({ order: 4714 })).signal("approval");
   await orders.work(
     async (message) => {
-      await message.step("charge", () => Bun.sleep(50));
+      await Promise.all([message.step("charge", () => Bun.sleep(50)), message.step("reserve", () => Bun.sleep(40))]);
       await message.waitFor("approval", 60_000);
       await message.sleep("cool off", 100);
-      await message.step("ship", () => null);
+      await message.step("ship", () => message.step("label", () => Bun.sleep(20)));
     },
     { untilEmpty: true },
   );
@@ -108,6 +108,8 @@ test("the guide to finished jobs leads from the setting to DuckDB", async () => 
   const entryOf = (wanted: string) => steps.find(({ name }) => name === wanted);
   const gaps = [
     { name: "charge", runs: 1, p95_ms: entryOf("charge").atMs - startedAtMs },
+    { name: "label", runs: 1, p95_ms: entryOf("label").atMs - entryOf("cool off").endedAtMs },
+    { name: "reserve", runs: 1, p95_ms: entryOf("reserve").atMs - startedAtMs },
     { name: "ship", runs: 1, p95_ms: entryOf("ship").atMs - entryOf("cool off").endedAtMs },
   ];
   expect(JSON.parse(ranking)).toEqual(gaps.sort((left, right) => right.p95_ms - left.p95_ms));

@@ -1,7 +1,7 @@
 /** What a summary keeps of a job's steps. */
 import { expect, test } from "bun:test";
 import { isPortableJson } from "../../../../src/lib/encoding/json-text.ts";
-import { RunSummaryBuilder, summaryUntil } from "../../../../src/services/queues/finished/run-summary.ts";
+import { RunSummaryBuilder, summaryUntil, withJobStart } from "../../../../src/services/queues/finished/run-summary.ts";
 import type { NewStep } from "../../../../src/services/queues/queue-service.ts";
 import { toEndedStep } from "../../../../src/services/queues/steps/call-format.ts";
 import { call, step, wait } from "./stage.ts";
@@ -22,6 +22,25 @@ test("a wait ends with its first end, and never before its start", () => {
   expect(steps.map(({ endedAtMs }) => endedAtMs ?? null)).toEqual([null, 1, 4, null, null, null, null]);
 });
 
+test("a step counts from the last result that its handler had, which may be the end of a child", () => {
+  const marked = (name: string, seen: number): NewStep => ({ ...step(name), seen });
+  const { steps } = summarize([call("c", ["a"]), ended("c", 0), marked("inner", 2), marked("outer", 2), marked("first", 0)]);
+  expect(steps.map(({ fromMs }) => fromMs ?? null)).toEqual([null, 1, 1, null]);
+});
+
+test("a step without a usable mark counts from the last end before it", () => {
+  const records = [wait("w"), step("a"), signal("early"), step("b"), signal("w"), { ...step("ahead"), seen: 6 }];
+  expect(summarize(records).steps.map(({ fromMs }) => fromMs ?? null)).toEqual([null, null, null, 1, null, 4]);
+});
+
+test("a step counts from its job's delivery at the earliest, or from the send if it came before a redrive", () => {
+  const summary = summarize([signal("x"), signal("y"), step("before"), signal("z"), signal("z"), step("after"), step("last")]);
+  const startsOf = (startedAtMs: number) => withJobStart(summary, { sentAtMs: 1, startedAtMs }).steps.flatMap(({ fromMs }) => fromMs ?? []);
+  expect(startsOf(2)).toEqual([2, 2, 5]);
+  expect(startsOf(4)).toEqual([1, 4, 5]);
+  expect(startsOf(0)).toEqual([1, 2, 5]);
+});
+
 test("a call replaces its partial call, counts each child once, and lists ten", () => {
   const refs = numbered(12);
   const ends = refs.map((_, index) => ended("c", index, ["dead", "removed"][index]));
@@ -39,7 +58,8 @@ test("only 100 entries are listed, but later records still end them", () => {
 });
 
 test("long names end the list at 16 KiB", () => {
-  const { steps, stepsOmitted } = summarize(numbered(50, "€".repeat(250)).map((name) => step(name)));
+  const summary = summarize(numbered(99, "€".repeat(50)).map((name) => ({ ...step(name), seen: 0 })));
+  const { steps, stepsOmitted } = withJobStart(summary, { sentAtMs: 0, startedAtMs: 0 });
   expect(Buffer.byteLength(JSON.stringify(steps))).toBeWithin(15_000, 16_385);
   expect(stepsOmitted).toBe(true);
 });
@@ -53,4 +73,11 @@ test("a call has no counts if they are not known", () => {
   const steps = [{ type: "call", name: "c", atMs: 0, queue: "children", count: 2, refs: ["a", "b"] }];
   expect(summarize(records, false)).toEqual({ steps, stepsOmitted: true });
   expect(summaryUntil(summarize([...records, ended("c", 1), step("later")]), 1)).toEqual({ steps });
+});
+
+test("a step does not count from after its end if the clock was set back", () => {
+  const builder = new RunSummaryBuilder();
+  builder.add({ ...step("a"), atMs: 50 }, 0);
+  builder.add({ ...step("b"), seen: 1, atMs: 40 }, 1);
+  expect(builder.finish({ hasAllRecords: true }).steps[1].fromMs).toBe(40);
 });

@@ -114,7 +114,7 @@ test("a summary has times and children but no values, and the children are cance
   await stage.advance(RETRY_MS);
   const [{ steps, startedAtMs: atMs }, ofChild] = await stage.documents();
   expect(steps).toEqual([
-    { type: "step", name: "charge", atMs },
+    { type: "step", name: "charge", atMs, fromMs: atMs },
     { type: "wait", name: "approval", atMs, ms: 60_000, endedAtMs: atMs + 700 },
     { type: "call", name: "bill", atMs, queue: "jobs", count: 1, refs: [child], children: { succeeded: 0, dead: 0, removed: 0, open: 1 } },
     { type: "signal", name: "approval", atMs: atMs + 700 },
