@@ -9,6 +9,9 @@ const DEPTH_MAX = 4;
 const AGGREGATED_MAX = 3;
 /** A dead letter's error has a limited length. A long message is cut, so that this many characters remain for the stack. */
 const STACK_CHARACTERS_MIN = 300;
+/** If the text does not fit, a message that wraps a cause keeps this much. It may quote a whole query, and the cause says more. */
+const WRAPPER_CHARACTERS_MAX = 150;
+const HALF_CHARACTER = /[\ud800-\udbff]$/;
 /**
  * The errors that only choose a job's outcome or carry a warning. Their names and stacks say nothing about the fault, so the name is left
  * out, and the stack is taken from their `cause`.
@@ -18,7 +21,12 @@ const VERDICTS: readonly unknown[] = ["PermanentError", "RetryLaterError", "JobW
 type Thrown = Readonly<Record<string, unknown>>;
 
 /** Returns the name, message, code and causes. Node's `fetch` says only "fetch failed", and has the reason in its cause. */
-export function errorText(error: unknown, depth = 0): string {
+export function errorText(error: unknown): string {
+  return describeChain(error, 0, Number.POSITIVE_INFINITY);
+}
+
+/** The text of an error that has causes is cut to `wrapperCharactersMax`. Its causes then begin a new line. */
+function describeChain(error: unknown, depth: number, wrapperCharactersMax: number): string {
   if (typeof error !== "object" || error === null) return messageOf(error);
   try {
     const { name, message, code, cause, errors } = error as Thrown;
@@ -32,9 +40,13 @@ export function errorText(error: unknown, depth = 0): string {
 
     const innerErrors: unknown[] = Array.isArray(errors) ? [...errors.slice(0, AGGREGATED_MAX)] : [];
     if (cause !== undefined) innerErrors.push(cause);
+    const kept = text.slice(0, wrapperCharactersMax);
     // Many errors already quote their cause in their message.
-    const reasons = innerErrors.map((inner) => errorText(inner, depth + 1)).filter((reason) => !text.includes(reason));
-    return reasons.length === 0 ? text : `${text}: ${reasons.join("; ")}`;
+    const reasons = innerErrors
+      .map((inner) => describeChain(inner, depth + 1, wrapperCharactersMax))
+      .filter((reason) => !kept.includes(reason));
+    if (reasons.length === 0) return text;
+    return kept === text ? `${text}: ${reasons.join("; ")}` : `${kept.replace(HALF_CHARACTER, "")}…\n${reasons.join("; ")}`;
   } catch {
     return messageOf(error);
   }
@@ -42,9 +54,11 @@ export function errorText(error: unknown, depth = 0): string {
 
 /** Returns the text for a dead letter: that of `errorText`, and then the frames of the stack. */
 export function errorReport(error: unknown): string {
-  const text = errorText(error);
   const frames = framesOfFault(error);
-  return frames.length === 0 ? text : [text.slice(0, QUEUE_ERROR_CHARACTERS_MAX - STACK_CHARACTERS_MIN), ...frames].join("\n");
+  const charactersMax = QUEUE_ERROR_CHARACTERS_MAX - (frames.length === 0 ? 0 : STACK_CHARACTERS_MIN);
+  const whole = errorText(error);
+  const text = whole.length <= charactersMax ? whole : describeChain(error, 0, WRAPPER_CHARACTERS_MAX);
+  return frames.length === 0 ? text : [text.slice(0, charactersMax), ...frames].join("\n");
 }
 
 /** Creates an error for a failure that the worker itself notices, such as a timeout. A stack would show none of the user's code. */
