@@ -8,7 +8,7 @@ import { errorReport } from "../../src/client/queue/core/error-text.ts";
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue/errors", path));
 const { summarizeError } = await load("summary.js");
 const { splitStack } = await load("stack.js");
-const { groupByError, patternOf } = await load("groups.js");
+const { countLines, groupByError, patternOf } = await load("groups.js");
 
 const PYDANTIC = `ValidationError: 2 validation errors for Order
 email
@@ -104,6 +104,26 @@ test.each([
 
 test("steps that differ in a number stay apart", () => {
   expect(patternOf({ error: "bad", failedStep: "step1" })).not.toBe(patternOf({ error: "bad", failedStep: "step2" }));
+});
+
+test("the steps of a loop fall together", () => {
+  expect(patternOf({ error: "bad", failedStep: "charge 7" })).toBe(patternOf({ error: "bad", failedStep: "charge 4711" }));
+});
+
+test("ids do not push a rare cause out of a short list of errors", () => {
+  const letters = ["no order 1", "no order 2", "no order 3", "bank down"].map((error, deadAt) => ({ error, deadAt }));
+  expect(countLines(letters, 2)).toEqual([
+    { line: "no order 3, and similar", count: 3 },
+    { line: "bank down", count: 1 },
+  ]);
+});
+
+test.each([
+  `Failed query: insert into users values ${"($1, $2), ".repeat(100)}\nparams: 7`,
+  `Failed query: insert into users\nparams: ${"anna,".repeat(300)}`,
+])("the cause after a long query is stored and shown (%#)", (message) => {
+  const stored = errorReport(new Error(message, { cause: new Error("duplicate key") })).slice(0, 1000);
+  expect(summarizeError(stored)).toMatch(/^Failed query: insert into users.{0,30} … duplicate key$/);
 });
 
 test("groups come latest first, and tell steps apart", () => {

@@ -12,6 +12,7 @@ const WORD = /[a-z\d]+/gi;
 const HEXADECIMAL = /^(?:0x[0-9a-f]+|[0-9a-f]{6,})$/i;
 /** Such as `user7`, `30s` or `S3Error`, whose letters tell errors apart. */
 const WORD_WITH_NUMBER = /^(?:[a-z]*|[A-Z][a-z]*|[A-Z]+)\d+(?:[a-z]{0,3}|[KMGT]i?B|[A-Z]|(?:[A-Z][a-z]{2,})+)$/;
+const NUMBERED_STEP = /^\D*[a-z]\d$/i;
 const ERROR_NAME = /(?:Error|Exception)$/;
 const SIGNED_NUMBERS = /(?:(?<!\w)-)?#(?:[-.,:_]#)*/g;
 /** Numbers that tell causes apart. */
@@ -51,9 +52,12 @@ export function groupByError(letters) {
   return groups.sort((left, right) => right.latestAt - left.latestAt || right.count - left.count);
 }
 
-/** Returns `{ line, count }` for each distinct error, with the most frequent first. */
-export function countLines(letters) {
-  const counts = Array.from(Map.groupBy(letters, lineOf), ([line, members]) => ({ line, count: members.length }));
+/** Returns `{ line, count }` for each distinct error, with the most frequent first. If there are too many, a line stands for its group. */
+export function countLines(letters, linesMax = Number.POSITIVE_INFINITY) {
+  let counts = Array.from(Map.groupBy(letters, lineOf), ([line, members]) => ({ line, count: members.length }));
+  if (counts.length > linesMax) {
+    counts = groupByError(letters).map(({ line, count, isUniform }) => ({ line: isUniform ? line : `${line}, and similar`, count }));
+  }
   return counts.sort((left, right) => right.count - left.count);
 }
 
@@ -61,7 +65,12 @@ function computePattern({ error, failedStep }) {
   // The split leaves the codes at the odd indexes.
   const parts = lineOf({ error }).split(CODE);
   const pattern = parts.map((part, at) => (at % 2 === 1 ? part : withoutIds(part))).join("");
-  return failedStep === undefined ? pattern : `Step "${failedStep}" failed: ${pattern}`;
+  return failedStep === undefined ? pattern : `Step "${patternOfStep(failedStep)}" failed: ${pattern}`;
+}
+
+/** A step in a loop has its item's id in its name, as in `charge 4711`. But `step1` and `step2` are different code. */
+function patternOfStep(name) {
+  return NUMBERED_STEP.test(name) ? name : withoutIds(name);
 }
 
 function lineOf(letter) {

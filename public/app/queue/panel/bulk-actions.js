@@ -150,7 +150,7 @@ function confirmAll(request, count) {
 
 /** A group or a search may cover more causes than its first rows show. */
 function listErrors(letters) {
-  const counts = countLines(letters);
+  const counts = countLines(letters, LISTED_ERRORS_MAX);
   const lines = counts.slice(0, LISTED_ERRORS_MAX).map(({ line, count }) => `${formatCount(count)} × ${line}`);
   if (counts.length > lines.length) lines.push(`and ${formatNumberOf(counts.length - lines.length, "other error")}`);
   const items = lines.map((line) => element("li", { class: "job-error", title: line }, line));

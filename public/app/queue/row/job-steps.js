@@ -6,7 +6,7 @@ import { readJobSteps } from "../api.js";
 import { StepList } from "./step-list.js";
 
 const STEP_NOTE =
-  "A step's time counts from the last result that the handler had when it called the step, so it includes retries and waits for a worker.";
+  "A step's time counts from the last result that the handler had when it called the step, so it can include retries, and waits for a worker or a redrive.";
 const FAILURE_NOTE = "A failed step counts from the last end before it, even if it began earlier.";
 
 /** Returns `{ node, show(job) }`. Call `show` only while the row is open, because it sends a request. A job without steps shows nothing. */
