@@ -85,3 +85,9 @@ test("a duplicate with the same bytes counts as sent", async () => {
   const { open } = serveQueue({ earlier: { state: "ready", body: "é" } });
   expect(await open().run({ body_b64: "w6k=" })).toEqual({ sentRef: "earlier", isEarlierSend: false, changed: true });
 });
+
+test("a token that may send but not discard is not told to confirm again", async () => {
+  const { failures, open } = serveQueue({ windowMs: WINDOW_MS });
+  failures.set("cancel", 403);
+  await expect(open().run(EDIT)).rejects.toThrow(/[^.]\. Discard it with another token/);
+});

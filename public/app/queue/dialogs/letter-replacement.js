@@ -86,7 +86,7 @@ export class LetterReplacement {
       const { duplicateOf } = await findJob(this.#name, this.#sentRef);
       return duplicateOf === undefined ? null : await findJob(this.#name, duplicateOf);
     } catch (error) {
-      const problem = `Failed to check that the queue has accepted this edit: ${errorMessage(error)}`;
+      const problem = `Failed to check that the queue has accepted this edit: ${reasonOf(error)}`;
       throw new Error(`${problem}. The letter is kept. Confirm again to repeat the check.`, { cause: error });
     }
   }
@@ -96,7 +96,9 @@ export class LetterReplacement {
       return await changeJob(this.#name, this.#letter, "cancel");
     } catch (error) {
       const problem = this.#isEarlierSend ? "Discarding the letter failed" : "The new job is sent, but discarding the letter failed";
-      throw new Error(`${problem}: ${errorMessage(error)}. Confirm again to only discard it.`, { cause: error });
+      const remedy =
+        error.status === 403 ? "Discard it with another token, or a redrive runs the job again" : "Confirm again to only discard it";
+      throw new Error(`${problem}: ${reasonOf(error)}. ${remedy}.`, { cause: error });
     }
   }
 
@@ -148,4 +150,9 @@ function copyOf(letter, body) {
     hasOutput: headerOf(letter, "pico-output") === "true",
     ...(isValid && { attemptsMax }),
   };
+}
+
+/** Returns the message without a final full stop, so that it can be part of a sentence. */
+function reasonOf(error) {
+  return errorMessage(error).replace(/\.$/, "");
 }
