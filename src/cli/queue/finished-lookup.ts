@@ -33,7 +33,7 @@ export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, s
     printNote(self, `${stream} has no record of the job, which may have ended just now, or before that stream's oldest record`);
   } catch (error) {
     if (!isStreamError(error)) throw error;
-    printNote(self, `cannot search ${stream} for the job's body and result: ${describeError(error)}`);
+    printNote(self, `cannot search ${stream} for the job's body, result and steps: ${describeError(error)}`);
   }
   return null;
 }
