@@ -30,7 +30,8 @@ export async function lookUpFinishedJob(self: ProgramProcess, open: OpenQueue, s
     const latest = await findLatest(self, open, stream, status);
     // The record of a dead letter that was discarded is that of its death.
     if (latest !== null) return { ...latest, outcome: status.outcome ?? latest.outcome, endedAtMs: status.endedAtMs ?? latest.endedAtMs };
-    printNote(self, `${stream} has no record of the job, which may have ended just now, or before that stream's oldest record`);
+    const reasons = "which may have ended just now, or before that stream's oldest record, or while the queue is stalled";
+    printNote(self, `${stream} has no record of the job, ${reasons}`);
   } catch (error) {
     if (!isStreamError(error)) throw error;
     printNote(self, `cannot search ${stream} for the job's body, result and steps: ${describeError(error)}`);

@@ -4,7 +4,7 @@ import { element, field, textInput } from "../../dom.js";
 import { updateQueue } from "../api.js";
 
 const OFFER =
-  "This queue remembers only how its latest jobs ended. Keep finished jobs to search them, see their bodies and results, and send them again.";
+  "This queue remembers only how its latest jobs ended. Keep finished jobs to search them, see their bodies, results and steps, and send them again.";
 const WHAT_IS_STORED =
   "Each job that ends from now on is stored with its body, key, headers, result, last error and times. That includes any personal data in them.";
 const COST = "Each body is then stored twice, and a small job takes more of the server's CPU.";
