@@ -287,3 +287,19 @@ def test_a_last_attempt_after_an_expired_lease_runs_alone(node, pico, name):
 
     queue.work(handler, concurrency=4, until_empty=True)
     assert company == {"neighbour": set(), "suspect": set()}
+
+
+@pytest.mark.parametrize("lengths", [(5000, 10), (10, 5000), (5000, 5000), (600, 10)], ids=str)
+def test_long_messages_are_shortened_to_keep_the_innermost_cause(queue, lengths):
+    outer, middle = ("x" * length for length in lengths)
+
+    def save(job):
+        cause = RuntimeError(middle)
+        cause.__cause__ = OSError("disk full")
+        raise ValueError(outer) from cause
+
+    job = queue.job(queue.send(1, attempts_max=1))
+    queue.work(save, until_empty=True)
+    error = job.describe().error
+    assert ": OSError: disk full\n  at save (" in error
+    assert error.count("…") == lengths.count(5000)

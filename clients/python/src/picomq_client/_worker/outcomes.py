@@ -19,6 +19,7 @@ ERROR_CHARACTERS_MAX = 1000
 #: A long message leaves this much to the traceback.
 TRACEBACK_CHARACTERS_MIN = 300
 CAUSES_MAX = 3
+CAUSE_SEPARATOR = ": "
 #: These keep a request below the server's limit, even if JSON escapes every character of the errors.
 OUTCOMES_MAX = 1000
 FAILURES_MAX = 100
@@ -71,14 +72,25 @@ def describe_failure(error: BaseException) -> str:
     chain = [error]
     while len(chain) <= CAUSES_MAX and chain[-1].__cause__ is not None:
         chain.append(chain[-1].__cause__)
-    summary = ": ".join(summarize(link) for link in chain)
     frames = [
         f"  at {frame.f_code.co_name} ({frame.f_code.co_filename}:{line})"
         for frame, line in traceback.walk_tb(error.__traceback__)
         if not frame.f_code.co_filename.startswith(PACKAGE_DIRECTORY)
     ]
-    text = "\n".join([summary[: ERROR_CHARACTERS_MAX - TRACEBACK_CHARACTERS_MIN], *reversed(frames)]) if frames else summary
+    characters_max = ERROR_CHARACTERS_MAX - (TRACEBACK_CHARACTERS_MIN if frames else 0)
+    summary = _join_within([summarize(link) for link in chain], characters_max)
+    text = "\n".join([summary, *reversed(frames)])
     return text[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
+
+
+def _join_within(parts: list[str], characters_max: int) -> str:
+    """Short parts stay whole, and the long ones share the rest equally. So a message that quotes a whole query cannot hide its cause."""
+    remaining = characters_max - len(CAUSE_SEPARATOR) * (len(parts) - 1)
+    lengths = sorted(len(part) for part in parts)
+    while len(lengths) > 1 and lengths[0] <= remaining // len(lengths):
+        remaining -= lengths.pop(0)
+    share = remaining // len(lengths)
+    return CAUSE_SEPARATOR.join(part if len(part) <= share else f"{part[: share - 1]}…" for part in parts)
 
 
 def summarize(error: BaseException) -> str:
