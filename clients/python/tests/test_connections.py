@@ -69,6 +69,13 @@ def test_each_role_works_over_tls_with_the_least_token(secure, name):
     assert caught.value.code == "permission_denied"
 
 
+@pytest.mark.parametrize("token", [None, "", "wrong"])
+def test_only_a_missing_token_gets_the_advice_to_pass_one(secure, token):
+    with pytest.raises(PicoError) as caught:
+        secure.connect(token).queue("ready").send(1)
+    assert ("pass token= to Client" in str(caught.value)) == (not token)
+
+
 def test_a_wrong_token_fails_without_a_retry_and_is_never_quoted(secure):
     with pytest.raises(PicoError) as caught:
         secure.connect("secret-but-wrong", retry_for=None).queue("ready").send(1)

@@ -41,9 +41,10 @@ UNAVAILABLE_CODES = ("unavailable", "coordinator_unavailable")
 RELEASED_STOPPING_MESSAGE = re.compile(r": (the|this) node is stopping(; try again)?$")
 ERROR_CODE = re.compile(r"[a-z_]+")
 QUOTED_CHARACTERS_MAX = 200
+MISSING_TOKEN_REMEDY = "in Python, pass token= to Client, or set PICO_TOKEN for the backend of Django's tasks"
 
 
-def error_of(response: Response) -> PicoError:
+def error_of(response: Response, *, has_token: bool) -> PicoError:
     request = response.request
     body = _parse_body(response)
     has_code = ERROR_CODE.fullmatch(str(body.get("error", ""))) is not None
@@ -52,6 +53,8 @@ def error_of(response: Response) -> PicoError:
 
     code = body["error"] if has_code and body["error"] != "internal" else CODES_BY_STATUS.get(response.status, "request_failed")
     message = body["message"] if has_code and "message" in body else _describe_foreign_error(response, is_from_server)
+    if response.status == 401 and is_from_server and not has_token:
+        message = f"{message}; {MISSING_TOKEN_REMEDY}"
     if response.status == 404 and not is_from_server and not request.may_leave_cluster:
         # A gateway that has no route to the server, for example during a restart, sends a 404 of its own.
         code = "unavailable"

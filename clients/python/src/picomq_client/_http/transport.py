@@ -83,7 +83,7 @@ class Transport:
             if 200 <= response.status < 300:
                 return response
             if response.status not in REDIRECT_STATUSES:
-                raise error_of(response)
+                raise error_of(response, has_token=token is not None)
             if request.may_leave_cluster:
                 token = None
             url = _redirect_target(response, has_token=token is not None)
