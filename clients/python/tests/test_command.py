@@ -1,4 +1,4 @@
-"""The command `picomq-worker`, with real processes."""
+"""The commands `picomq-worker` and `manage.py picomq_worker`, with real processes."""
 
 import os
 import re
@@ -222,3 +222,71 @@ def test_no_process_outlives_a_supervisor_that_is_killed(queue, start_python, ac
     processes = [next_process_of(command, action), next_process_of(command, "program")]
     command.kill()
     wait_until(lambda: all(map(has_ended, processes)))
+
+
+@pytest.mark.parametrize("target", [HANDLERS, "command_jobs:main", "command_jobs:main_async"])
+def test_a_single_process_announces_its_start_and_its_stop(queue, start_command, read_log, tmp_path, target):
+    queue.send({"do": "wait", "for": str(tmp_path / "end")})
+    command = start_command(target)
+    next_process_of(command, "wait")
+    assert f"working on {queue.name}" in read_log()
+    command.terminate()
+    wait_until(lambda: "stopping after the running jobs" in read_log())
+    (tmp_path / "end").touch()
+    assert (command.wait(), read_log().count("stopping after")) == (0, 1)
+
+
+STEP_IN_A_TRANSACTION = """
+import os
+from django.db import transaction
+from picomq_client import Client
+
+queue = Client(os.environ["PICO_ENDPOINT"]).queue(os.environ["QUEUE"])
+handle = transaction.atomic(lambda job: job.step("create", int))
+handlers = {queue: handle}
+
+def main():
+    queue.work(handle, until_empty=True)
+
+def without_hook():
+    queue.work(handle, until_empty=True, around=None)
+"""
+
+
+@pytest.mark.parametrize(("arguments", "is_refused"), [("handlers --until-empty", True), ("main", True), ("without_hook", False)])
+def test_djangos_hook_is_the_default_once_django_is_set_up(queue, start_command, tmp_path, monkeypatch, arguments, is_refused):
+    (tmp_path / "jobs.py").write_text(STEP_IN_A_TRANSACTION)
+    (tmp_path / "settings.py").write_text("DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db'}}")
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    job = queue.job(queue.send(1))
+    assert start_command(*f"jobs:{arguments}".split(), cwd=tmp_path).wait() == 0
+    assert job.describe().state == ("dead" if is_refused else "done")
+
+
+@pytest.fixture
+def start_management_command(start_python):
+    pytest.importorskip("django.tasks", reason="the tasks framework came with Django 6.0")
+    return lambda *arguments: start_python("-m", "django", "picomq_worker", "--settings", "command_settings", *arguments)
+
+
+def test_the_management_command_announces_its_start_and_its_stop(queue, start_management_command, read_log):
+    queue.send({"task": "command_tasks.divide", "args": [1]})
+    command = start_management_command()
+    next_process_of(command, "receiver")
+    assert f"working on {queue.name}" in read_log()
+    command.terminate()
+    wait_until(lambda: "stopping after the running jobs" in read_log())
+
+
+def test_a_process_with_a_hung_receiver_is_replaced(queue, start_management_command, read_log, monkeypatch):
+    monkeypatch.setenv("TERM_SECONDS", "0.1")
+    monkeypatch.setenv("ONLY_HANGS_TIME_OUT", "true")
+    monkeypatch.setenv("MAY_BE_SILENT", "true")
+    refs = queue.send_many([{"task": "command_tasks.divide", "args": [divisor]} for divisor in (1, 0)], output=True)
+    command = start_management_command("--processes", "1", "--timeout", "0.1")
+    hung = next_process_of(command, "receiver")
+    wait_until(lambda: has_ended(hung))
+    assert next_process_of(command, "receiver") != hung
+    command.terminate()
+    assert (command.wait(), read_log().count("a receiver of task_finished hangs")) == (0, 2)
+    assert [queue.job(ref).describe().state for ref in refs] == ["done", "dead"]

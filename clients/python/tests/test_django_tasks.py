@@ -257,15 +257,17 @@ def test_a_history_of_several_pages_is_read_to_its_end(configure, run):
     assert (result.attempts, [each.exception_class for each in result.errors]) == (3, [TypeError] * 3)
 
 
-def test_a_receiver_that_raises_does_not_fail_the_task(run):
+@pytest.mark.parametrize("signal", [signals.task_started, signals.task_finished])
+def test_a_receiver_that_raises_is_logged_and_does_not_fail_the_task(run, caplog, signal):
     def receive(**kwargs):
         raise ValueError("broken")
 
-    signals.task_finished.connect(receive)
+    signal.connect(receive)
     try:
         assert (run(echo, 1).status, calls) == ("SUCCESSFUL", [1])
     finally:
-        signals.task_finished.disconnect(receive)
+        signal.disconnect(receive)
+    assert [str(record.exc_info[1]) for record in caplog.records if record.name == "picomq_client" and record.exc_info] == ["broken"]
 
 
 def test_a_timeout_is_an_error_of_the_result(configure, name, statuses, ends, monkeypatch):
@@ -425,20 +427,34 @@ def test_the_tokens_of_a_waiting_sender_and_of_a_worker_suffice(configure, tmp_p
     use(sender)
     result = retry_once.using(priority=1).enqueue()
     assert backend.get_result(result.id) == result
-    use(issue("worker --stream /default --op read"), lease=600)
+    worker = issue("worker --stream /default --op read")
+    use(worker, lease=600)
     backend.work(until_empty=True)
     use(sender)
     result.refresh()
     assert (result.status, calls) == ("SUCCESSFUL", [1, 2])
     assert "the token may not apply the settings" in caplog.text
 
+    calls.clear()
+    fail.enqueue("ValueError", times=9)
+    use(worker, attempts_max=2)
+    backend.work(until_empty=True)
+    assert calls == [1, 2]
 
-def test_a_task_that_raises_after_its_timeout_is_retried_and_has_not_finished(configure, name, statuses):
-    configure(queue_settings={"backoff": 0, "lease": 600})
-    fail_after_timeout.using(queue_name=name).enqueue()
-    backend.work(until_empty=True, timeout=0.5, on_error=lambda error, job: calls.append(error))
-    assert "FAILED" not in statuses
-    assert statuses[-1] == "SUCCESSFUL"
+    use(None)
+    with pytest.raises(CommandError, match="set PICO_TOKEN"):
+        call_command("picomq_worker", until_empty=True)
+
+
+@pytest.mark.parametrize(("attempts_max", "expected"), [(None, ["FAILED"]), (2, ["RUNNING", "SUCCESSFUL"])])
+def test_a_task_that_raises_after_its_timeout_is_retried_only_on_request(configure, name, statuses, monkeypatch, attempts_max, expected):
+    monkeypatch.setattr(Handling, "_has_timed_out", lambda self: "RUNNING" in statuses and not calls)
+    configure(queue_settings={"backoff": 0, "lease": 600, "attempts_max": attempts_max})
+    result = fail_after_timeout.using(queue_name=name).enqueue()
+    backend.work(until_empty=True, timeout=600, on_error=lambda error, job: calls.append(error))
+    result.refresh()
+    assert statuses == ["READY", "RUNNING", *expected]
+    assert (result.status, [each.exception_class for each in result.errors]) == (expected[-1], [ValueError])
 
 
 def test_a_task_runs_only_once_its_start_is_stored(run, monkeypatch):
@@ -465,6 +481,9 @@ def test_all_threads_share_one_client():
         ({"queues": "default"}, "QUEUES is 'default'"),
         ({"queue_settings": {"retries": 3}}, "no setting 'retries'"),
         ({"queue_settings": {"fair": False}}, "priorities"),
+        ({"queue_settings": {"attempts_max": "4"}}, "attempts_max is '4'; pass an int"),
+        ({"queue_settings": {"history_max": "4"}}, "history_max is '4'; pass an int"),
+        ({"queue_settings": {"ordered": "true"}}, "pass True or False"),
         ({"task_modules": ["no.such_module"]}, "no.such_module"),
     ],
 )

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from picomq_client import Client, LeaseLost
+from picomq_client import Client, LeaseLost, PermanentError
 from picomq_client._worker import lease_hold
 from support.proxy import DROP, PASS
 from support.waiting import WAIT_SECONDS_MAX, wait_until
@@ -201,3 +201,47 @@ def test_a_late_handler_succeeds_while_a_stop_waits_for_another_job(queue, timeo
     slow, _ = map(queue.job, queue.send_many([1, 2], attempts_max=1))
     queue.work(handler, stop=stop, **timeouts.options)
     assert slow.describe().outcome == "succeeded"
+
+
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_a_late_permanent_error_is_not_retried(queue, timeouts, transaction, caplog, is_in_step):
+    def charge():
+        timeouts.outlast()
+        raise PermanentError("declined")
+
+    job = queue.job(queue.send(1))
+    queue.work(lambda job: job.step("charge", charge) if is_in_step else charge(), around=transaction, until_empty=True, **timeouts.options)
+    status = job.describe()
+    assert (status.state, status.attempts, status.error.splitlines()[0]) == ("dead", 1, "declined")
+    assert (timeouts.errors, transaction.endings) == ([TimeoutError, PermanentError], [PermanentError])
+    assert "all the same" not in caplog.text
+
+
+@pytest.mark.parametrize("notice", [lambda job: bool(job.cancelled), lambda job: job.step("next", int)], ids=["sees the cancel", "step"])
+def test_a_permanent_error_that_the_timeout_may_have_caused_is_retried(queue, timeouts, transaction, notice):
+    def handler(job):
+        if job.attempt == 1:
+            timeouts.outlast()
+            with contextlib.suppress(LeaseLost):
+                notice(job)
+            raise PermanentError("interrupted")
+
+    queue.send(1)
+    queue.work(handler, around=transaction, until_empty=True, **timeouts.options)
+    assert transaction.endings == [TimeoutError, "commit"]
+
+
+def test_a_permanent_error_before_a_slow_hook_is_reported_once(queue, timeouts):
+    @contextlib.contextmanager
+    def hook(job):
+        with contextlib.suppress(PermanentError):
+            yield
+        timeouts.is_due = True
+        wait_until(lambda: timeouts.errors)
+
+    def handler(job):
+        raise PermanentError("declined")
+
+    queue.send(1)
+    queue.work(handler, around=hook, until_empty=True, **timeouts.options)
+    assert timeouts.errors == [PermanentError]

@@ -19,6 +19,10 @@ supervisor_link.EXIT_SECONDS_MAX = float(os.environ.get("EXIT_SECONDS", "60"))
 hung_refs = set()
 if "ONLY_HANGS_TIME_OUT" in os.environ:
     Handling._has_timed_out = lambda handling: handling._lease.ref in hung_refs
+if "MAY_BE_SILENT" in os.environ:
+    # With a short timeout, the supervisor would take a stall of the machine for a handler that holds the GIL.
+    running_worker = supervisor_link.SupervisorLink.running_worker
+    supervisor_link.SupervisorLink.running_worker = lambda link, _: running_worker(link, 600)
 
 queue = Client(os.environ["PICO_ENDPOINT"]).queue(os.environ["QUEUE"])
 

@@ -8,6 +8,7 @@ import signal
 import sys
 
 from .._errors import PicoError
+from .._worker.command_defaults import command_defaults
 from .arguments import add_worker_arguments, work_options
 from .processes import is_supervisor, run_in_processes
 from .target import EXAMPLE, UnusableTarget, load_target, run_target
@@ -17,12 +18,10 @@ PROGRAM = "picomq-worker"
 
 def main() -> int:
     arguments = _create_parser().parse_args()
+    command_defaults.configure_logging = _log_unless_configured
 
     def work() -> None:
         value = load_target(arguments.target)
-        # A function may still configure logging itself.
-        if not callable(value):
-            _log_unless_configured()
         run_target(arguments.target, value, work_options(vars(arguments)))
 
     if is_supervisor(arguments.processes):
@@ -41,7 +40,7 @@ def _create_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog=PROGRAM,
         description="Runs the jobs of PicoMQ queues. At SIGTERM or Ctrl-C, it lets the running jobs finish, and exits.",
-        epilog="If DJANGO_SETTINGS_MODULE is set, Django is set up first, and the handlers of a dict run inside DjangoJob.",
+        epilog="If DJANGO_SETTINGS_MODULE is set, Django is set up first, and DjangoJob is the default around of every call of work.",
         allow_abbrev=False,
     )
     parser.add_argument(

@@ -10,9 +10,9 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, cast
 
-from .._log import log
 from .._queue.queue import Queue
 from .._worker.callbacks import check_handler, mismatch_of
+from .._worker.command_defaults import command_defaults
 from .._worker.options import WorkOptions
 from .._worker.running import run_worker
 from .arguments import flag_of
@@ -54,13 +54,12 @@ def run_target(target: str, value: object, options: dict[str, Any]) -> None:
         raise UnusableTarget(f"{target} is {value!r}; name a dict such as {EXAMPLE}, or a function without arguments that calls work")
 
 
-def _uses_django() -> bool:
-    return bool(os.environ.get("DJANGO_SETTINGS_MODULE"))
-
-
 def _set_up_django() -> None:
-    if _uses_django():
+    if os.environ.get("DJANGO_SETTINGS_MODULE"):
         importlib.import_module("django").setup()
+        from ..django import DjangoJob
+
+        command_defaults.around = DjangoJob
 
 
 def _run_handlers(target: str, handlers: Mapping[Any, Any], options: dict[str, Any]) -> None:
@@ -82,12 +81,7 @@ def _run_handlers(target: str, handlers: Mapping[Any, Any], options: dict[str, A
         raise UnusableTarget(f"the queues of {target} belong to {len(transports)} clients; get them all from one Client")
 
     is_fair = options.pop("fair", False)
-    if _uses_django():
-        from ..django import DjangoJob
-
-        options["around"] = DjangoJob
     [transport] = transports
-    log.info("working on %s", ", ".join(by_name))
     run_worker(transport, by_name, cast(WorkOptions, options), fair=is_fair)
 
 

@@ -38,7 +38,8 @@ class WorkingMethods(QueueBase, Generic[Body]):
             sleep_after: A job that has only sleeps and waits left goes to sleep after this long without a call from its handler, and
                 keeps its slot meanwhile. The default is 0.25, or 0 if only the thread of a handler without asyncio has used the job.
             around: Takes the job, and returns a context manager, plain or async, inside which the handler runs. If that raises,
-                the attempt fails. It sees the handler's exception, but cannot suppress or replace it.
+                the attempt fails. It sees the handler's exception, but cannot suppress or replace it. If `picomq-worker` has set Django
+                up, the default is `DjangoJob`.
             on_error: A function or an `async def` that takes an error and a job. It gets the error of each failed attempt, `LeaseLost`
                 for a lease that has run out, `JobWarning` for what is not a failure, and a `PicoError` with None when an outage begins.
                 If it raises, the worker stops, and raises that, unless it has only read an attribute of that None.

@@ -23,7 +23,7 @@ from .._log import log
 from .handling import Abandoned, AttemptDeps, Handling, NeverStarted
 from .invocation import UnusableHook
 from .job import Job
-from .job_end import JobEnd, settle_if_final
+from .job_end import Announcement, JobEnd, settle_if_final
 from .lease_hold import hold_lease
 from .leases import Lease
 from .outcomes import Outcome, describe_failure, only_error_of
@@ -47,6 +47,8 @@ class Attempt:
         is_child = any(header["name"] == "pico-parent" for header in headers)
         self.output = Output(deps.routes, deps.leases, lease, is_child=is_child) if OUTPUT_HEADER in headers else None
         self.handling = Handling(deps, lease, self.output)
+        #: It is set while the listener for the job's end runs.
+        self.announcement: Announcement | None = None
         self._deps = deps
         self._message = message
         self._job: Job | None = None
@@ -82,14 +84,24 @@ class Attempt:
     def take_over(self, free_slot: Callable[[], None], would_delay_stop: Callable[[], bool]) -> Outcome:
         """Reports the timeout and calls `free_slot` immediately, but returns only when the lease should no longer be held."""
         outcome = self._conclude(lambda _: self.handling.take_over())
-        self._leave_abandoned_attempt()
         free_slot()
         if outcome.kind != "release":
             hold_lease(self.lease, self._message, self.handling, would_delay_stop)
-        if (late_return := self.handling.take_late_return()) is not None:
-            outcome = self._succeed(late_return.value)
+        outcome = self._apply_late_ending(outcome)
         self._close_output(outcome)
-        return self._announce_end(outcome)
+        outcome = self._announce_end(outcome)
+        self._leave_abandoned_attempt()
+        return outcome
+
+    def _apply_late_ending(self, outcome: Outcome) -> Outcome:
+        assert self._job is not None
+        ending = self.handling.take_late_ending()
+        # If only the hook was late, the handler's `PermanentError` has been reported already.
+        if ending is None or outcome.kind == "reject":
+            return outcome
+        if ending.error is None:
+            return self._succeed(ending.value)
+        return self._fail(self._job, only_error_of(ending.error))
 
     def _announce_end(self, outcome: Outcome) -> Outcome:
         """Calls the job's listener, if it has one and has ended. Returns the outcome that is left for the worker to send."""
@@ -105,12 +117,14 @@ class Attempt:
             end, outcome = settle_if_final(self._deps.routes, self._deps.leases, outcome)
         try:
             if end is not None:
+                self.announcement = Announcement(time.monotonic(), outcome)
                 listener(end, reason)
         except BaseException as error:
             if is_request_to_exit(error):
                 self._deps.on_exit(error)
             else:
                 log.exception("queue %s: job %s has ended, but announcing that has failed", self.lease.queue, self.lease.ref)
+        self.announcement = None
         return outcome
 
     def _leave_abandoned_attempt(self) -> None:

@@ -3,12 +3,13 @@
 Python cannot end a thread. So at a timeout, or if the event loop has closed, another thread takes the attempt over.
 
 Invariants:
-- Either `run` or `take_late_return` gives the result, never both.
+- Either `run` or `take_late_ending` gives the result, never both.
 - A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
 - It lasts until the steps that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
 - An abandoned handler starts no step. The value of a step that is running is still stored, unless it was cancelled.
 - It succeeds only if it has done all its work: nothing has told it to stop, and its hook has ended normally while the lease was held.
-- If it cannot succeed, its hook sees the timeout, and so does not commit.
+- Its `PermanentError` counts whenever its return would, because a retry would repeat its effects. Any other error stays a timeout.
+- If its ending does not count, its hook sees the timeout, and so does not commit.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from typing import Any, NoReturn
 
 from .._concurrency.loops import LOOP_CLOSED, Ending
 from .._concurrency.watched_pool import unfinished_calls
-from .._errors import LeaseLost
+from .._errors import LeaseLost, PermanentError
 from .._json import Document
 from .._log import log
 from .cancellation import Cancellation
@@ -32,7 +33,7 @@ from .invocation import Invocation
 from .job import Job
 from .leases import Lease, Leases
 from .options import WorkSettings
-from .outcomes import summarize
+from .outcomes import only_error_of, summarize
 from .output import Output
 from .reporter import Reporter
 from .routes import Routes
@@ -80,7 +81,7 @@ class Handling:
         #: What the steps raise once the worker has interrupted the handler.
         self._halt: LeaseLost | None = None
         self._abandoned_for: Exception | None = None
-        self._late_return: Ending[object] | None = None
+        self._late_ending: Ending[object] | None = None
         #: Whether the attempt has its outcome, so that a return is too late.
         self._is_decided = False
 
@@ -99,12 +100,14 @@ class Handling:
         unfinished_calls.set(self._pool_calls)
         ending = Ending.of(lambda: self._invocation.run(job, self._conclude, self._note_hook_error))
         with self._lock:
-            if ending.error is None and self.may_still_succeed():
-                self._late_return = ending
+            if (ending.error is None or _is_permanent(ending.error)) and self.may_still_succeed():
+                self._late_ending = ending
+            has_succeeded_late = self._late_ending is not None and ending.error is None
             self.has_ended = True
         if self._abandoned_for is None:
             return ending.unwrap()
-        self._warn_of_late_return(has_returned=ending.error is None or self._invocation.has_returned_late)
+        if ending.error is None or (self._invocation.has_returned_late and not _is_permanent(ending.error)):
+            self._warn_of_late_return(has_succeeded=has_succeeded_late)
         raise Abandoned from ending.error
 
     def failed_step_of(self, error: BaseException) -> str | None:
@@ -178,17 +181,19 @@ class Handling:
         self._deps.leases.check(self._lease)
         return self._lease.loss is None and (self._steps is None or not self._steps.has_refused_call)
 
-    def take_late_return(self) -> Ending[object] | None:
-        """Returns the result of an abandoned handler that has succeeded. It cannot succeed afterwards."""
+    def take_late_ending(self) -> Ending[object] | None:
+        """Returns the result or the `PermanentError` of an abandoned handler, if that counts. A later one does not."""
         with self._lock:
             self._is_decided = True
-            return self._late_return
+            ending = self._late_ending
+            self._late_ending = None
+            return ending
 
-    def _warn_of_late_return(self, *, has_returned: bool) -> None:
+    def _warn_of_late_return(self, *, has_succeeded: bool) -> None:
         """This goes to the log, because the worker may have ended, and `on_error` must not be called then."""
-        if self._late_return is not None:
+        if has_succeeded:
             consequence = "the job succeeds all the same; raise the timeout if it is normal to take this long"
-        elif has_returned and isinstance(self._abandoned_for, TimeoutError) and not self._cancellation.was_seen:
+        elif isinstance(self._abandoned_for, TimeoutError) and not self._cancellation.was_seen:
             consequence = (
                 "the attempt has failed all the same, so a retry repeats what it did outside steps; "
                 "raise the timeout, or check job.cancelled before an effect such as a commit"
@@ -222,7 +227,7 @@ class Handling:
         try:
             result = self._with_steps(get_result)
         except BaseException as error:
-            if self._abandoned_for is None:
+            if self._abandoned_for is None or (_is_permanent(error) and self.may_still_succeed()):
                 raise
             raise _copy_of(self._abandoned_for) from error
         if self._abandoned_for is not None and not self.may_still_succeed():
@@ -277,6 +282,10 @@ class Handling:
                 if self._halt is not None:
                     self._steps.interrupt(self._halt)
             return self._steps
+
+
+def _is_permanent(error: BaseException) -> bool:
+    return isinstance(only_error_of(error), PermanentError)
 
 
 def _copy_of(reason: Exception) -> Exception:

@@ -6,6 +6,7 @@ A stored result is final. Any other outcome is final only once the queue has acc
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Literal
 
 from .._errors import PicoError
@@ -17,6 +18,15 @@ from .routes import Routes
 JobEnd = Literal["succeeded", "dead", "removed"]
 #: It also gets the text of the attempt's error.
 EndListener = Callable[[JobEnd, str | None], None]
+
+
+@dataclass(frozen=True)
+class Announcement:
+    """A running call of an `EndListener`."""
+
+    started_at: float
+    #: What is left for the worker to send.
+    outcome: Outcome
 
 
 def settle_if_final(routes: Routes, leases: Leases, outcome: Outcome) -> tuple[JobEnd | None, Outcome]:

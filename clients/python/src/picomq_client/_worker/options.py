@@ -11,6 +11,7 @@ from typing import TypedDict
 
 from .._durations import Seconds, checked_seconds
 from .callbacks import check_error_listener, check_handler, check_hook
+from .command_defaults import command_defaults
 from .job import Job
 
 CONCURRENCY_MAX = 10_000
@@ -56,7 +57,7 @@ class WorkSettings:
         self.cancel_coroutines = options.get("cancel_coroutines", False)
         self.lease = _optional_seconds("lease", options.get("lease"), LEASE_SECONDS_MIN, LEASE_SECONDS_MAX)
         self.sleep_after = _optional_seconds("sleep_after", options.get("sleep_after"))
-        self.around = options.get("around")
+        self.around = options.get("around", command_defaults.around)
         self.on_error = options.get("on_error")
         self.stop = options.get("stop")
         self.handle_signals = options.get("handle_signals", True)

@@ -15,6 +15,7 @@ from typing import Literal
 from .attempt import Attempt
 from .lease_hold import term_of
 from .options import WorkSettings
+from .outcomes import Outcome
 from .supervisor_link import current_link
 
 
@@ -42,6 +43,17 @@ class Retirement:
     def note_timeout(self, attempt: Attempt) -> None:
         if self._link is not None:
             self._hung_at[attempt] = time.monotonic() + term_of(attempt.lease.milliseconds / 1000)
+
+    def begin_if_listener_hangs(self, attempt: Attempt) -> Outcome | None:
+        """The listener for a job's end gets as long as a handler. After that, this returns the outcome that it holds up."""
+        announcement = attempt.announcement
+        timeout = self._settings.timeout
+        if self._link is None or timeout is None or announcement is None:
+            return None
+        if time.monotonic() - announcement.started_at < timeout + term_of(attempt.lease.milliseconds / 1000):
+            return None
+        self._link.is_retiring = True
+        return announcement.outcome
 
     def has_begun(self) -> bool:
         return self._link is not None and self._link.is_retiring

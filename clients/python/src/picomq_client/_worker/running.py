@@ -18,7 +18,7 @@ from .worker import Worker
 def run_worker(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions, *, fair: bool = False) -> None:
     settings = WorkSettings(handlers, options, fair)
     worker = Worker(transport, settings, loop=None)
-    with stopping_on_signals(worker.request_stop, settings.handle_signals):
+    with stopping_on_signals(worker.stop_at_signal, settings.handle_signals):
         worker.run()
 
 
@@ -42,7 +42,7 @@ async def run_worker_async(transport: Transport, handlers: Mapping[str, Handler]
         finally:
             schedule_unless_closed(loop, has_ended.set)
 
-    with stopping_on_signals(worker.request_stop, settings.handle_signals):
+    with stopping_on_signals(worker.stop_at_signal, settings.handle_signals):
         try:
             await in_thread(run)
         except asyncio.CancelledError:

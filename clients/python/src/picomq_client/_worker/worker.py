@@ -30,6 +30,7 @@ from .._http.transport import Transport
 from .._json import Document
 from .._log import log
 from .attempt import Attempt
+from .command_defaults import command_defaults
 from .handler_loop import HandlerLoop
 from .handling import AttemptDeps
 from .isolation import Isolation
@@ -46,6 +47,7 @@ from .retirement import Retirement
 from .retry_rules import RetryRules
 from .routes import Routes
 from .slots import Slots
+from .supervisor_link import current_link
 
 EXCHANGES_MAX = 3
 RECEIVE_MAX = 1000
@@ -89,6 +91,7 @@ class Worker:
             for name, routes in self._routes.items()
         }
         self._is_stop_requested = False
+        self._must_announce_signal = False
         self._has_ended = threading.Event()
 
         self._lock = threading.Lock()
@@ -114,6 +117,7 @@ class Worker:
 
     def run(self) -> None:
         """Returns after a stop, once every handler has ended or timed out, and its outcome is durable."""
+        command_defaults.announce(f"working on {', '.join(self._routes)}")
         try:
             with self._retirement.reporting_to_supervisor():
                 self._start_task(self._tick_until_end)
@@ -133,6 +137,11 @@ class Worker:
     def request_stop(self) -> None:
         """It takes no lock, so a signal handler may call it."""
         self._is_stop_requested = True
+
+    def stop_at_signal(self) -> None:
+        """Logging takes locks, so that is left to the next tick. A supervisor announces the stop for all its processes."""
+        self._must_announce_signal = current_link() is None
+        self.request_stop()
 
     def _fail(self, error: BaseException) -> None:
         with self._lock:
@@ -165,6 +174,9 @@ class Worker:
             if self._loop.is_closed() and not self._is_stop_requested:
                 self._fail(RuntimeError(LOOP_CLOSED))
             self._loop.warn_if_blocked()
+            if self._must_announce_signal:
+                self._must_announce_signal = False
+                command_defaults.announce("stopping after the running jobs; a second signal interrupts them")
             with self._lock:
                 if self._retirement.advance(self._attempts) == "stop":
                     self.request_stop()
@@ -185,6 +197,11 @@ class Worker:
         attempt.report_start_if_due()
         if attempt.handling.abandon_if_stuck():
             self._start_task(functools.partial(self._take_over, attempt))
+        elif (outcome := self._retirement.begin_if_listener_hangs(attempt)) is not None:
+            text = "queue %s: job %s has ended, but a receiver of task_finished hangs; give its calls timeouts"
+            log.warning(text, attempt.lease.queue, attempt.lease.ref)
+            with self._lock:
+                self._end_attempt(attempt, outcome)
         elif self._settings.cancel_coroutines:
             attempt.handling.cancel_if_lease_is_lost()
 
@@ -404,6 +421,9 @@ class Worker:
         self._empty_poll_ms = EMPTY_POLL_MS_MIN
 
     def _end_attempt(self, attempt: Attempt, outcome: Outcome) -> None:
+        # A listener that counted as hung may still return.
+        if attempt not in self._attempts:
+            return
         self._attempts.remove(attempt)
         self._add_outcome(outcome)
         self._advance()

@@ -9,7 +9,7 @@ from typing import Any
 
 from ..._client import Client
 from ..._paths import queue_path
-from ..._queue.settings import encode_settings
+from ..._queue.settings import SETTINGS, QueueSettings, encode_settings
 
 CLIENT_OPTIONS = tuple(inspect.signature(Client).parameters)
 OPTIONS = (*CLIENT_OPTIONS, "queue_settings", "task_modules")
@@ -35,10 +35,9 @@ class BackendOptions:
 
         self.queue_settings: dict[str, Any] = {"fair": True, **_checked_dict("queue_settings", options.get("queue_settings", {}))}
         encode_settings(self.queue_settings, none_removes=False)
+        _check_setting_types(self.queue_settings)
         if self.queue_settings["fair"] is not True:
             raise ValueError(f"fair is {self.queue_settings['fair']!r}, but the priorities of tasks need it; leave it out")
-        #: Django's own backends never repeat a task that has raised, so a project has to ask for that.
-        self.retries_errors = self.queue_settings.get("attempts_max") is not None
 
         from_environment = {name: os.environ[variable] for name, variable in CLIENT_VARIABLES.items() if os.environ.get(variable)}
         given = {name: value for name, value in options.items() if name in CLIENT_OPTIONS}
@@ -50,6 +49,20 @@ def checked_names(subject: str, names: object) -> list[str]:
     if not isinstance(names, list | tuple | set | frozenset) or not all(isinstance(name, str) for name in names):
         raise TypeError(f"{subject} is {names!r}; pass a list of names")
     return list(names)
+
+
+def _check_setting_types(settings: Mapping[str, object]) -> None:
+    """`encode_settings` leaves counts and switches to the server, which `manage.py check` does not ask."""
+    for name, value in settings.items():
+        if value is None:
+            continue
+        kind = SETTINGS[name].kind
+        default_type = type(getattr(QueueSettings(), name))
+        is_count = kind == "limit" or (kind == "plain" and default_type is int)
+        if is_count and (isinstance(value, bool) or not isinstance(value, int | float)):
+            raise TypeError(f"{name} is {value!r}; pass an int")
+        if default_type is bool and not isinstance(value, bool):
+            raise TypeError(f"{name} is {value!r}; pass True or False")
 
 
 def _checked_dict(subject: str, value: object) -> Mapping[str, Any]:

@@ -35,6 +35,8 @@ class TaskQueues:
         #: It keeps the usual timeout, because a receive that is given up costs its jobs an attempt.
         self.worker_client = Client(**options.worker_client)
         self._names_by_ref_prefix: dict[str, str] = {}
+        #: The queues to which the token may not apply the settings.
+        self._unconfigured_names: set[str] = set()
 
     def send(self, name: str, job: NewJob) -> str:
         """It tries the send first, so that a sender's token needs no right to create a queue that exists."""
@@ -62,6 +64,14 @@ class TaskQueues:
                     raise
             time.sleep(OUTAGE_PAUSE_SECONDS)
 
+    def retries_error(self, name: str, attempt: int) -> bool:
+        """Django's own backends never repeat a task that has raised, so a project has to ask for that with `attempts_max`."""
+        attempts_max: float | None = self.options.queue_settings.get("attempts_max")
+        if attempts_max is None:
+            return False
+        # A queue that has the setting enforces it itself.
+        return name not in self._unconfigured_names or attempt < attempts_max
+
     def queue_of(self, ref: str) -> Queue | None:
         """A reference starts with a prefix that identifies its queue. Returns None if that is not one of the backend's."""
         prefix = ref.partition("-")[0]
@@ -79,6 +89,7 @@ class TaskQueues:
         except PicoError as error:
             if error.code != "permission_denied":
                 raise
+            self._unconfigured_names.add(queue.name)
             log.warning(
                 "queue %s: the token may not apply the settings %s; apply them in your deploy", queue.name, self.options.queue_settings
             )

@@ -1,6 +1,6 @@
 """Runs one attempt of a task, stores what happens in the job's output, and sends Django's signals.
 
-A receiver that raises is logged by Django. It must not fail a task that has done its work.
+A receiver that raises is logged. It must not fail a task that has done its work.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import NoReturn
 
 from asgiref.sync import sync_to_async
+from django.dispatch import Signal
 from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus
 from django.tasks.signals import task_finished, task_started
 
@@ -135,7 +136,13 @@ class _TaskAttempt:
 
     def _send_finished(self, status: TaskResultStatus) -> None:
         with DjangoJob(None):
-            task_finished.send_robust(self._deps.backend_class, task_result=self._result(status))
+            self._send(task_finished, "task_finished", self._result(status))
+
+    def _send(self, signal: Signal, name: str, result: TaskResult) -> None:
+        """Django logs a receiver's exception too, but by default prints that only with `DEBUG`."""
+        for _, response in signal.send_robust(self._deps.backend_class, task_result=result):
+            if isinstance(response, Exception):
+                log.error("queue %s: a receiver of %s has failed for job %s", self._job.queue, name, self._job.ref, exc_info=response)
 
     def _arguments(self, result: TaskResult) -> list[object]:
         context = [TaskContext(task_result=result)] if self._task.takes_context else []
@@ -151,7 +158,7 @@ class _TaskAttempt:
             # The attempt must be on record even if the task kills its process.
             job._output.flush(START_WAIT_SECONDS_MAX)
         result = self._result(TaskResultStatus.RUNNING)
-        task_started.send_robust(self._deps.backend_class, task_result=result)
+        self._send(task_started, "task_started", result)
         return result
 
     def _read_earlier_attempts(self) -> None:
@@ -180,7 +187,7 @@ class _TaskAttempt:
             raise error
         self._record(history.failed(error))
         self._error = error
-        wants_retry = self._deps.queues.options.retries_errors or isinstance(error, RetryLater)
+        wants_retry = self._deps.queues.retries_error(self._job.queue, self._job.attempt) or isinstance(error, RetryLater)
         is_retryable = may_retry and wants_retry and not isinstance(error, PermanentError)
         if is_retryable or isinstance(error, PermanentError):
             raise error

@@ -16,6 +16,7 @@ from ...._command.arguments import add_worker_arguments, work_options
 from ...._command.processes import run_in_processes
 from ...._errors import PicoError
 from ...._log import log
+from ...._worker.command_defaults import command_defaults
 
 if TYPE_CHECKING:
     from ...backend import PicoBackend
@@ -38,6 +39,7 @@ class Command(BaseCommand):
     def run_from_argv(self, argv: list[str]) -> None:
         self._has_own_command_line = True
         _log_unless_configured()
+        command_defaults.configure_logging = _log_unless_configured
         try:
             super().run_from_argv(argv)
         except KeyboardInterrupt:
