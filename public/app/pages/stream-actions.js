@@ -3,8 +3,8 @@ import { confirmByName, showToast } from "../dialogs.js";
 import { element, field } from "../dom.js";
 import { formatCount } from "../format.js";
 import { parseOffset, streamsHref } from "../routes.js";
-import { closeStream, deleteStream, trimStream } from "../streams-api.js";
-import { exportWarning, queueWarning } from "./removal-warnings.js";
+import { closeStream, deleteStream, headOfStream, trimStream } from "../streams-api.js";
+import { closingWarning, exportWarning, queueWarning } from "./removal-warnings.js";
 
 export function openCloseDialog(name, stream, noun = "stream") {
   confirmByName({
@@ -12,6 +12,7 @@ export function openCloseDialog(name, stream, noun = "stream") {
     name,
     noun,
     consequence: `No more records can be appended. Existing records stay readable. A closed ${noun} cannot be reopened.`,
+    fields: [closingWarning(name)],
     submitLabel: "Close permanently",
     submit: async () => {
       await closeStream(name);
@@ -42,11 +43,22 @@ export function openTrimDialog(name, stream) {
     submitLabel: "Trim permanently",
     isReady: () => parseOffset(offset.value) !== null,
     submit: async () => {
-      const first = await trimStream(name, segment, parseOffset(offset.value));
+      const first = await trimWithinRecords(name, segment, parseOffset(offset.value));
       showToast(`The first offset of ${segment === null ? name : `${noun} ${segment}`} is ${formatCount(first)}`);
       await stream.refreshAll();
     },
   });
+}
+
+/** The server takes an offset beyond the end for the end, so one digit too many would delete every record. */
+export async function trimWithinRecords(name, segment, offset) {
+  const { nextOffset } = await headOfStream(name, segment);
+  if (offset > nextOffset) {
+    throw new Error(
+      `The offset ${formatCount(offset)} is beyond the end, so nothing was deleted. To delete all records, enter ${nextOffset}.`,
+    );
+  }
+  return trimStream(name, segment, offset);
 }
 
 export function openDeleteDialog(name, navigate, noun = "stream") {

@@ -3,10 +3,11 @@ import { confirmByName, openDialog, showToast } from "../dialogs.js";
 import { element, field, setText } from "../dom.js";
 import { formatCount } from "../format.js";
 import { queueWarning } from "../pages/removal-warnings.js";
+import { trimWithinRecords } from "../pages/stream-actions.js";
 import { errorMessage } from "../requests.js";
 import { parseOffset } from "../routes.js";
 import { GROWTH_TEXT } from "../settings/consequences.js";
-import { headOfStream, PARTITIONS_MAX, trimStream } from "../streams-api.js";
+import { headOfStream, PARTITIONS_MAX } from "../streams-api.js";
 import { changeConfig, reshapeTopic } from "./api.js";
 import { nounOf } from "./layout.js";
 
@@ -88,7 +89,7 @@ export function openTopicTrimDialog(topic) {
     submitLabel: "Trim permanently",
     isReady: () => parseOffset(offset.value) !== null,
     submit: async () => {
-      const first = await trimStream(name, segment.value, parseOffset(offset.value));
+      const first = await trimWithinRecords(name, segment.value, parseOffset(offset.value));
       showToast(`The first offset of ${noun} ${segment.value} is ${formatCount(first)}`);
       await topic.refreshAll();
     },

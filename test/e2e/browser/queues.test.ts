@@ -121,4 +121,45 @@ describeInBrowser("work queues", () => {
     },
     TEST_MS_MAX,
   );
+
+  test(
+    "the dialogs of a dead-letter queue and its source name the first queue, and a trim beyond the end deletes nothing",
+    async () => {
+      const client = new PicoClient({ url: dashboard.picoUrl });
+      await client.queue("failed").create();
+      const ship = client.queue("ship");
+      await ship.create({ deadLetters: "/failed" });
+      await ship.send(new Uint8Array([8, 13, 18, 1, 65]));
+      const [{ receipt }] = await ship.receive({ max: 1 });
+      await ship.settle({ reject: [{ receipt, error: "bad" }] });
+
+      const page = await dashboard.open("#/queues");
+      const click = (name: string) => page.getByRole("button", { name, exact: true }).click();
+      const expectInDialog = async (text: string) => {
+        await page.getByRole("dialog").getByText(text).waitFor();
+        await click("Go back");
+      };
+      await page.getByRole("link", { name: "ship", exact: true }).click();
+      await page.getByRole("link", { name: "Dead (1)" }).click();
+      await click("Edit");
+      await expectInDialog("Body in base64");
+
+      await page.getByLabel("Path").getByRole("link").click();
+      await page.getByRole("link", { name: "failed", exact: true }).click();
+      for (const button of ["Purge", "Delete queue"]) {
+        await click(button);
+        await expectInDialog("the dead letters of the queue ship, which has 1");
+      }
+      await page.getByTitle("The source").click();
+      await click("Close");
+      await expectInDialog("The queue ship writes its dead letters here");
+      await click("Trim");
+      await page.getByLabel("First offset to keep").fill("10");
+      await page.getByLabel("Type the name").fill("/failed");
+      await click("Trim permanently");
+      await expectInDialog("To delete all records, enter 1.");
+      expect(await ship.describe()).toMatchObject({ dead: 1 });
+    },
+    TEST_MS_MAX,
+  );
 });

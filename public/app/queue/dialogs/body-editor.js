@@ -7,7 +7,9 @@ export function makeBodyEditor({ body = null, body_b64: encoded }) {
   const text = body ?? "";
   // A text area turns every line break into \n. That can be undone only if all of them are alike.
   const lineBreaks = [...new Set(text.match(/\r\n?|\n/g))];
-  if (encoded !== undefined || lineBreaks.length > 1) return makeBinaryEditor(encoded ?? toBase64(text));
+  // A short message of Protocol Buffers is often valid UTF-8.
+  const hasControlCharacters = !isJson(text) && /(?![\t\r\n])\p{Cc}/u.test(text);
+  if (encoded !== undefined || lineBreaks.length > 1 || hasControlCharacters) return makeBinaryEditor(encoded ?? toBase64(text));
 
   const area = makeArea(text);
   let format = isJson(text) || /^\s*[[{]/.test(text) ? "json" : "text";

@@ -2,7 +2,7 @@
 import { confirmByName, showToast } from "../../dialogs.js";
 import { checkboxRow, element, setText } from "../../dom.js";
 import { formatNumberOf } from "../../format.js";
-import { exportWarning } from "../../pages/removal-warnings.js";
+import { exportWarning, feedingQueueWarning } from "../../pages/removal-warnings.js";
 import { queuesHref } from "../../routes.js";
 import { deleteQueue, describeQueue, purgeQueue } from "../api.js";
 
@@ -43,8 +43,11 @@ function openPurge(name, queue, refresh) {
     title: "Purge this queue",
     name,
     noun: "queue",
-    consequence: "All ready, leased and delayed jobs are permanently discarded, with their unfinished children. The dead letters stay.",
-    fields: [element("p", {}, `The queue has ${countUnfinished(queue)}. Any job that is sent before you confirm is included.`)],
+    consequence: "All ready, leased and delayed jobs are permanently discarded, with their unfinished children. Its own dead letters stay.",
+    fields: [
+      element("p", {}, `The queue has ${countUnfinished(queue)}. Any job that is sent before you confirm is included.`),
+      queue.trim && feedingQueueWarning(queue),
+    ],
     submitLabel: "Purge permanently",
     submit: async () => {
       showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: false }), "job")}`);
@@ -58,7 +61,12 @@ function openDelete(name, queue, navigate) {
   const keepSource = element("input", { type: "checkbox" });
   const fate = `If the queue has created ${source} and no other queue reads it, that is deleted too, with the dead letters and the results.`;
   const sourceFields = trim
-    ? [element("p", {}, fate), exportWarning(source), checkboxRow(keepSource, "Keep the source and the dead letters")]
+    ? [
+        element("p", {}, fate),
+        feedingQueueWarning(queue),
+        exportWarning(source),
+        checkboxRow(keepSource, "Keep the source and the dead letters"),
+      ]
     : [element("p", {}, `Its source ${source} stays.`)];
   confirmByName({
     title: "Delete this queue",
