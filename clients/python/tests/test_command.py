@@ -237,7 +237,7 @@ def test_a_single_process_announces_its_start_and_its_stop(queue, start_command,
 
 
 STEP_IN_A_TRANSACTION = """
-import os
+import contextlib, os
 from django.db import transaction
 from picomq_client import Client
 
@@ -248,12 +248,17 @@ handlers = {queue: handle}
 def main():
     queue.work(handle, until_empty=True)
 
+def with_own_hook():
+    queue.work(handle, until_empty=True, around=contextlib.nullcontext)
+
 def without_hook():
     queue.work(handle, until_empty=True, around=None)
 """
 
 
-@pytest.mark.parametrize(("arguments", "is_refused"), [("handlers --until-empty", True), ("main", True), ("without_hook", False)])
+@pytest.mark.parametrize(
+    ("arguments", "is_refused"), [("handlers --until-empty", True), ("main", True), ("with_own_hook", True), ("without_hook", False)]
+)
 def test_djangos_hook_is_the_default_once_django_is_set_up(queue, start_command, tmp_path, monkeypatch, arguments, is_refused):
     (tmp_path / "jobs.py").write_text(STEP_IN_A_TRANSACTION)
     (tmp_path / "settings.py").write_text("DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db'}}")

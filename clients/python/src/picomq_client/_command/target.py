@@ -58,8 +58,10 @@ def _set_up_django() -> None:
     if os.environ.get("DJANGO_SETTINGS_MODULE"):
         importlib.import_module("django").setup()
         from ..django import DjangoJob
+        from ..django._transactions import TransactionGuard
 
         command_defaults.around = DjangoJob
+        command_defaults.create_step_guard = TransactionGuard
 
 
 def _run_handlers(target: str, handlers: Mapping[Any, Any], options: dict[str, Any]) -> None:

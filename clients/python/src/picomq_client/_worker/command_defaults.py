@@ -8,11 +8,14 @@ from dataclasses import dataclass
 
 from .._log import log
 from .job import Job
+from .steps.guard import StepGuard
 
 
 @dataclass
 class CommandDefaults:
     around: Callable[[Job], AbstractContextManager[object]] | None = None
+    #: It also applies if the program has a hook of its own, such as one for tracing. Only `around=None` turns it off.
+    create_step_guard: Callable[[Job], StepGuard] | None = None
     #: It is called as late as possible, so that the program's own configuration comes first. It is None outside a command.
     configure_logging: Callable[[], None] | None = None
 

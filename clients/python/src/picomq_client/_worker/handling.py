@@ -28,6 +28,7 @@ from .._errors import LeaseLost, PermanentError
 from .._json import Document
 from .._log import log
 from .cancellation import Cancellation
+from .command_defaults import command_defaults
 from .handler_loop import HandlerLoop
 from .invocation import Invocation
 from .job import Job
@@ -89,7 +90,10 @@ class Handling:
         """Call it on the thread that will call `run`."""
         thread = threading.current_thread()
         transport = self._deps.routes.transport
-        return Job(transport, self._lease, message, self._cancellation, self._output, lambda: self._open_steps(thread))
+        job: Job = Job(transport, self._lease, message, self._cancellation, self._output, lambda: self._open_steps(thread))
+        if command_defaults.create_step_guard is not None and self._deps.settings.around is not None:
+            job._step_guard = command_defaults.create_step_guard(job)
+        return job
 
     def uses_loop(self) -> bool:
         return self._invocation.loop is not None

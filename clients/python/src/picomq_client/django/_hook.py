@@ -8,9 +8,12 @@ from collections.abc import Callable, Iterator
 from django import db
 
 from .._worker.job import Job
-from .._worker.steps.guard import NO_GUARD
 from ._job_thread import job_thread
 from ._transactions import TransactionGuard
+
+
+class _HookGuard(TransactionGuard):
+    """Unlike the guard that `picomq-worker` gives every job, it knows the thread of an async job's queries."""
 
 
 class DjangoJob:
@@ -51,16 +54,17 @@ class DjangoJob:
     def _guarding_steps(self, run_on_job_thread: Callable[[Callable[[], None]], object]) -> Iterator[None]:
         """`on_error` may use the hook too, without a job or while the handler still runs."""
         job = self._job
-        if not isinstance(job, Job) or job._step_guard is not NO_GUARD:
+        if not isinstance(job, Job) or isinstance(job._step_guard, _HookGuard):
             yield
             return
-        guard = TransactionGuard(job)
+        previous = job._step_guard
+        guard = _HookGuard(job)
         run_on_job_thread(guard.watch_this_thread)
         job._step_guard = guard
         try:
             yield
         finally:
-            job._step_guard = NO_GUARD
+            job._step_guard = previous
 
 
 def _close_old_connections(in_use: list[object]) -> None:
