@@ -77,6 +77,7 @@ const ROWS: readonly Row[] = [
   { request: `DELETE ${QUEUE}/messages/{ref}`, ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/cancel`, query: "?state=delayed", ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/retry`, ref: "delayedRef" },
+  { request: `POST ${QUEUE}/retries`, input: ({ delayedRef }) => ({ requests: [{ ref: delayedRef, tag: "delayed-0" }] }) },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/output`, ref: "leasedRef", input: ({ receipt }) => ({ receipt, progress: [1] }) },
   {
