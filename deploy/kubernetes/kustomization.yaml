@@ -14,7 +14,7 @@ images:
   # PicoMQ is in no registry. Name the image that you built and pushed.
   - name: picomq
     newName: registry.example.com/picomq
-    newTag: 0.7.0
+    newTag: 0.8.0
 # For TLS on every listener and between the nodes:
 # patches:
 #   - path: tls.yaml
