@@ -9,15 +9,13 @@ import { describeOnPostgres } from "../support/postgres.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/operate/cluster.md"), "utf8");
+const walkthrough = readFileSync(join(root, "examples/three-nodes.sh"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
 describeOnPostgres("the three-node walkthrough", (server) => {
   describeOnMinio("with a bucket", (minio) => {
-    test("prints the output that the page shows", async () => {
+    test("prints the output that its comments show", async () => {
       await using folder = await makeTemporaryFolder();
-      const walkthrough =
-        [...page.matchAll(/^```sh\b.*\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("--node-id 3")) ?? "";
       const program = join(folder.path, "pico");
       writeFileSync(program, `#!/bin/sh\nexec ${CURRENT_PROGRAM_IN_SHELL} "$@"\n`);
       chmodSync(program, 0o755);

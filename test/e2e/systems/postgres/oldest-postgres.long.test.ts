@@ -101,8 +101,8 @@ describeAsRoot(`Postgres ${VERSION}`, ["ip", "curl", "micromamba"], () => {
     expect(await node.stop("TERM")).toBe(0);
   });
 
-  test("the three-node walkthrough prints what the page shows", async () => {
-    const blocks = [0, 1].map((position) => documentedBlock("docs/operate/cluster.md", "three-nodes", position));
+  test("the three-node walkthrough prints what its comments show", async () => {
+    const blocks = [documentedBlock("docs/operate/cluster.md", "three-nodes"), readShipped("examples/three-nodes.sh")];
     await followWalkthrough(sandbox.shell, blocks.join("\n"));
   });
 });
