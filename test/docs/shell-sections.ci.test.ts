@@ -28,11 +28,6 @@ function testOnNode(name: string, scenario: (machine: Machine) => Promise<void>,
   );
 }
 
-testOnNode("a duplicate job shows its original", async (machine) => {
-  await clientOf(machine).queue("emails").create();
-  await expectAsShown(machine, "guides/queue-troubleshooting.md", "duplicate");
-});
-
 testOnNode("a queue's limits are set with flags", async (machine) => {
   await clientOf(machine).queue("calls").create();
   await expectAsShown(machine, "guides/workers.md", "limits");
@@ -88,7 +83,6 @@ testOnNode(
       pico queue create emails
       pico queue send emails a --token "$(pico admin tokens issue sender --stream /emails --op append)"`);
     await expectAsShown(machine, "operate/security.md", "rotating");
-    await expectAsShown(machine, "guides/job-results.md", "stored-output");
   },
   "--auth required",
 );

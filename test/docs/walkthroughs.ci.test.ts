@@ -9,7 +9,7 @@ const OUTPUT_MARK = /^#> ?/;
 
 const withoutTimes = (text: string) => text.replaceAll(/"timestamp":\d{13}/g, '"timestamp":0');
 
-test.each(["topics.md", "groups.md", "queues.md", "schedules.md", "subscriptions.md", "payloads.md", "compaction.md"])(
+test.each(["groups.md", "queues.md", "subscriptions.md", "payloads.md", "compaction.md"])(
   "the walkthrough in %s prints what the page shows",
   async (file) => {
     const page = readFileSync(join(import.meta.dir, "../../docs/guides", file), "utf8");

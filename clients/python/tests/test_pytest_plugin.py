@@ -30,6 +30,46 @@ def django_db_setup(django_db_setup, django_db_blocker):
         cursor.execute(subprocess.check_output([os.environ["PICO_EXECUTABLE"], "outbox", "sql"], text=True))
 """
 
+# What the guide advises in prose.
+ADVICE_TESTS = """
+from django.contrib.auth.models import User
+from django.db import transaction
+from freezegun import freeze_time
+from picomq_client.testing import raise_error, start_pico
+from mail import emails, send_email
+
+def test_a_bad_email_becomes_a_dead_letter(picomq):
+    emails.update_settings(backoff=0)
+    emails.send({})
+    emails.work(send_email, until_empty=True)
+    assert emails.describe().dead == 1
+
+@freeze_time("2020-01-01", real_asyncio=True)
+def test_a_reminder_waits(picomq):
+    job = emails.job(emails.send({"to": "ada@example.com"}, delay=86_400))
+    assert job.describe().state == "delayed"
+    job.retry()
+    emails.work(send_email, until_empty=True, on_error=raise_error)
+    assert job.describe().outcome == "succeeded"
+
+def sign_up(name):
+    user = User.objects.create(username=name, is_active=False)
+    transaction.on_commit(lambda: emails.send(user.pk))
+
+def activate(job):
+    User.objects.filter(pk=job.json()).update(is_active=True)
+
+def test_a_new_user_is_activated(picomq, db, django_capture_on_commit_callbacks):
+    with django_capture_on_commit_callbacks(execute=True):
+        sign_up("ada")
+    emails.work(activate, until_empty=True, on_error=raise_error)
+    assert User.objects.get(username="ada").is_active
+
+def test_a_new_node_has_no_queues():
+    with start_pico() as node:
+        assert list(node.client.list_queues()) == []
+"""
+
 ISOLATION_TESTS = """
 import os, pathlib, pytest
 from mail import emails
@@ -67,6 +107,7 @@ def test_the_tests_of_the_guide_pass_and_leave_no_node(project, postgres, monkey
     monkeypatch.setenv("DATABASE_URL", postgres.create_database())
     (project / "settings.py").write_text(DJANGO_SETTINGS)
     (project / "conftest.py").write_text(DJANGO_CONFTEST)
+    (project / "test_advice.py").write_text(ADVICE_TESTS)
     assert " 7 passed in " in run_pytest(project, "--ds=settings")
     assert not list(project.glob("pico-testing-*"))
 

@@ -137,7 +137,20 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
   });
 
   check("Drizzle sends a batch", async () => {
-    await runProgram(process.execPath, "with-drizzle.mts", takeExample("ts", "drizzle-orm/node-postgres"));
+    const program = `import { sql } from "drizzle-orm";
+      import { drizzle } from "drizzle-orm/node-postgres";
+      import { pgTable, serial, text } from "drizzle-orm/pg-core";
+      import { defineQueue, PicoClient, unchecked } from "picomq/client";
+      const client = new PicoClient({ url: "http://127.0.0.1:4437" });
+      const emails = defineQueue(client, "emails", { body: unchecked<{ to: string }>() });
+      const orders = pgTable("orders", { id: serial().primaryKey(), email: text().notNull() });
+      const db = drizzle(process.env.DATABASE_URL!);
+      await db.transaction(async (tx) => {
+        const saved = await tx.insert(orders).values([{ email: "alan@example.com" }, { email: "edsger@example.com" }]).returning();
+        ${takeExample("ts", "tx.execute")}
+      });
+      await db.$client.end();`;
+    await runProgram(process.execPath, "with-drizzle.mts", program);
     expect((await workOff()).map(({ to }) => to)).toEqual(["alan@example.com", "edsger@example.com"]);
   });
 
@@ -171,7 +184,20 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
   });
 
   check("SQLAlchemy sends a batch", async () => {
-    await runProgram(python, "with_sqlalchemy.py", takeExample("python", "sqlalchemy"));
+    const program = `
+import os
+
+from picomq_client import Client, NewJob
+from sqlalchemy import create_engine, make_url
+from sqlalchemy.orm import Session
+
+emails = Client("http://127.0.0.1:4437").queue("emails")
+engine = create_engine(make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+psycopg"))
+
+with Session(engine) as session, session.begin():
+    jobs = [{"to": "sales@example.com"}, NewJob({"to": "billing@example.com"}, attempts_max=10)]
+    ${takeExample("python", "sqlalchemy")}`;
+    await runProgram(python, "with_sqlalchemy.py", program);
     expect(await workOff()).toEqual([
       { to: "sales@example.com", headers: {} },
       { to: "billing@example.com", headers: { "pico-attempts-max": "10" } },
