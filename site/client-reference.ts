@@ -17,6 +17,7 @@ These pages are generated from the doc comments of the TypeScript packages.
 | package | start with | guide |
 | --- | --- | --- |
 | [picomq/client](picomq/client/index.md) | [PicoClient](picomq/client/classes/PicoClient.md) | [The client](../docs/guides/client.md) |
+| [picomq/client](picomq/client/index.md), for jobs | [defineQueue](picomq/client/functions/defineQueue.md) | [Typed queues](../docs/guides/typed-queues.md) |
 | [picomq/testing](picomq/testing/index.md) | [startPico](picomq/testing/functions/startPico.md) | [Testing your application](../docs/guides/testing.md) |
 `;
 
