@@ -1,25 +1,22 @@
-/** The example in docs/start/chat.md, in a real browser. */
+/** examples/chat, in a real browser. */
 import { expect, test } from "bun:test";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Route } from "playwright-core";
+import { readShipped } from "../../deploy/deploy-files.ts";
 import { AUTH, issue, READ_WRITE } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
-
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/chat.md"), "utf8");
-
-const example = (language: string) => DOCUMENT.split(`\`\`\`${language}\n`)[1]?.split("```\n")[0] ?? "";
 
 describeInBrowser("the documented chat page", () => {
   test("shows who wrote each message, once and in order, while one user sends faster than allowed, and keeps text that was not sent", async () => {
     await using stack = new AsyncDisposableStack();
     const node = stack.use(await MemoryNode.start({ auth: AUTH }));
     const cwd = stack.adopt(mkdtempSync(join(tmpdir(), "pico-chat-")), (path) => rmSync(path, { recursive: true }));
-    writeFileSync(join(cwd, "server.js"), example("js"));
-    writeFileSync(join(cwd, "index.html"), example("html"));
+    writeFileSync(join(cwd, "server.js"), readShipped("examples/chat/server.js"));
+    writeFileSync(join(cwd, "index.html"), readShipped("examples/chat/index.html"));
     const env = { PORT: "0", PICO_URL: node.pico, CHAT: await issue(node, { ...READ_WRITE, streams: [{ prefix: "/chat/" }] }) };
     const site = stack.use(Bun.spawn([process.execPath, "server.js"], { cwd, env, stdout: "pipe" }));
     const url = new TextDecoder().decode((await site.stdout.getReader().read()).value).trim();

@@ -1,9 +1,10 @@
-/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/start/ai-responses.md. */
+/** A real `EventSource` against a node that ends each event stream after a second, and examples/event-source. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser } from "playwright-core";
 import { freePort } from "../../../scripts/free-port.ts";
+import { readShipped } from "../../deploy/deploy-files.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
@@ -12,16 +13,13 @@ import { freePorts, NodeProcess } from "../cluster/node-process.ts";
 import { program } from "../cluster/test-node.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const TUTORIAL = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
-const DOCUMENT = TUTORIAL.slice(TUTORIAL.indexOf("## Without packages"));
-
-function example(language: string, at = 0) {
-  return DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
-}
+const PUBLISHER = readShipped("examples/event-source/publish.mjs");
+const SERVER = readShipped("examples/event-source/server.mjs");
+const PAGE = readShipped("examples/event-source/index.html");
 
 /** Serves the documented page at /example, and an empty page at any other path. */
 function serveExample(nodeUrl: string): Bun.Server<undefined> {
-  const html = example("html").replace("http://127.0.0.1:4437", nodeUrl);
+  const html = PAGE.replace("http://127.0.0.1:4437", nodeUrl);
   return Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
@@ -58,7 +56,7 @@ describeInBrowser("EventSource", () => {
   }
 
   test("the documented page waits for its stream and shows each token once, across a reconnect and a reload", async () => {
-    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    const { publish } = await import(`data:text/javascript;base64,${btoa(PUBLISHER)}`);
     const { page, statuses } = await openPage("/example?id=42");
     const shows = (text: string) => eventually(`the page shows ${text}`, async () => (await page.textContent("#answer")) === text);
     await eventually("the page finds no stream", async () => statuses.includes(404));
@@ -78,7 +76,7 @@ describeInBrowser("EventSource", () => {
   });
 
   test("the documented page ends if the model fails, and gives up on a stream that never appears", async () => {
-    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    const { publish } = await import(`data:text/javascript;base64,${btoa(PUBLISHER)}`);
     const url = `${node.pico}/answers/42`;
     await fetch(url, { method: "DELETE" });
     const { page, statuses } = await openPage("/example?id=42");
@@ -98,7 +96,7 @@ describeInBrowser("EventSource", () => {
   test("the documented server serves its page under Node, and starts an answer", async () => {
     await using folder = await makeTemporaryFolder();
     const port = String(await freePort());
-    const files = { "publish.mjs": example("js"), "server.mjs": example("js", 1).replace("700", "1"), "index.html": example("html") };
+    const files = { "publish.mjs": PUBLISHER, "server.mjs": SERVER.replace("700", "1"), "index.html": PAGE };
     for (const [name, code] of Object.entries(files)) {
       writeFileSync(join(folder.path, name), code.replace(/\b3000\b/g, port).replace("http://127.0.0.1:4437", node.pico));
     }
@@ -111,7 +109,7 @@ describeInBrowser("EventSource", () => {
   });
 
   test("the documented page says that its node is down, and the answer goes on after the restart", async () => {
-    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    const { publish } = await import(`data:text/javascript;base64,${btoa(PUBLISHER)}`);
     await using folder = await makeTemporaryFolder();
     const options = { program, ports: await freePorts(), dataDirectory: join(folder.path, "data"), logPath: join(folder.path, "log") };
     const url = `http://127.0.0.1:${options.ports.pico}`;
@@ -137,7 +135,7 @@ describeInBrowser("EventSource", () => {
   });
 
   test("the documented backend stores each token once if the first response to each request is lost", async () => {
-    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    const { publish } = await import(`data:text/javascript;base64,${btoa(PUBLISHER)}`);
     const url = `${node.pico}/answers/retried`;
     let requestCount = 0;
     await using proxy = Bun.serve({

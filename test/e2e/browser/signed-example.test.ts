@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { readShipped } from "../../deploy/deploy-files.ts";
 import { AUTH, issue, ok, READ_WRITE } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -9,18 +10,18 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
 const TUTORIAL = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
-const DOCUMENT = TUTORIAL.slice(TUTORIAL.indexOf("## Without packages"));
-
-const example = (language: string, at: number) => DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
+const SIGNED_FOLLOW = /^### With tokens$.*?^```js\n(.*?)^```$/ms.exec(TUTORIAL)?.[1] ?? "";
 
 describeInBrowser("the documented page with tokens", () => {
   test("shows each record once while its signed tokens expire and requests for them fail", async () => {
     await using node = await MemoryNode.start({ auth: AUTH });
     const backend = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/answers/" }] });
-    const { signForPage } = await import(`data:text/javascript;base64,${btoa(example("js", 2).replace("600", "2"))}`);
-    const html = example("html", 0)
+    const { signForPage } = await import(
+      `data:text/javascript;base64,${btoa(readShipped("examples/event-source/sign.mjs").replace("600", "2"))}`
+    );
+    const html = readShipped("examples/event-source/index.html")
       .replace("http://127.0.0.1:4437", node.pico)
-      .replace(/ {2}function follow.*\n.*\n/, () => example("js", 3));
+      .replace(/ {2}function follow.*\n.*\n/, () => SIGNED_FOLLOW);
     let signedCount = 0;
     await using site = Bun.serve({
       hostname: "127.0.0.1",

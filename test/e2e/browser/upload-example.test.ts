@@ -1,16 +1,13 @@
-/** The programs of docs/start/upload.md, with a real node and a real browser. */
+/** The programs of examples/upload, with a real node and a real browser. */
 import { expect, test } from "bun:test";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { readShipped } from "../../deploy/deploy-files.ts";
 import { ROOT } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { serveNode } from "../../support/command.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
-
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/upload.md"), "utf8");
-
-const example = (language: string, at: number) => DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
 
 describeInBrowser("the documented upload", () => {
   test(
@@ -19,24 +16,27 @@ describeInBrowser("the documented upload", () => {
       await using folder = await makeTemporaryFolder();
       const pathOf = (name: string) => join(folder.path, name);
       writeFileSync(pathOf("token"), ROOT, { mode: 0o600 });
-      writeFileSync(pathOf("index.html"), example("html", 0));
+      writeFileSync(pathOf("index.html"), readShipped("examples/upload/index.html"));
       const flags = ["--auth", "required", "--auth-bootstrap-token-file", pathOf("token")];
       let node = await serveNode(pathOf("data"), flags);
       await using _ = { [Symbol.asyncDispose]: async () => void (await node.stop()) };
       const client = join(import.meta.dir, "../../../src/client/index.ts");
-      writeFileSync(pathOf("uploads.js"), example("js", 0).replace("http://127.0.0.1:4437", node.picoUrl).replace("picomq/client", client));
+      writeFileSync(
+        pathOf("uploads.js"),
+        readShipped("examples/upload/uploads.js").replace("http://127.0.0.1:4437", node.picoUrl).replace("picomq/client", client),
+      );
       const run = (name: string, code: string) => {
         writeFileSync(pathOf(name), code);
         return Bun.spawn([process.execPath, name], { cwd: folder.path, env: { PICO_TOKEN: ROOT }, stdout: "pipe", stderr: "ignore" });
       };
       await using server = run(
         "server.js",
-        `${example("js", 1).replace("3000", "0").replace("Bun.serve", "const site = $&")}console.log(site.url.href);`,
+        `${readShipped("examples/upload/server.js").replace("3000", "0").replace("Bun.serve", "const site = $&")}console.log(site.url.href);`,
       );
       // The worker stops halfway, until the test lets it go on.
       await using _worker = run(
         "worker.js",
-        example("js", 2).replace("await Bun.sleep", 'while (index === 2 && !(await Bun.file("go").exists())) $&'),
+        readShipped("examples/upload/worker.js").replace("await Bun.sleep", 'while (index === 2 && !(await Bun.file("go").exists())) $&'),
       );
       await using browser = await launchChromium();
       if (browser === null) throw new Error("Chromium is not installed");

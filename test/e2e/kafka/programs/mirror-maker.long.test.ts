@@ -1,13 +1,13 @@
-/** MirrorMaker 2 from a real Kafka broker, with the settings of the guide and no others. */
+/** MirrorMaker 2 from a real Kafka broker, with the settings of examples/mirror-maker and no others. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { startKafkaBroker } from "../../../api/kafka/support/broker.ts";
 import { jarsOf, LOGGER } from "../../../api/kafka/support/jars.ts";
+import { readShipped } from "../../../deploy/deploy-files.ts";
 import { runProgram } from "../clients/drivers.ts";
 import { configsOf, createTopic, Harness, latestValues, readTopic, setConfigs, type TopicRecord, writeTopic } from "./harness.ts";
 
-const GUIDE = join(import.meta.dir, "../../../../docs/guides/moving-from-kafka.md");
 const ARTIFACTS = ["mirror", "runtime"].map((name) => `org.apache.kafka:connect-${name}:4.3.1`);
 /** The second is the group of a sink connector. */
 const GROUPS = ["billing", "connect-archive"];
@@ -36,8 +36,7 @@ test("records, configs and group offsets arrive across a kill of the node, and g
   await writeTopic(kafka.address, "profiles", [...numbered(0, 1000), "key7:"]);
   await writeTopic(kafka.address, "images", [`large:${"x".repeat(5_000_000)}`, "small:x"]);
 
-  const guide = await Bun.file(GUIDE).text();
-  const settings = (/```properties\n(.*?)```/s.exec(guide)?.[1] ?? "")
+  const settings = readShipped("examples/mirror-maker/mm2.properties")
     .replace("kafka.example.com:9092", kafka.address)
     .replace("pico.example.com:9092", harness.address);
   const path = join(harness.directory, "mm2.properties");
@@ -67,11 +66,11 @@ test("records, configs and group offsets arrive across a kill of the node, and g
   }
   await writeTopic(kafka.address, "orders", numbered(30_000, 545));
   for (const group of GROUPS) await consume(kafka.address, group);
-  const check = (/```bash\n(.*?)```/s.exec(guide)?.[1] ?? "")
+  const check = readShipped("examples/mirror-maker/copied.sh")
     // The first bootstrap address is down.
     .replace("kafka.example.com:9092", `127.0.0.1:${await freePort()},${kafka.address}`)
     .replace("pico.example.com:9092", harness.address);
-  const isCopied = async (topic: string) => (await runProgram(["bash", "-c", `${check.replaceAll("orders", topic)}true`])) === "copied\n";
+  const isCopied = async (topic: string) => (await runProgram(["bash", "-c", `${check}true`, "copied.sh", topic])) === "copied\n";
   for (const topic of Object.keys(CONFIGS)) await harness.until(`the last records of ${topic} are copied`, () => isCopied(topic));
   for (const group of GROUPS)
     await harness.until(`${group} has no lag`, async () => Bun.deepEquals(await harness.lagsOf(group), [0, 0, 0]));
