@@ -1,4 +1,4 @@
-/** Runs the walkthrough in docs/reference/cli.md verbatim, and checks the reference's commands and flags against the program. */
+/** Runs the stream commands in a shell, and checks the reference's commands and flags against the program. */
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -13,10 +13,10 @@ const readPage = (name: string): string => readFileSync(join(root, "docs/referen
 const page = readPage("cli.md");
 const OUTPUT_MARK = /^#> ?/;
 
-test("the walkthrough prints what the page shows", async () => {
+test("a session in a shell prints what its script expects", async () => {
   await using directory = await makeTemporaryFolder();
   const node = await serveNode(join(directory.path, "data"));
-  const walk = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
+  const walk = readFileSync(join(import.meta.dir, "cli-session.sh"), "utf8");
   // A wrapper points each command at the node's ports.
   const pico = join(directory.path, "pico");
   const program = `${CURRENT_PROGRAM_IN_SHELL} "$@"`;
@@ -63,14 +63,10 @@ test("the reference has every command with its arguments, and only flags that ex
   const helpTexts = await Promise.all(commands.map((command) => helpOf(command.split(" "))));
   const flagsIn = (text: string) => new Set(text.match(/--[a-z][a-z0-9-]*/g));
   const commandsPage = readPage("commands.md");
-  const rows = [...commandsPage.matchAll(/^\| `([a-z][^`]*)` \|([^|]*)\|/gm)];
-  const flagsBySynopsis = new Map(rows.map(([, synopsis = "", flags = ""]) => [synopsis.replace(" -- ", " "), flagsIn(flags)]));
-  const helpBySynopsis = new Map(helpTexts.filter((help) => !help.includes("\nCommands:\n")).map((help) => [synopsisOf(help), help]));
-  expect([...flagsBySynopsis.keys()].sort()).toEqual([...helpBySynopsis.keys()].sort());
-  for (const [synopsis, flags] of flagsBySynopsis) {
-    const unknownFlags = [...flags.difference(flagsIn(helpBySynopsis.get(synopsis) ?? ""))];
-    expect({ synopsis, unknownFlags }).toEqual({ synopsis, unknownFlags: [] });
-  }
+  const blocks = [...commandsPage.matchAll(/^```text\n([\s\S]*?)\n```$/gm)];
+  const documented = blocks.flatMap(([, lines = ""]) => lines.replaceAll(" -- ", " ").split("\n"));
+  const synopses = helpTexts.filter((help) => !help.includes("\nCommands:\n")).map(synopsisOf);
+  expect(documented.sort()).toEqual(synopses.sort());
   const allPages = page + commandsPage + readPage("queue-settings.md");
   expect([...flagsIn(allPages).difference(flagsIn(helpTexts.join("\n")))]).toEqual([]);
 }, 180_000);
