@@ -28,7 +28,7 @@ const ENDINGS = [
 ];
 
 /** Returns the job's reference. */
-async function runJob(url: string, body: string): Promise<string> {
+export async function runJob(url: string, body: string): Promise<string> {
   await call("POST", `${url}/messages`, { body, output: true });
   const message = await receiveOne(url);
   await succeed(url, message, "done");
@@ -45,7 +45,7 @@ async function endJobs(node: FixtureNode, name: string): Promise<void> {
   await call("POST", `${url}/purge`);
 }
 
-async function expectEndings(url: string, expected: readonly object[]): Promise<void> {
+export async function expectEndings(url: string, expected: readonly object[]): Promise<void> {
   await eventually(`${url} has ${expected.length} endings`, async () => (await readBodies(url)).length >= expected.length, WAIT_MS_MAX);
   expect((await readBodies(url)).map((body) => JSON.parse(body ?? "null"))).toMatchObject(expected);
 }

@@ -60,6 +60,43 @@ export const groups: Feature<Member> = {
   },
 };
 
+function joinAs({ pico }: FixtureNode, name: string, clientId: string): Promise<Member> {
+  const joining = { subscription: [`/${name}`], clientId, sessionTimeoutMs: 300_000, incremental: true };
+  return call<Member>("POST", `${pico}/_groups/${name}/members`, joining);
+}
+
+async function memberIdsOf({ pico }: FixtureNode, name: string): Promise<string[]> {
+  const { members } = await call<{ members: Member[] }>("GET", `${pico}/_groups/${name}`);
+  return members.map(({ memberId }) => memberId).sort();
+}
+
+/** Four members have joined an HTTP group, and one has left. The group has stored those changes instead of all its members. */
+export const httpMemberChanges: Feature<string[]> = {
+  async write(node, name) {
+    await create(`${node.pico}/${name}`);
+    const memberIds: string[] = [];
+    for (const clientId of ["first", "second", "third"]) memberIds.push((await joinAs(node, name, clientId)).memberId);
+    const leaving = await joinAs(node, name, "leaving");
+    await call("DELETE", `${node.pico}/_groups/${name}/members/${leaving.memberId}`);
+    return memberIds.sort();
+  },
+
+  async read(node, name, memberIds) {
+    expect(await memberIdsOf(node, name)).toEqual(memberIds);
+    return call<object>("GET", `${node.pico}/_groups/${name}`);
+  },
+
+  async resume(node, name, memberIds) {
+    const { memberId } = await joinAs(node, name, "later");
+    expect(await memberIdsOf(node, name)).toEqual([...memberIds, memberId].sort());
+  },
+
+  async afterRestore(node, name) {
+    const { memberId } = await joinAs(node, name, "later");
+    expect(await memberIdsOf(node, name)).toEqual([memberId]);
+  },
+};
+
 export interface Claim {
   readonly wake_id: string;
   readonly generation: number;

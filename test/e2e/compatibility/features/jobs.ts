@@ -171,3 +171,24 @@ export const queueLimits: Feature = {
     expect(deliveries(await receive(url))).toEqual(["within the limits #1"]);
   },
 };
+
+const RELATIVE_DAYS = { "last-day": "0 9 L * *", "last-friday": "0 9 * * 5L", "third-monday": "0 9 * * MON#3" };
+
+export const relativeCronDays: Feature = {
+  async write(node, name) {
+    const url = queueUrl(node, name);
+    await call("PUT", url, { leaseMs: LEASE_MS });
+    for (const [body, cron] of Object.entries(RELATIVE_DAYS)) await call("PUT", `${url}/schedules/${body}`, { cron, body });
+  },
+
+  condense: snapshotQueue,
+
+  read(node, name) {
+    return call("GET", `${queueUrl(node, name)}/schedules`);
+  },
+
+  async afterYears(node, name) {
+    const ticks = await receiveAtLeast(queueUrl(node, name), 3);
+    expect(ticks.map(({ body }) => body).sort()).toEqual(Object.keys(RELATIVE_DAYS));
+  },
+};

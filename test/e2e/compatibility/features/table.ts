@@ -3,12 +3,14 @@
 import { childJobs } from "./calls.ts";
 import { copiedRecords } from "./copies.ts";
 import { finishedJobs, interruptedJobs, outputTtl, waitingEndings } from "./endings.ts";
+import { fairQueues } from "./fair-queues.ts";
 import type { Feature } from "./feature.ts";
 import { finalExports } from "./final-exports.ts";
-import { changedWebhooks, groups, subscriptions } from "./groups.ts";
-import { jobs, queueLimits, schedules } from "./jobs.ts";
+import { changedWebhooks, groups, httpMemberChanges, subscriptions } from "./groups.ts";
+import { jobs, queueLimits, relativeCronDays, schedules } from "./jobs.ts";
 import { kafka, transactions } from "./kafka.ts";
 import { consumerProtocol, kafkaGroups, mixedGroups, sharedPatterns } from "./kafka-groups.ts";
+import { inlineRecords, outputPatterns, packs } from "./outputs.ts";
 import { payloads } from "./payloads.ts";
 import { protection } from "./protection.ts";
 import { creationTimes, lastRuns, queueHistory } from "./queue-history.ts";
@@ -17,6 +19,7 @@ import { relays, stoppedChats } from "./relays.ts";
 import { senders } from "./senders.ts";
 import { sqs } from "./sqs.ts";
 import { movedSteps, stepMarks, steps } from "./steps.ts";
+import { stepSummaries, waitingSummaries } from "./summaries.ts";
 import { decodingOptions, exactColumns, files, formerColumns, parquetFiles, schemaFormats, tables } from "./tables.ts";
 import { signatures, sqsKeys, subjects, tokenLimits, tokens, viewTokens } from "./tokens.ts";
 import { compaction, topics } from "./topics.ts";
@@ -31,6 +34,7 @@ const FEATURES = {
   creationTimes,
   decodingOptions,
   exactColumns,
+  fairQueues,
   files,
   finalExports,
   finishedJobs,
@@ -38,6 +42,8 @@ const FEATURES = {
   formerGroupNames,
   groups,
   holds,
+  httpMemberChanges,
+  inlineRecords,
   interruptedJobs,
   jobs,
   kafka,
@@ -45,13 +51,16 @@ const FEATURES = {
   lastRuns,
   mixedGroups,
   movedSteps,
+  outputPatterns,
   outputTtl,
+  packs,
   parquetFiles,
   payloads,
   protection,
   queueHistory,
   queueLimits,
   queues,
+  relativeCronDays,
   relays,
   schedules,
   schemaFormats,
@@ -62,6 +71,7 @@ const FEATURES = {
   sqsKeys,
   stepMarks,
   steps,
+  stepSummaries,
   stoppedChats,
   subjects,
   subscriptions,
@@ -73,6 +83,7 @@ const FEATURES = {
   transactions,
   viewTokens,
   waitingEndings,
+  waitingSummaries,
 };
 
 export type FeatureName = keyof typeof FEATURES;
