@@ -1,4 +1,4 @@
-/** `pico copy` between this version and the last release, which lacks its route. */
+/** `pico copy` between this version and 0.5.0, which lacks its route. */
 import { expect, test } from "bun:test";
 import { Server } from "../../cli/copy/servers.ts";
 import { ANY_PORTS } from "../../support/child-server.ts";

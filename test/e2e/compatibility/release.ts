@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { FLOOR_RELEASE } from "../../../src/metadata/commands/floor.ts";
 import { allowSkip } from "../../support/allow-skip.ts";
 import { installBun } from "../../support/other-bun.ts";
 import { bunOf, THIS_CHECKOUT } from "./checkout.ts";
@@ -89,10 +90,17 @@ export const SECOND_RELEASE = RELEASES[1].commit;
 export const THIRD_RELEASE = RELEASES[2].commit;
 export const FIFTH_RELEASE = RELEASES[4].commit;
 export const SIXTH_RELEASE = RELEASES[5].commit;
-/** The only release whose nodes must be able to run together with those of this checkout. */
-export const LAST_RELEASE = RELEASES[RELEASES.length - 1].commit;
+export const SEVENTH_RELEASE = RELEASES[6].commit;
+/** The oldest release whose nodes can run together with those of this checkout. The newest row may be this checkout's own code. */
+export const FLOOR_COMMIT = commitOf(FLOOR_RELEASE);
 
 export const RELEASE_MISSING = `the git history lacks the released commit ${FIRST_RELEASE}; use a full clone`;
+
+function commitOf(name: string): string {
+  const release = RELEASES.find((candidate) => candidate.name === name);
+  if (release === undefined) throw new Error(`the table of releases lacks ${name}; record that release first`);
+  return release.commit;
+}
 
 export function releasesBefore(release: Release): Release[] {
   const index = RELEASES.findIndex(({ name }) => name === release.name);

@@ -1,4 +1,4 @@
-/** Nodes of the last release and new ones take over from each other, with `--wal meta`. */
+/** Nodes of the floor release and new ones take over from each other, with `--wal meta`. */
 import { expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { IS_LONG_RUN } from "../../support/long-run.ts";
@@ -8,7 +8,7 @@ import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster/cluster-load.ts";
 import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { program } from "../cluster/test-node.ts";
 import { awaitAcquaintance, awaitFences, type LoggedFence } from "../cluster/wal-meta/fence-log.ts";
-import { extractRelease, isReleaseThere, LAST_RELEASE } from "./release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere } from "./release.ts";
 
 const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 300_000;
@@ -16,7 +16,7 @@ const FLAGS = ["--wal", "meta?allowUnsafe=true", "--long-poll-timeout-sec", "1"]
 
 /** Kills the last node under load, and checks that nothing is lost. The first node is the successor. */
 async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]): Promise<LoggedFence | undefined> {
-  using release = await extractRelease(LAST_RELEASE);
+  using release = await extractRelease(FLOOR_COMMIT);
   await using folder = await makeTemporaryFolder();
   await using cluster = await PostgresCluster.start({
     metadata: server.url(await server.makeDatabase()),
@@ -38,7 +38,7 @@ async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]
   return (await awaitFences(cluster))[0];
 }
 
-describeOnPostgres("a cluster with a node of the last release loses nothing under load", (server) => {
+describeOnPostgres("a cluster with a node of the floor release loses nothing under load", (server) => {
   test.skipIf(!isReleaseThere()).each([
     ["old", "new"],
     ["new", "old"],

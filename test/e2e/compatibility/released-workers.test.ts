@@ -6,7 +6,7 @@ import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { program } from "../cluster/test-node.ts";
-import { extractRelease, isReleaseThere, LAST_RELEASE, SIXTH_RELEASE } from "./release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere, SIXTH_RELEASE } from "./release.ts";
 
 const DAY_MS = 86_400_000;
 const TEST_MS = 300_000;
@@ -47,8 +47,8 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
     async (nodes) => {
       const ages = nodes.split(" and ");
       using release = await extractRelease(SIXTH_RELEASE);
-      // Only nodes of the last release can share a cluster with new ones.
-      using peerRelease = ages.length > 1 ? await extractRelease(LAST_RELEASE) : null;
+      // Nodes of 0.6.0 cannot share a cluster with new ones.
+      using peerRelease = ages.length > 1 ? await extractRelease(FLOOR_COMMIT) : null;
       await using folder = await makeTemporaryFolder();
       await using cluster = await PostgresCluster.start({
         metadata: server().url(await server().makeDatabase()),

@@ -1,4 +1,4 @@
-/** Real nodes of the last release are upgraded one at a time, and taken back, under appends, reads and creates. */
+/** Real nodes of the floor release are upgraded one at a time, and taken back, under appends, reads and creates. */
 import { expect, test } from "bun:test";
 import { Kafka, logLevel, type Transaction } from "kafkajs";
 import { freePort } from "../../../../scripts/free-port.ts";
@@ -8,7 +8,7 @@ import { IS_LONG_RUN } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
-import { extractRelease, isReleaseThere, LAST_RELEASE, RELEASE_MISSING } from "../../compatibility/release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere, RELEASE_MISSING } from "../../compatibility/release.ts";
 import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import type { Program } from "../node-process.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
@@ -151,12 +151,12 @@ async function beginTransaction(cluster: PostgresCluster, nodeId: number, topic:
   };
 }
 
-describeOnPostgres("a cluster of the last release", (server) => {
+describeOnPostgres("a cluster of the floor release", (server) => {
   describeOnMinio("on a bucket", (minio) => {
     test.skipIf(isSkipped)(
       "keeps leases, wakes, offsets and open transactions throughout a rolling upgrade and back",
       async () => {
-        using release = await extractRelease(LAST_RELEASE);
+        using release = await extractRelease(FLOOR_COMMIT);
         const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/upgrade") };
         const brokers = [await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
         const flagsOf = (nodeId: number) => ["--kafka-listen", brokers[nodeId - 1]];

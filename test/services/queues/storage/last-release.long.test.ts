@@ -1,7 +1,7 @@
-/** A real node of the last release shares a cluster with a new one, and is then upgraded. It knows only outputs and steps in streams. */
+/** A real node of 0.7.0 shares a cluster with a new one, and is then upgraded. It knows only outputs and steps in streams. */
 import { expect, test } from "bun:test";
 import { PostgresCluster } from "../../../e2e/cluster/postgres-cluster.ts";
-import { extractRelease, isReleaseThere, LAST_RELEASE, RELEASE_MISSING } from "../../../e2e/compatibility/release.ts";
+import { extractRelease, isReleaseThere, RELEASE_MISSING, SEVENTH_RELEASE } from "../../../e2e/compatibility/release.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
@@ -13,14 +13,14 @@ const NEW_NODE = 1;
 const OLD_NODE = 2;
 
 const isSkipped = !isReleaseThere();
-if (isSkipped) console.log(`skipped: outputs beside the last release: ${RELEASE_MISSING}`);
+if (isSkipped) console.log(`skipped: outputs beside 0.7.0: ${RELEASE_MISSING}`);
 
-describeOnPostgres("a node of the last release", (server) => {
+describeOnPostgres("a node of 0.7.0", (server) => {
   describeOnMinio("on a bucket", (minio) => {
     test.skipIf(isSkipped)(
       "reads and takes over what a new node has stored, and outputs go without streams only after its upgrade",
       async () => {
-        using release = await extractRelease(LAST_RELEASE);
+        using release = await extractRelease(SEVENTH_RELEASE);
         const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/outputs") };
         await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2 });
         const queueOn = (nodeId: number) => new JobsQueue(sendTo(`http://127.0.0.1:${cluster.node(nodeId).ports.pico}`));
