@@ -13,6 +13,9 @@ const WAIT_MS_MAX = 120_000;
 /** What the manual tells operators to add to `pico serve`. */
 export const BALANCED_NODE_FLAGS: readonly string[] = documentedBlock(PAGE, "serve").split(" ").slice(2);
 
+/** HAProxy adds this header to the responses of the Pico listener. It has the id of the node through which the request entered. */
+export const ENTRY_NODE_HEADER = "x-entry-node";
+
 export interface LoadBalancer extends AsyncDisposable {
   readonly url: string;
   readonly durableStreamsUrl: string;
@@ -43,7 +46,7 @@ export async function startHaproxy(nodes: readonly Ports[], { checksAdminPort = 
   const durableStreamsPort = await freePort();
   const statusPort = await freePort();
   const shipped = fillIn(readShipped("deploy/haproxy/haproxy.cfg"), {
-    "bind :4437": `bind 127.0.0.1:${picoPort}`,
+    "bind :4437": `bind 127.0.0.1:${picoPort}\n  http-after-response set-header ${ENTRY_NODE_HEADER} %[srv_id]`,
     "bind :4438": `bind 127.0.0.1:${durableStreamsPort}`,
     ...(checksAdminPort ? { "/_sys/ready": "/ready" } : {}),
   });

@@ -18,6 +18,13 @@ export interface Entrance {
   readonly token?: string;
 }
 
+export interface TrafficOptions {
+  /** The class of the shared client, which may be that of an earlier release. */
+  readonly Client?: typeof PicoClient;
+  /** How often each writer writes. */
+  readonly roundMs?: number;
+}
+
 export interface Resumption {
   readonly name: string;
   /** On the clock of `performance.now`. */
@@ -36,10 +43,15 @@ export class Traffic implements AsyncDisposable {
   /** Errors that have ended a writer or a reader. */
   readonly #fatalErrors: string[] = [];
   readonly #stopping = new AbortController();
+  readonly #roundMs: number;
   #isWriting = true;
 
-  constructor(readonly entrance: Entrance) {
-    this.client = new PicoClient({ url: entrance.url, token: entrance.token });
+  constructor(
+    readonly entrance: Entrance,
+    { Client = PicoClient, roundMs = ROUND_MS }: TrafficOptions = {},
+  ) {
+    this.#roundMs = roundMs;
+    this.client = new Client({ url: entrance.url, token: entrance.token });
   }
 
   addHistory(name: string, rules: HistoryRules): History {
@@ -53,7 +65,7 @@ export class Traffic implements AsyncDisposable {
     const loop = async (): Promise<void> => {
       while (this.#isWriting) {
         await write();
-        await Bun.sleep(ROUND_MS - (Date.now() % ROUND_MS));
+        await Bun.sleep(this.#roundMs - (Date.now() % this.#roundMs));
       }
     };
     this.#writers.push(loop().catch((error) => this.#noteEnd("a writer", error)));

@@ -1,0 +1,170 @@
+/**
+ * Upgrades three nodes of 0.7.0 one at a time, as `docs/operate/upgrading.md` says, on a real Postgres and MinIO behind a real HAProxy.
+ * One node goes back to 0.7.0 on the way, and all restart once more at the end. Old and new clients in TypeScript and Python keep working.
+ *
+ *   bun test/e2e/cluster/load-balancer/upgrade/run.ts [--bucket-wal] [--failover-timeout-ms N] [--keep-logs]
+ *
+ * What must hold:
+ *
+ * - The jobs of every phase finish once, no step runs again, and every client reads their results and progress.
+ * - A call fails only as the upgrade notes say.
+ * - `fair` is refused while an old node is live, and works afterwards.
+ * - No node is fenced.
+ *
+ * Use an idle machine: a node whose heartbeats are 2 s late counts as silent, and plain appends to its streams then fail.
+ */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { isMinioThere, startMinio } from "../../../../../scripts/minio.ts";
+import { isPostgresThere, startPostgres } from "../../../../../scripts/postgres.ts";
+import * as newClient from "../../../../../src/client/index.ts";
+import { closeWithoutMinio } from "../../../../support/minio-suite.ts";
+import { closeWithoutPostgres } from "../../../../support/postgres-suite.ts";
+import { closeSuite, SuiteVerdicts } from "../../../../support/test-report.ts";
+import { THIS_CHECKOUT } from "../../../compatibility/checkout.ts";
+import { extractRelease, isReleaseThere, type ReleasedSources, SEVENTH_RELEASE } from "../../../compatibility/release.ts";
+import { unexpectedErrors } from "../../chaos-run.ts";
+import { PostgresCluster } from "../../postgres-cluster.ts";
+import { problemsOf } from "../../problems-of.ts";
+import { BALANCED_NODE_FLAGS, exitWithout, startHaproxy } from "../load-balancer.ts";
+import { jobs } from "../loads/jobs.ts";
+import { plainAppends, singleReads } from "../loads/streams.ts";
+import { group } from "../loads/topics.ts";
+import { Traffic } from "../traffic.ts";
+import { type ApplicationOptions, type ClientModule, childQueueOf, startPython, startTypeScript } from "./application.ts";
+import { Failures } from "./failures.ts";
+import { checkFairIsRefused, checkFairOrder, fillFairQueue, TENANTS_QUEUE } from "./fair-queue.ts";
+import { finishedStreamOf, problemsOfFinishedJobs } from "./finished-jobs.ts";
+import { checkOutputs, type Job, Orders } from "./orders.ts";
+import { Rollout } from "./rollout.ts";
+
+const NODE_IDS = [1, 2, 3];
+const QUEUES = ["typescript", "python"] as const;
+/** After these, the only old node is the one that has gone back. */
+const MIXED_REPLACEMENTS = [
+  [1, "new"],
+  [2, "new"],
+  [1, "old"],
+  [3, "new"],
+] as const;
+const ROUND_MS = 500;
+
+const { values: flags } = parseArgs({
+  options: {
+    "bucket-wal": { type: "boolean", default: false },
+    // A slow machine must not cause a failover.
+    "failover-timeout-ms": { type: "string", default: "60000" },
+    "keep-logs": { type: "boolean", default: false },
+  },
+});
+exitWithout("haproxy");
+process.exit(await main());
+
+async function main(): Promise<number> {
+  if (!isMinioThere()) return closeWithoutMinio();
+  if (!isPostgresThere()) return closeWithoutPostgres();
+  if (!isReleaseThere()) return closeSuite(0, 0, 1);
+  using release = await extractRelease(SEVENTH_RELEASE);
+  await using servers = new AsyncDisposableStack();
+  const minio = servers.adopt(await startMinio(), (server) => server.stop());
+  const database = servers.adopt(await startPostgres(null, ["fsync=off"]), (server) => server.stop());
+  const walFlags = flags["bucket-wal"] ? [] : ["--wal", "meta?allowUnsafe=true"];
+  await using cluster = await PostgresCluster.start({
+    metadata: database.url(),
+    storage: minio.uri("/upgrade"),
+    environment: minio.environment,
+    program: release.program,
+    flagsOf: () => [...BALANCED_NODE_FLAGS, ...walFlags, "--failover-timeout-ms", flags["failover-timeout-ms"]],
+  });
+
+  const verdicts = new SuiteVerdicts();
+  await upgradeUnderLoad(cluster, release, verdicts);
+  const logLines = cluster.nodes.flatMap(({ logPath }) => readFileSync(logPath, "utf8").split("\n"));
+  const fenceLines = logLines.filter((line) => line.includes("fence"));
+  verdicts.judge("no node is fenced", fenceLines);
+  verdicts.judge("the nodes log no unexpected error", unexpectedErrors(cluster));
+  if (verdicts.failed > 0 || flags["keep-logs"]) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
+  return verdicts.close();
+}
+
+async function upgradeUnderLoad(cluster: PostgresCluster, release: ReleasedSources, verdicts: SuiteVerdicts): Promise<void> {
+  const oldClient: ClientModule = await import(join(release.checkout, "src/client/index.ts"));
+  const ports = cluster.nodes.map((node) => node.ports);
+  await using balancer = await startHaproxy(ports, { checksAdminPort: true });
+  await using traffic = new Traffic(balancer, { Client: oldClient.PicoClient, roundMs: ROUND_MS });
+  const { client } = traffic;
+  const rollout = new Rollout(cluster, balancer, traffic, release.program);
+  const failures = new Failures(traffic, rollout);
+  const orders = new Orders(client);
+
+  await createQueues(client);
+  const optionsOf = (name: string, queue: (typeof QUEUES)[number]): ApplicationOptions => ({
+    name,
+    queue,
+    traffic,
+    onStep: (id, step, ref) => orders.noteStep(id, step, ref),
+    onError: (error, hasJob) => failures.noteWorkerError(name, error, hasJob),
+  });
+  const applications = [
+    startTypeScript(optionsOf("the old TypeScript client", "typescript"), oldClient, failures.countingFetch),
+    startTypeScript(optionsOf("the new TypeScript client", "typescript"), newClient, failures.countingFetch),
+    await startPython(optionsOf("the old Python client", "python"), release.checkout),
+    await startPython(optionsOf("the new Python client", "python"), THIS_CHECKOUT),
+  ];
+
+  const finishedSamples: Job[] = [];
+  async function addJobsOfPhase(): Promise<void> {
+    for (const application of applications) await orders.park(application);
+    finishedSamples.push(...(await Promise.all(applications.map((application) => orders.run(application, "quick")))));
+    await checkOutputs(applications, finishedSamples);
+    for (const queue of QUEUES) console.log(`  the queue ${queue} is on node ${(await client.queue(queue).describe()).nodeId}`);
+  }
+
+  const runProblems = await problemsOf(async () => {
+    await failures.startUnretriedAppends(oldClient);
+    // Of these, only `plainAppends` writes with the new client.
+    await Promise.all([plainAppends, singleReads, group, jobs].map((load) => load(traffic)));
+    for (const application of applications) traffic.repeat(() => orders.run(application, "napping"));
+    await addJobsOfPhase();
+
+    for (const [nodeId, age] of MIXED_REPLACEMENTS) {
+      await rollout.replace(nodeId, age);
+      await Promise.all(NODE_IDS.filter((id) => rollout.ageOf(id) === "new").map((id) => checkFairIsRefused(cluster.node(id))));
+      await addJobsOfPhase();
+    }
+    await rollout.replace(1, "new");
+    await addJobsOfPhase();
+    await fillFairQueue(new newClient.PicoClient({ url: balancer.url }));
+    await orders.release(applications);
+
+    for (const nodeId of NODE_IDS) await rollout.replace(nodeId, "new");
+    await checkFairOrder(client);
+    return [];
+  });
+  verdicts.judge("the upgrade goes through all its phases", runProblems);
+  await traffic.finish(verdicts);
+  failures.print();
+  verdicts.judge("no attempt of a job fails", failures.jobErrors);
+  // Jobs may still be parked then, so the other checks would only time out.
+  if (runProblems.length > 0) return;
+
+  verdicts.judge("every job and every step has run once", await problemsOf(() => orders.problems()));
+  const outputProblems = await problemsOf(async () => {
+    const allJobs = orders.withChildren(orders.sent);
+    await checkOutputs(applications, allJobs);
+    console.log(`${applications.length} clients have each read the outputs of ${allJobs.length} jobs`);
+    return [];
+  });
+  verdicts.judge("every client reads every output after the restart", outputProblems);
+  const recordProblems = await problemsOf(() => problemsOfFinishedJobs(client, orders.sent, rollout.lastOldExitAtMs));
+  verdicts.judge("every ending has its record", recordProblems);
+}
+
+async function createQueues(client: newClient.PicoClient): Promise<void> {
+  for (const queue of QUEUES) {
+    await client.queue(queue).create({ finishedJobs: finishedStreamOf(queue) });
+    await client.queue(childQueueOf(queue)).create();
+  }
+  await client.queue(TENANTS_QUEUE).create();
+}
