@@ -305,8 +305,9 @@ export class QueueWorker implements WorkerLoop {
     this.#poll = poll;
     try {
       const request = { max: poll.slots, waitMs: untilEmpty ? this.#emptyPollMs : POLL_MS, leaseMs, receiverId: id };
+      // The server remembers an interrupt, so a repeat of that poll would get no jobs.
       const received = await this.#outages.repeatUntilStop(async () =>
-        this.#stoppedAtMs === null ? this.#routes.receive(request, signal) : null,
+        this.#stoppedAtMs === null && !poll.isInterrupted ? this.#routes.receive(request, signal) : null,
       );
       if (received !== null) this.#start(received);
       this.#emptyPollMs = Math.min(2 * this.#emptyPollMs, EMPTY_POLL_MS_MAX);

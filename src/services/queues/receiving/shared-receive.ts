@@ -93,9 +93,15 @@ export class SharedReceive {
     const { receiverId, settle, max } = this.request;
     const { signal } = this;
     if (settle?.interrupt !== undefined) interrupts.interrupt(settle.interrupt);
+    let isInterrupted = false;
     try {
       if (receiverId === undefined) await this.#runRounds(signal);
-      else await interrupts.during(receiverId, (interrupted) => this.#runRounds(AbortSignal.any([signal, interrupted])));
+      else {
+        isInterrupted = await interrupts.during(receiverId, async (interrupted) => {
+          await this.#runRounds(AbortSignal.any([signal, interrupted]));
+          return interrupted.aborted;
+        });
+      }
     } finally {
       empty.passOn(this.#queueIds);
     }
@@ -103,7 +109,7 @@ export class SharedReceive {
     if (signal.aborted) {
       const byQueue = Map.groupBy(this.#messages.splice(0), ({ queueAt }) => queueAt);
       await Promise.all(Array.from(byQueue, ([queueAt, messages]) => this.#release(queueAt, messages)));
-    } else if (this.#messages.length === 0 && settle === undefined && max > 0) this.#throwIfQueueFails();
+    } else if (this.#messages.length === 0 && settle === undefined && max > 0 && !isInterrupted) this.#throwIfQueueFails();
     // A worker runs a job alone only if it has started no other.
     const messages = this.#messages.sort((left, right) => Number(right.isAlone) - Number(left.isAlone) || left.queueAt - right.queueAt);
     return { messages, stale: this.#stale, failed: this.#failed };
@@ -275,7 +281,10 @@ export class SharedReceive {
     this.deps.empty.add(this.#idOf(queueAt), error);
   }
 
-  /** A worker is served from its other queues while one fails, but an empty response would hide that failure. */
+  /**
+   * A worker is served from its other queues while one fails, but an empty response would hide that failure. An interrupted receive must not
+   * fail, because its repeats would be interrupted too, and so fail again without asking any queue.
+   */
   #throwIfQueueFails(): void {
     const failures = this.#queueIds.map((queueId) => this.deps.empty.failureOf(queueId));
     const failure = failures.find((each): each is PicoError => each !== null);

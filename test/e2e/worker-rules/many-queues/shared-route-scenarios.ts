@@ -269,6 +269,32 @@ const FAILURES: readonly StagedScenario[] = [
     },
   },
   {
+    name: "many queues: a poll that fails after its interrupt is replaced by a new one",
+    async play(stage) {
+      const failure = Promise.withResolvers<Fault>();
+      const isSmallPoll = (request: WorkerRequest): boolean => isWait(request) && request.body.max === 1;
+      stage.rule = (request) => {
+        const failingId = stage.requests.find(isSmallPoll)?.body.receiverId;
+        return failingId !== undefined && request.body.receiverId === failingId ? failure.promise : PASS;
+      };
+      await stage.createQueues(["a", "b"]);
+      await stage.send("a");
+      await stage.startWorker({ concurrency: 2 });
+      const first = await stage.nextJob();
+      const { receiverId } = (await stage.request("a poll for the other slot", isSmallPoll)).body;
+      first.finish();
+      await stage.request("its interrupt", ({ body }) => body.interrupt === receiverId);
+      const earlierCount = stage.requests.length;
+      failure.resolve({ kind: "answer", status: 503 });
+      await stage.until("a new poll", () => {
+        return stage.requests.slice(earlierCount).some((request) => isWait(request) && request.body.receiverId !== receiverId);
+      });
+      await stage.send("a");
+      await stage.runJobs(1);
+      await stage.stop(MAY_REPORT_OUTAGES);
+    },
+  },
+  {
     name: "many queues: a queue that does not exist ends the worker",
     async play(stage) {
       await stage.createQueues(["a"]);

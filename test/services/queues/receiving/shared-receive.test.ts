@@ -170,6 +170,19 @@ test("an unreachable queue fails only its own receipts, and is served again once
   expect(queuesOf(await waiting)).toBe("a");
 });
 
+test("an interrupted receive ends without an error while a queue is unreachable, and so does its repeat", async () => {
+  using nodes = new NodeGroup();
+  const { begin, receive, moveToOther } = await start(nodes);
+  await moveToOther("a");
+  nodes.isBlocked = () => true;
+  const poll = () => begin({ waitMs: 20_000, receiverId: "poll" }).then(queuesOf, ({ code }) => code);
+  const waiting = poll();
+  await nodes.clock.advance(2000);
+  await receive({ max: 0, settle: { interrupt: "poll" } });
+  expect([await settled(waiting), await settled(poll())]).toEqual(["", ""]);
+  expect(await settled(begin({ receiverId: "next" }).catch(({ code }) => code))).toBe("unavailable");
+});
+
 test("a receive that waits follows a queue to another node", async () => {
   using nodes = new NodeGroup();
   const { begin, send, moveToOther } = await start(nodes);
