@@ -25,6 +25,9 @@ import type { RequestObserver } from "../server/request-stats.ts";
 import { checkRequestOrigin } from "./origin-check.ts";
 import type { StartGate } from "./start-gate.ts";
 
+/** No client receives it. It makes the request count among the 4xx responses, as in nginx. */
+const CLIENT_LEFT_STATUS = 499;
+
 /** What a protocol, or the admin API, contributes to the pipeline. */
 export interface PipelineProtocol {
   handle: ExchangeHandler;
@@ -126,8 +129,9 @@ export class Pipeline {
 
   #errorResponse(exchange: Exchange, error: unknown): Response {
     if (error instanceof PeerRejection) return error.response;
-    exchange.error = error;
     exchange.isStreamMetered = false;
+    if (isAbandoned(exchange, error)) return new Response(null, { status: CLIENT_LEFT_STATUS });
+    exchange.error = error;
     if (error instanceof InvariantError) this.deps.onInvariantBroken?.(error);
     return this.protocol.errorResponse(exchange, error);
   }
@@ -164,6 +168,14 @@ export class Pipeline {
     }
     return response;
   }
+}
+
+/**
+ * A request that is cut short because its client has left ends with one of these two errors. Every closed page and every stopped consumer
+ * causes that, so it must not be logged as a failure or raise an alert.
+ */
+function isAbandoned({ request }: Exchange, error: unknown): boolean {
+  return error instanceof PicoError && (error.code === "unavailable" || error.code === "unknown_outcome") && request.signal.aborted;
 }
 
 /**

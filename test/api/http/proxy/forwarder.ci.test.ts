@@ -563,6 +563,28 @@ describe("when the client is an HTTP/1.0 proxy", () => {
   });
 });
 
+describe.each(LISTENERS)("a client of the %s listener that leaves while the owner waits", (_name, createListener) => {
+  test.each([
+    ["a long poll", "GET /s?live=long-poll HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"],
+    ["a write", "POST /s HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nhi"],
+  ])("does not make %s a failure in the log or the metrics", async (_kind, request) => {
+    const raw = startRaw(() => {});
+    const traffic = new RequestStats();
+    const logged = [];
+    const log = { ...silentLog, error: (message) => logged.push(message) };
+    const observers = { pico: traffic, durableStreams: traffic };
+    const edge = startEdge((context) => createListener({ ...context, log, observers }), raw.address);
+    const client = await openSocket(Number(new URL(edge.address).port), request);
+    await eventually("the owner has received the request", () => raw.heads.length === 1);
+    client.destroy();
+    await eventually("the request is counted", () => traffic.operations.values().some(({ durations }) => durations.count === 1));
+
+    expect(logged).toEqual([]);
+    expect([traffic.errorCount("unavailable"), traffic.errorCount("unknown_outcome")]).toEqual([0, 0]);
+    expect([traffic.overloadCount, traffic.failureCount]).toEqual([0, 0]);
+  });
+});
+
 test("a response that is not HTTP becomes a 503", async () => {
   const raw = startRaw((socket) => socket.write("220 mail.example ESMTP\r\n"));
   const edge = startEdge(createPicoListener, raw.address);
