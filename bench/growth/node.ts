@@ -3,9 +3,9 @@ import { Database } from "bun:sqlite";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
 import { decodeBatch } from "../../src/metadata/commands/command-format.ts";
+import { HEAP_PROBE_ENVIRONMENT, heapBytesOf } from "../lib/heap.ts";
 import { ChildServer } from "../../test/support/child-server.ts";
 import { cleanEnvironment } from "../../test/support/clean-environment.ts";
-import { eventually } from "../../test/support/eventually.ts";
 import { CloudBucket } from "../bucket/cloud-bucket.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
@@ -115,12 +115,8 @@ export class GrowthNode implements AsyncDisposable {
   }
 
   /** The size of the heap after a full collection. */
-  async heapBytes(): Promise<number> {
-    const printedLength = this.#server.output.length;
-    const reply = (): string | undefined => /heap bytes: (\d+)\n/.exec(this.#server.output.slice(printedLength))?.[1];
-    this.#server.signal("SIGUSR2");
-    await eventually("the node prints the size of its heap", () => reply() !== undefined, WAIT_MS_MAX);
-    return Number(reply());
+  heapBytes(): Promise<number> {
+    return heapBytesOf(this.#server);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -143,7 +139,7 @@ export class GrowthNode implements AsyncDisposable {
     // In the bucket, the WAL's PUTs would depend on timing, and outnumber all others.
     const storage = ["--data-dir", this.#directory, "--storage", this.bucket.uri, "--wal", `1@file://${join(this.#directory, "wal")}`];
     const auth = this.#token === undefined ? [] : ["--auth", "required", "--auth-bootstrap-token", this.#token];
-    const environment = { ...cleanEnvironment(), ...CloudBucket.environment, BUN_OPTIONS: "--preload ./heap-probe.ts" };
+    const environment = { ...cleanEnvironment(), ...CloudBucket.environment, ...HEAP_PROBE_ENVIRONMENT };
     const command = [
       ...this.program,
       "serve",
@@ -156,7 +152,7 @@ export class GrowthNode implements AsyncDisposable {
       "--log-level",
       "warn",
     ];
-    return new ChildServer(command, { environment, workingDirectory: import.meta.dir });
+    return new ChildServer(command, { environment });
   }
 
   async #untilReady(): Promise<void> {

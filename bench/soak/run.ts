@@ -17,10 +17,14 @@ import { type Load, type LoadContext, MINUTE_MS, pause } from "./load.ts";
 import { officialProducer, plainAppends } from "./loads/appends.ts";
 import { backups } from "./loads/backups.ts";
 import { chats } from "./loads/chats.ts";
+import { watchHeap } from "./heap.ts";
+import { fairQueue } from "./loads/fair-queue.ts";
+import { manyQueues } from "./loads/many-queues.ts";
+import { results } from "./loads/results.ts";
 import { jobs } from "./loads/jobs.ts";
 import { kafka } from "./loads/kafka.ts";
 import { outbox } from "./loads/outbox.ts";
-import { compactedStream, elasticTopic } from "./loads/topics.ts";
+import { compactedStream, elasticTopic, wideTopic } from "./loads/topics.ts";
 import { workflows } from "./loads/workflows.ts";
 import { MEASURES, type Measure, RUN_DIRECTORY, SAMPLES_FILE, type Sample, trendOf } from "./measures.ts";
 import { takeSample } from "./sampler.ts";
@@ -31,9 +35,13 @@ const LOADS: Readonly<Record<string, Load>> = {
   plainAppends,
   officialProducer,
   elasticTopic,
+  wideTopic,
   compactedStream,
   kafka,
   jobs,
+  manyQueues,
+  fairQueue,
+  results,
   workflows,
   outbox,
   backups,
@@ -88,6 +96,7 @@ async function soak(): Promise<void> {
     ...loads.map(([name, load]) => runPart(name, load)),
     runPart("faults", (context) => injectFaults(context, faultIntervalMs)),
     runPart("growth", watchGrowth),
+    runPart("heap", watchHeap),
   ]);
   console.log(`${failedDuringStopsCount} calls or checks failed during graceful stops`);
   for (const line of unexpectedErrors(site.cluster)) countProblem("logs", line);

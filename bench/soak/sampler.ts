@@ -4,12 +4,16 @@ import { paginateListObjectsV2 } from "@aws-sdk/client-s3";
 import type { Sql } from "postgres";
 import { MINIO_BUCKET, type MinioServer } from "../../scripts/minio.ts";
 import { MIB } from "../../src/lib/units.ts";
+import type { Space } from "../../src/node/admin/schemas/space.ts";
+import { PACK_STREAM_PREFIX } from "../../src/services/queues/storage/pack-format.ts";
 import { fetchJson } from "../lib/local-cluster.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
 import { cpuSecondsOf, memoryBytesOf } from "../lib/process-stats.ts";
 import { sum } from "../lib/statistics.ts";
 import type { Sample } from "./measures.ts";
 import { ARCHIVE_PREFIX, type Site, STEADY_NODE_ID, STORE_PREFIX } from "./site.ts";
+
+const DAY_SECONDS = 86_400;
 
 interface StoredObject {
   readonly key: string;
@@ -38,27 +42,30 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
   const objects = stored.filter((object) => !isOfTable(object) && !isFenceNotice(object));
   const tableFiles = stored.filter(isOfTable);
   const archive = await listObjects(site.minio, ARCHIVE_PREFIX);
+  const resultMebibytes = await measureResults(site);
   return {
     minute,
     values: {
       memory: memoryBytesOf(pid, "VmRSS") / MIB,
       openFiles: readdirSync(`/proc/${pid}/fd`).length,
-      storedBytes: mebibytesOf(objects),
+      storedBytes: Math.max(0, mebibytesOf(objects) - resultMebibytes),
       objects: objects.length,
       rows: sum(tables.map(({ rows }) => rows)),
       databaseBytes: mebibytesOf(tables),
       hiddenStreams: metrics.value("pico_streams") - plainStreamCount,
       visibleStreams: plainStreamCount,
       // The archive has one copy of the table, under other keys. Copies of files that the table has dropped would still count.
-      archiveBytes: Math.max(0, mebibytesOf(archive) - mebibytesOf(tableFiles)),
+      archiveBytes: Math.max(0, mebibytesOf(archive) - mebibytesOf(tableFiles) - resultMebibytes),
       tableMetadata: tableFiles.filter(({ key }) => !key.endsWith(".parquet")).length,
     },
     details: {
       "peak memory, MiB": memoryBytesOf(pid, "VmHWM") / MIB,
+      "memory that no file backs, MiB": memoryBytesOf(pid, "RssAnon") / MIB,
       "log cache, MiB": metrics.value('pico_cache_bytes{cache="log"}') / MIB,
       "block cache, MiB": metrics.value('pico_cache_bytes{cache="block"}') / MIB,
       "memory of the clients and ledgers, MiB": memoryBytesOf(process.pid, "VmRSS") / MIB,
       "CPU seconds": cpuSecondsOf(pid),
+      "results, MiB": resultMebibytes,
       "outputs of jobs": jobOutputCount,
       "live objects, MiB": metrics.value("pico_object_bytes") / MIB,
       "fence notices": stored.filter(isFenceNotice).length,
@@ -68,6 +75,12 @@ export async function takeSample(site: Site, minute: number): Promise<Sample> {
       ...Object.fromEntries(tables.map(({ name, bytes }) => [`${name}, MiB`, bytes / MIB])),
     },
   };
+}
+
+/** Results with the default TTL outlast the run, so they are counted apart too. Only the nodes can tell their share of an object. */
+async function measureResults({ adminUrl }: Site): Promise<number> {
+  const { items } = await fetchJson<Space>(`${adminUrl}/admin/space?limit=50`);
+  return mebibytesOf(items.filter(({ name }) => name.startsWith(PACK_STREAM_PREFIX) && name.endsWith(`-${DAY_SECONDS}`)));
 }
 
 function mebibytesOf(items: readonly { readonly bytes: number }[]): number {

@@ -11,6 +11,7 @@ import { PostgresCluster } from "../../test/e2e/cluster/postgres-cluster.ts";
 import { program } from "../../test/e2e/cluster/test-node.ts";
 import { makeControlGroup } from "../../test/support/control-group.ts";
 import { setAwsEnvironment } from "../../test/support/minio.ts";
+import { HEAP_PROBE_ENVIRONMENT } from "../lib/heap.ts";
 
 const NODE_MEMORY_BYTES = 512 * MIB;
 /** It is never stopped, because a restart would hide a leak of memory or of files. */
@@ -53,7 +54,7 @@ export async function startSite(cleanup: AsyncDisposableStack): Promise<Site> {
     await PostgresCluster.start({
       metadata: postgres.url(),
       storage,
-      environment: minio.environment,
+      environment: { ...minio.environment, ...HEAP_PROBE_ENVIRONMENT },
       program: () => cleanup.use(makeControlGroup(NODE_MEMORY_BYTES)).wrap(program),
       flagsOf: (nodeId) => ["--wal", "meta", "--kafka-listen", kafkaAddressOf(nodeId), ...outboxFlags, ...BALANCED_NODE_FLAGS],
     }),

@@ -3,14 +3,14 @@ import type { PicoQueue, QueueMessage } from "../../../src/client/index.ts";
 import { Ledger } from "../ledger.ts";
 import { inBackground, type LoadContext, type Numbered, numberOf, RETENTION_MS } from "../load.ts";
 import { startSecondReads } from "../second-reads.ts";
+import { HandledJobs, reportFailedCalls } from "./workers.ts";
 
 const CONCURRENCY = 50;
-/** A job is delivered at least once, but only a kill or a move should make it run again after it has succeeded. */
-const REPEATED_SHARE_MAX = 0.005;
 
 export interface QueuePlan {
   /** A plural, which also stands in the summary. */
   readonly name: string;
+  readonly isFair?: boolean;
   handle(message: QueueMessage<Numbered>, number: number): Promise<unknown>;
   /** The default is "succeeded". */
   outcomeOf?(number: number): string;
@@ -30,21 +30,19 @@ interface FinishedJob {
 }
 
 export async function startCheckedQueue(context: LoadContext, plan: QueuePlan): Promise<CheckedQueue> {
-  const { name, handle, outcomeOf = () => "succeeded" } = plan;
+  const { name, isFair = false, handle, outcomeOf = () => "succeeded" } = plan;
   const { client } = context.site;
   const finishedJobs = `/${name}/finished`;
   const deadLetters = `/${name}/dead`;
   for (const stream of [finishedJobs, deadLetters]) await client.stream(stream).create({ retentionMs: RETENTION_MS });
   const queue = client.queue<Numbered>(name);
-  await queue.create({ finishedJobs, deadLetters, outputTtlMs: RETENTION_MS });
+  await queue.create({ finishedJobs, deadLetters, outputTtlMs: RETENTION_MS, fair: isFair });
   const ledger = new Ledger(name, context.reportProblem);
-  const handled = new Set<number>();
-  let repeatCount = 0;
+  const handled = new HandledJobs(context);
 
   async function runJob(message: QueueMessage<Numbered>): Promise<unknown> {
     const number = numberOf(message.json());
     const result = await handle(message, number);
-    if (handled.has(number)) repeatCount += 1;
     handled.add(number);
     return result;
   }
@@ -65,14 +63,8 @@ export async function startCheckedQueue(context: LoadContext, plan: QueuePlan): 
     }
   }
 
-  async function settle(): Promise<string> {
-    const summary = `${await ledger.settle()} (${repeatCount} ran again)`;
-    if (repeatCount > REPEATED_SHARE_MAX * handled.size) context.reportProblem(`too many repeats: ${summary}`);
-    return summary;
-  }
-
-  // Some jobs fail on purpose. Any other failure that matters shows in a job's ending.
-  const onError = (): void => {};
+  const settle = async (): Promise<string> => handled.judge(await ledger.settle());
+  const onError = reportFailedCalls(context);
   const running = new AsyncDisposableStack();
   running.use(startSecondReads(context, finishedJobs, ledger, numberOfEnding));
   running.use(inBackground(context, checkEndings));

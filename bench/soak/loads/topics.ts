@@ -1,4 +1,4 @@
-/** Records over HTTP: an elastic topic that splits and merges while a group of two reads it, and a compacted stream. */
+/** Records over HTTP: an elastic topic that splits and merges, a topic with many partitions, and a compacted stream. */
 import { Ledger } from "../ledger.ts";
 import { atRate, inBackground, type LoadContext, MINUTE_MS, makeNumbered, numberOf, pause, RETENTION_MS } from "../load.ts";
 import { startSecondReads } from "../second-reads.ts";
@@ -6,8 +6,10 @@ import { startSecondReads } from "../second-reads.ts";
 const BATCHES_PER_SECOND = 2;
 const BATCH_RECORDS = 50;
 const RECORD_BYTES = 1000;
-const KEY_COUNT = 500;
+/** Enough to reach nearly every partition. */
+const KEY_COUNT = 2000;
 const SEGMENTS = { min: 3, max: 8 };
+const WIDE_PARTITIONS = 256;
 const RESHAPE_INTERVAL_MS = 2.5 * MINUTE_MS;
 
 function numbersOfBatch(batch: number): number[] {
@@ -22,20 +24,38 @@ function recordOf(number: number): { readonly key: string; readonly body: string
   return { key: keyOf(number), body: JSON.stringify(makeNumbered(number, RECORD_BYTES)) };
 }
 
-export async function elasticTopic(context: LoadContext): Promise<string> {
+/** Writes keyed records to the topic, while a group of two reads it. */
+async function writeAndConsume(context: LoadContext, name: string, subject: string): Promise<string> {
   const { client } = context.site;
-  const ledger = new Ledger("records of an elastic topic", context.reportProblem);
-  const topic = client.topic("/events");
-  await topic.create({ segments: SEGMENTS, retentionMs: RETENTION_MS });
+  const ledger = new Ledger(subject, context.reportProblem);
 
   async function consume(signal: AbortSignal): Promise<void> {
-    for await (const batch of client.group("event-readers").consume(["/events"], { signal })) {
+    for await (const batch of client.group(`${name.slice(1)}-readers`).consume([name], { signal })) {
       for await (const record of batch) {
         const number = numberOf(record.json());
         ledger.see(number, `${batch.unit} ${record.seq}`, keyOf(number));
       }
     }
   }
+
+  await using _secondReads = startSecondReads(context, name, ledger, numberOf);
+  await using _members = inBackground(context, (signal) => Promise.all([consume(signal), consume(signal)]));
+  const producer = client.topic(name).producer({ id: "soak" });
+  await atRate(BATCHES_PER_SECOND, context, async (batch) => {
+    await Promise.all(numbersOfBatch(batch).map((number) => producer.append(recordOf(number)).then(() => ledger.acknowledge(number))));
+  });
+  await producer.close();
+  return await ledger.settle();
+}
+
+export async function wideTopic(context: LoadContext): Promise<string> {
+  await context.site.client.topic("/clicks").create({ partitions: WIDE_PARTITIONS, retentionMs: RETENTION_MS });
+  return await writeAndConsume(context, "/clicks", `records in ${WIDE_PARTITIONS} partitions`);
+}
+
+export async function elasticTopic(context: LoadContext): Promise<string> {
+  const topic = context.site.client.topic("/events");
+  await topic.create({ segments: SEGMENTS, retentionMs: RETENTION_MS });
 
   /** The load is too light to cause a split. */
   async function reshape(signal: AbortSignal): Promise<void> {
@@ -49,14 +69,7 @@ export async function elasticTopic(context: LoadContext): Promise<string> {
   }
 
   await using _operator = inBackground(context, reshape);
-  await using _secondReads = startSecondReads(context, "/events", ledger, numberOf);
-  await using _members = inBackground(context, (signal) => Promise.all([consume(signal), consume(signal)]));
-  const producer = topic.producer({ id: "soak" });
-  await atRate(BATCHES_PER_SECOND, context, async (batch) => {
-    await Promise.all(numbersOfBatch(batch).map((number) => producer.append(recordOf(number)).then(() => ledger.acknowledge(number))));
-  });
-  await producer.close();
-  return await ledger.settle();
+  return await writeAndConsume(context, "/events", "records of an elastic topic");
 }
 
 export async function compactedStream(context: LoadContext): Promise<string> {
