@@ -18,7 +18,8 @@ export async function readCatalog({ prefix, search, isFlat, cursor, sort }, sign
   const itemsMax = sort === "" ? PAGE_ITEMS : SORTED_PAGE_ITEMS;
   let page = { items: [], next: cursor, scanned: 0 };
   while (true) {
-    const query = encodeQuery({ prefix, search, folders, cursor: page.next, limit: Math.min(PAGE_ITEMS, itemsMax - page.items.length) });
+    const limit = Math.min(PAGE_ITEMS, itemsMax - page.items.length);
+    const query = encodeQuery({ prefix, search, folders, groupOutputs: true, cursor: page.next, limit });
     const { value } = await sendForJson(`/admin/catalog${query}`, { signal });
     page = { items: [...page.items, ...value.items], next: value.next ?? undefined, scanned: page.scanned + value.scanned };
     if (page.next === undefined || page.items.length === itemsMax || page.scanned >= SCANNED_MAX) return page;

@@ -19,16 +19,18 @@ export function catalogRow(item, search, nowMs) {
   return item.kind === "folder" ? folderRow(item) : streamRow(item, search, nowMs);
 }
 
-function folderRow({ name, count }) {
+function folderContents(count, hasOutputs) {
+  const streams = count >= FOLDER_COUNT_MAX ? `${formatCount(count)}+ streams` : formatNumberOf(count, "stream");
+  if (!hasOutputs) return streams;
+  return count === 0 ? "outputs of jobs" : `${streams}, and outputs of jobs`;
+}
+
+function folderRow({ name, count, hasOutputs }) {
   return element(
     "tr",
     {},
     element("th", { scope: "row" }, element("a", { class: "folder-name mono", href: streamsHref({ prefix: name }) }, name)),
-    element(
-      "td",
-      { colspan: COLUMNS.length - 1, "data-cell": "folder" },
-      count >= FOLDER_COUNT_MAX ? `${formatCount(count)}+ streams` : formatNumberOf(count, "stream"),
-    ),
+    element("td", { colspan: COLUMNS.length - 1, "data-cell": "folder" }, folderContents(count, hasOutputs)),
   );
 }
 

@@ -2,7 +2,8 @@
 
 import type { PicoListItem } from "../../client/pico/list.ts";
 import { PicoClient } from "../../client/pico-client.ts";
-import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
+import { isJobOutputName, prefixOfJobOutput } from "../../domain/job-output-name.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
@@ -13,6 +14,9 @@ import { unsupported } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { describeShape, encodeStreamJson, printLines } from "../output/stream-lines.ts";
+
+/** A queue's prefix followed by this sorts after all its outputs, whose names go on with a digit. */
+const AFTER_DIGITS = ":";
 
 export const LS_COMMAND: CommandDefinition = {
   name: "ls",
@@ -27,6 +31,7 @@ export const LS_COMMAND: CommandDefinition = {
     defineCallFlag("--prefix", "PREFIX", "the prefix as a flag, including its leading slash", "/"),
     defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means the server's page size", 0),
     defineCallFlag("--after", "NAME", "start after this name", null),
+    defineCallFlag("--no-outputs", null, "leave out the outputs of jobs", null),
     defineCallFlag("--json", null, "print one JSON object per line", null),
   ],
   isClient: true,
@@ -43,27 +48,33 @@ export const LS_COMMAND: CommandDefinition = {
     const limit = values.number("--limit", 0, OFFSET_MAX) ?? 0;
     if (settings.protocol === "ds") throw unsupported("Durable Streams has no stream listing; use --protocol pico");
     const client = new PicoClient(toClientOptions(settings));
-    let left = limit === 0 ? null : limit;
-    let cursor: string | undefined;
-    do {
-      const pageSize = left === null ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
-      const page = await client.listPage({
-        prefix,
-        ...pageSize,
-        ...(cursor === undefined ? {} : { cursor }),
-        ...(after === undefined ? {} : { after }),
-      });
-      await printLines(self, page.items.map(values.isOn("--json") ? toJson : describe));
-      left = left === null ? 0 : left - page.items.length;
-      cursor = page.next ?? undefined;
-      if (cursor !== undefined && left <= 0)
-        self.errors.write(
-          `${toPlainLine(`pico: there are more streams; continue with --after ${shellQuote(page.items.at(-1)?.name ?? "")}`)}\n`,
-        );
-    } while (cursor !== undefined && left > 0);
-    return 0;
+    const skipsOutputs = values.isOn("--no-outputs");
+    const isOnePage = limit === 0 && !skipsOutputs;
+    let left = limit === 0 ? LIST_LIMIT_DEFAULT : limit;
+    let position: { after?: string; cursor?: string } = after === undefined ? {} : { after };
+    for (;;) {
+      const pageSize = isOnePage ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
+      const page = await client.listPage({ prefix, ...pageSize, ...position });
+      const items = skipsOutputs ? page.items.filter(({ name }) => !isJobOutputName(name)) : page.items;
+      await printLines(self, items.map(values.isOn("--json") ? toJson : describe));
+      if (page.next === null) return 0;
+      left -= items.length;
+      // A page may be empty even though the list goes on.
+      const lastName = page.items.at(-1)?.name;
+      if (lastName !== undefined && (isOnePage || left <= 0)) {
+        self.errors.write(noteOfMore(lastName));
+        return 0;
+      }
+      const skipsQueue = skipsOutputs && lastName !== undefined && isJobOutputName(lastName);
+      position = skipsQueue ? { after: prefixOfJobOutput(lastName) + AFTER_DIGITS } : { cursor: page.next };
+    }
   },
 };
+
+function noteOfMore(lastName: string): string {
+  const hint = isJobOutputName(lastName) ? "pico: to leave out the outputs of jobs, add --no-outputs\n" : "";
+  return `${hint}${toPlainLine(`pico: there are more streams; continue with --after ${shellQuote(lastName)}`)}\n`;
+}
 
 function readPrefix(operand: string | undefined, values: FlagValues): string {
   const flag = values.text("--prefix");

@@ -1,6 +1,6 @@
 /** The start, format, key and retention flags of the stream commands, against a real node. */
 
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
@@ -288,4 +288,30 @@ test.each([
 ])("invalid command %# fails with its reason", async (line, exitCode, message) => {
   await client.stream("/formats").create({ body: "a" });
   expect(await pico(line, { input: "{}\n" })).toMatchObject({ exitCode, output: "", errors: expect.stringContaining(message) });
+});
+
+test("ls suggests --no-outputs if it ends among the outputs of jobs, and with that flag skips them", async () => {
+  const queue = client.queue("paged-jobs");
+  await queue.create();
+  await Promise.all(Array.from({ length: 6 }, (_, at) => queue.send(at, { output: true })));
+  await queue.work(() => 7, { untilEmpty: true, concurrency: 6 });
+  await pico("create /paged-orders");
+  const cut = await pico("ls /paged- --limit 2");
+  expect(cut.output).toContain("/paged-jobs/output/");
+  expect(cut.errors).toMatch(/add --no-outputs\n.*continue with --after '?\/paged-jobs\/output\//);
+
+  const namesOf = async (line: string) => (await outputOf(line)).match(/^\S+/gm);
+  expect(await namesOf("ls /paged- --no-outputs")).toEqual(["/paged-jobs", "/paged-orders"]);
+  using pages = spyOn(PicoClient.prototype, "listPage");
+  expect(await namesOf("ls /paged- --no-outputs --limit 2")).toEqual(["/paged-jobs", "/paged-orders"]);
+  expect(pages).toHaveBeenCalledTimes(2);
+});
+
+test("ls goes on after a page that is empty", async () => {
+  await pico("create /after-empty");
+  using _pages = spyOn(PicoClient.prototype, "listPage").mockResolvedValueOnce({
+    items: [],
+    next: Buffer.from("/a").toString("base64url"),
+  });
+  expect(await outputOf("ls /after-empty")).toStartWith("/after-empty ");
 });

@@ -45,6 +45,15 @@ const CatalogQuery = t.Object({
       error: "send true or false",
     }),
   ),
+  groupOutputs: t.Optional(
+    t.String({
+      pattern: "^(true|false)$",
+      description:
+        "`true` lists each `{source}/output/` below the prefix as a folder, and does not count the outputs that its queues hold. " +
+        "A search then finds those only by a job's reference.",
+      error: "send true or false",
+    }),
+  ),
   limit: t.Optional(
     t.String({
       pattern: `^([1-9][0-9]?|${CATALOG_ITEMS_MAX})$`,
@@ -70,6 +79,7 @@ export function catalogRoutes(source: AdminService) {
         prefix: query.prefix || "/",
         search: query.search ?? "",
         hasFolders: query.folders === "true",
+        groupsOutputs: query.groupOutputs === "true",
         after: query.cursor === undefined ? null : decodeCursor(query.cursor),
         limit: Number(query.limit ?? CATALOG_ITEMS_MAX),
       });

@@ -33,6 +33,7 @@ const CatalogFolder = t.Object({
   kind: OneOf(["folder"], "Several names that share a path"),
   name: t.String({ description: "The shared path, which ends with a slash" }),
   count: Count(`Streams and topics in it at any depth, counted up to ${FOLDER_COUNT_MAX}`),
+  hasOutputs: t.Optional(t.Literal(true, { description: "Present if `groupOutputs` has left a queue's outputs out of `count`" })),
 });
 
 export const CatalogResponse = t.Object(

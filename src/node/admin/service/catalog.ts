@@ -46,7 +46,9 @@ export async function describeCatalog(node: CatalogNode, clock: Clock, request: 
   const tails = await peekTails(node, clock, parts.toSorted((left, right) => left.length - right.length).flat());
   return {
     items: items.map((item, at) =>
-      "entry" in item ? describeEntry(item.entry, parts[at] ?? [], tails) : { kind: "folder", name: item.folder, count: item.count },
+      "entry" in item
+        ? describeEntry(item.entry, parts[at] ?? [], tails)
+        : { kind: "folder", name: item.folder, count: item.count, ...(item.hasOutputs && { hasOutputs: true }) },
     ),
     next,
     scanned: scannedCount,

@@ -10,6 +10,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { sortKeyOf } from "../../../metadata/tables/name-index.ts";
+import { CatalogOutputs, isPlaceholder, type OutputSelection } from "./catalog-outputs.ts";
 import { entriesByName, type NamedEntry } from "./list.ts";
 import { compareNames, type ListedOutput, type NameRange, OutputCursor, type OutputSource } from "./output-cursor.ts";
 
@@ -29,12 +30,7 @@ export interface CatalogDeps {
   readonly isHidden: (entry: CatalogEntry) => boolean;
 }
 
-export interface CatalogRequest {
-  /** No other name is examined, so none can appear in a folder, a count or a position. */
-  readonly allowed: readonly Matcher[];
-  readonly prefix: string;
-  /** Text that a name must contain, in any case. */
-  readonly search: string;
+export interface CatalogRequest extends OutputSelection {
   /** Whether names that have a slash after the prefix are grouped. A folder with a single name is returned as that name. */
   readonly hasFolders: boolean;
   readonly after: CatalogPosition | null;
@@ -49,7 +45,20 @@ export interface CatalogPosition {
 
 export type CatalogEntry = NamedEntry | ListedOutput;
 
-export type CatalogItem = { readonly entry: CatalogEntry } | { readonly folder: string; readonly count: number };
+export type CatalogItem =
+  | { readonly entry: CatalogEntry }
+  | { readonly folder: string; readonly count: number; readonly hasOutputs?: true };
+
+/** The names that make up one item. */
+interface Group {
+  /** The first of them. */
+  readonly entry: CatalogEntry;
+  readonly folder: string | null;
+  count: number;
+  isCut: boolean;
+  /** Whether a queue keeps outputs in the folder, which were not counted. */
+  hasOutputs: boolean;
+}
 
 export interface CatalogPage {
   readonly items: readonly CatalogItem[];
@@ -61,16 +70,13 @@ export interface CatalogPage {
 export async function scanCatalog({ clock, view, outputs, isHidden }: CatalogDeps, request: CatalogRequest): Promise<CatalogPage> {
   const { prefix, hasFolders, limit } = request;
   const search = request.search.toLowerCase();
-  const names = new CatalogCursor(view, outputs, rangesOf(request.allowed, prefix), request.after);
+  const selectedOutputs = new CatalogOutputs(outputs, request);
+  const names = new CatalogCursor(view, selectedOutputs, rangesOf(request.allowed, prefix), request.after);
   const slices = new TimeSlicer(clock);
-  const groups: { readonly entry: CatalogEntry; readonly folder: string | null; count: number; isCut: boolean }[] = [];
+  const groups: Group[] = [];
   let position = request.after;
   let scannedCount = 0;
-  const finish = (next: CatalogPosition | null): CatalogPage => ({
-    items: groups.map(({ entry, folder, count, isCut }) => (folder === null || (count === 1 && !isCut) ? { entry } : { folder, count })),
-    next,
-    scannedCount,
-  });
+  const finish = (next: CatalogPosition | null): CatalogPage => ({ items: groups.map(itemOf), next, scannedCount });
   for (let entry = names.next(); entry !== null; entry = names.next()) {
     if ("frontier" in entry) {
       const listed = groups.at(-1);
@@ -83,15 +89,17 @@ export async function scanCatalog({ clock, view, outputs, isHidden }: CatalogDep
       return finish(position);
     }
     const { name } = entry;
-    const folder = hasFolders ? folderOf(name, prefix) : null;
+    const folder = hasFolders ? folderOf(name, prefix) : selectedOutputs.groupedFolderOf(name);
     const last = groups.at(-1);
     const openGroup = folder !== null && last?.folder === folder ? last : null;
     // A page never ends inside a folder that it lists, or the next page would list the folder again.
     if (openGroup === null && scannedCount >= SCANNED_NAMES_MAX) return finish(position);
     if (name.toLowerCase().includes(search) && !isHidden(entry)) {
-      if (openGroup !== null) openGroup.count += 1;
-      else if (groups.length === limit) return finish(position);
-      else groups.push({ entry, folder, count: 1, isCut: false });
+      if (openGroup === null && groups.length === limit) return finish(position);
+      const group = openGroup ?? { entry, folder, count: 0, isCut: false, hasOutputs: false };
+      if (openGroup === null) groups.push(group);
+      if (isPlaceholder(entry)) group.hasOutputs = true;
+      else group.count += 1;
     }
     scannedCount += 1;
     position = folder !== null && groups.at(-1)?.folder === folder ? { path: folder, isFolder: true } : { path: name, isFolder: false };
@@ -103,6 +111,11 @@ export async function scanCatalog({ clock, view, outputs, isHidden }: CatalogDep
     if (pause !== null) await pause;
   }
   return finish(null);
+}
+
+function itemOf({ entry, folder, count, isCut, hasOutputs }: Group): CatalogItem {
+  if (folder === null || (count === 1 && !isCut && !hasOutputs)) return { entry };
+  return { folder, count, ...(hasOutputs && { hasOutputs }) };
 }
 
 export function isOutput(entry: CatalogEntry): entry is ListedOutput {

@@ -62,6 +62,8 @@ test("lists and the catalog show a token only the outputs that it covers", async
   expect(names).toHaveLength(3);
   expect(namesOf(await ok(ofQueue, `${node.admin}/admin/catalog`))).toEqual(names);
   expect((await ok(ofQueue, `${node.admin}/admin/catalog?folders=true`)).items).toEqual([{ kind: "folder", name: "/a/", count: 3 }]);
+  const grouped = await ok(ofQueue, `${node.admin}/admin/catalog?groupOutputs=true`);
+  expect(grouped.items).toEqual([{ kind: "folder", name: "/a/output/", count: 0, hasOutputs: true }]);
   expect(await statusOf(ofQueue, `${node.pico}/?prefix=/b/`)).toBe(403);
   expect(namesOf(await ok(ofOne, `${node.pico}/?prefix=${names[1]}`))).toEqual([names[1]]);
   expect((await ok(ofOne, `${node.admin}/admin/catalog`)).items).toMatchObject([{ name: names[1], closed: true, bytes: null }]);

@@ -58,11 +58,11 @@ class Names {
     return { names, next: page.next };
   }
 
-  async catalog(prefix, after, limit, hasFolders = false): Promise<Page> {
+  async catalog(prefix, after, limit, hasFolders = false, options = {}): Promise<Page> {
     const view = { listStreams: this.#listStreams, topics: { list: () => [] } };
-    const request = { allowed: [{ prefix: "" }], prefix, search: "", hasFolders, after, limit };
+    const request = { allowed: [{ prefix: "" }], prefix, search: "", hasFolders, after, limit, ...options };
     const { items, next } = await scanCatalog({ clock: systemClock, view, outputs: this.#source, isHidden: () => false }, request);
-    return { names: items.map((item) => item.entry?.name ?? `${item.folder} ${item.count}`), next };
+    return { names: items.map((item) => item.entry?.name ?? `${item.folder} ${item.count}${item.hasOutputs ? " and outputs" : ""}`), next };
   }
 }
 
@@ -136,4 +136,50 @@ test("the catalog counts outputs in folders, and skips the rest of a large one",
   names.streams.add("/b/dead");
   expect(await names.catalog("/", null, 10, true)).toEqual({ names: [`/a/ ${FOLDER_COUNT_MAX}`, "/b/ 3"], next: null });
   expect(names.asked).toEqual(["/a/output/1-", "/b/output/3-"]);
+});
+
+test.each([
+  ["orders", false],
+  ["orders-1", false],
+  ["mails-0", false],
+  ["MAILS", true],
+  ["put/c-0-1", true],
+  ["c-0-2-1", true],
+  ["-2-", true],
+])("whether a search for %s asks a queue for its outputs is %p", async (search, isAsked) => {
+  const names = new Names();
+  names.addQueue("/Emails/output/c-", 3);
+  names.streams.add("/orders-1");
+  const page = await names.catalog("/", null, 10, false, { search });
+  expect(page.names).toEqual(names.all().filter((name) => name.toLowerCase().includes(search.toLowerCase())));
+  expect(names.asked.length > 0).toBe(isAsked);
+});
+
+describe("a catalog that groups outputs", () => {
+  async function browse(prefix: string, options: object, limit = 10) {
+    const names = new Names();
+    for (const each of ["/emails/output/c-", "/emails/output/d-", "/sms/output/e-"]) names.addQueue(each, 2);
+    for (const name of ["/emails", "/emails/output/c-0-7-1", "/old-emails", "/users/1"]) names.streams.add(name);
+    const pages: Page[] = [];
+    do pages.push(await names.catalog(prefix, pages.at(-1)?.next ?? null, limit, false, { groupsOutputs: true, ...options }));
+    while (pages.at(-1).next !== null);
+    return { rows: pages.flatMap((page) => page.names), asked: names.asked };
+  }
+
+  test.each([
+    [{ hasFolders: true }, ["/emails", "/emails/ 1 and outputs", "/old-emails", "/sms/ 0 and outputs", "/users/1"]],
+    [{}, ["/emails", "/emails/output/ 1 and outputs", "/old-emails", "/sms/output/ 0 and outputs", "/users/1"]],
+    [{ search: "emails" }, ["/emails", "/emails/output/ 1 and outputs", "/old-emails"]],
+    [{ search: "1" }, ["/emails/output/c-0-7-1", "/users/1"]],
+    [{ allowed: [{ prefix: "/sms/" }] }, ["/sms/output/ 0 and outputs"]],
+  ])("asks no queue for %j", async (options, rows) => {
+    for (const limit of [1, 2, 10]) expect(await browse("/", options, limit)).toEqual({ rows, asked: [] });
+  });
+
+  test("lists them in their own folder, in a search for a reference, and for a token that covers only some", async () => {
+    const name = "/sms/output/e-0-1-1";
+    expect((await browse("/sms/output/", { hasFolders: true })).rows).toEqual(["/sms/output/e-0-0-1", name]);
+    expect(await browse("/", { search: "e-0-1-1" })).toEqual({ rows: [name], asked: ["/sms/output/e-"] });
+    expect((await browse("/", { allowed: [{ exact: name }] })).rows).toEqual([name]);
+  });
 });
