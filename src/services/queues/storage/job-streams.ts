@@ -203,6 +203,7 @@ export class JobStreams implements JobStreamSource {
     if (!this.#isEnabledFor(name)) await this.#enableFor(name);
     while (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
     if (this.#fitsInline(name, sizeOfTexts(texts))) return this.#appendInline(name, texts, terms);
+    if (isOutput(name) && this.#followers.exist) this.context.warnings.logOnce("outputsFollowed");
     await this.#spiller.spill(name);
     return this.#own.append(name, texts, terms);
   }

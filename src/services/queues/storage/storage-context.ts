@@ -10,6 +10,7 @@ export interface StorageContext {
   readonly metadata: Metadata;
   readonly state: QueueState;
   readonly cluster: ClusterStreams;
+  readonly warnings: { logOnce(warning: "outputsFollowed"): void };
   readonly ended: AbortSignal;
   nowMs(): number;
   store(): Promise<void>;

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { FOLLOW_LEASE_MS } from "../../../../src/services/queues/storage/output-followers.ts";
 import { Pattern } from "../../../../src/services/subscriptions/pattern.ts";
+import { noted } from "../../../support/noted-log.ts";
 import { pendingOf } from "../../../support/subscription-requests.ts";
 import { ok, send } from "../../auth/secure-cluster.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
@@ -126,4 +127,21 @@ test("a lease ends unless it is renewed, and the next one catches up", async () 
   expect(outputStreams(queue)).toEqual(names);
   await cluster.during(outputs.followPrefixes(outputs.prefixes()));
   expect(outputStreams(queue)).toEqual([...names, missed]);
+});
+
+test("a queue warns once if a pattern gives its outputs streams, and not for an output that is only large", async () => {
+  await using cluster = new PayloadCluster();
+  const { log, lines } = noted();
+  cluster.log = log;
+  const warnings = () => lines.filter(({ text }) => text.includes("a stream for each job's output"));
+  const queue = await JobRequests.create(cluster);
+  await addResult(queue, "x".repeat(70_000));
+  await subscribe(queue, { pattern: "**" });
+  await queue.post();
+  await queue.ackAll();
+  expect(warnings()).toHaveLength(0);
+  await addResult(queue);
+  await addResult(queue);
+  expect(outputStreams(queue)).toHaveLength(3);
+  expect(warnings()).toHaveLength(1);
 });
