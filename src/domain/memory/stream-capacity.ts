@@ -39,7 +39,9 @@ export async function watchStreamCount({ clock, log, streamCount, stopping }: St
     if (streams >= capacity * WARNING_SHARE && clock.monotonicMs() - warnedAtMs >= WARNING_INTERVAL_MS) {
       warnedAtMs = clock.monotonicMs();
       const problem = "the cluster's streams are outgrowing this node's memory, and beyond its capacity a restart may run out of memory";
-      const remedy = "give every node more memory, delete unused streams, or shorten the TTLs of chats and of followed outputs";
+      const remedy =
+        "give every node more memory, delete unused streams, redrive or purge dead letters that have output, " +
+        "narrow patterns that match outputs, or shorten the TTLs of chats and of followed outputs";
       log.warn(`${problem}; ${remedy}`, { streams, capacity, memoryLimit: formatBytes(memoryBytes) });
     }
     await sleep(clock, CHECK_INTERVAL_MS, stopping);
