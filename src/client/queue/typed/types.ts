@@ -37,13 +37,18 @@ type NullIfMissing<Value> = Value extends void ? null : Value;
 
 type WithSuffixes<Name> = Name extends `${string}:${string}` ? Name : Name extends string ? Name | `${Name}:${string}` : never;
 
-/** Without signals it is a sentence, because an error would otherwise say only `never`. */
-type SignalName<Signals> = [keyof Signals] extends [never] ? "a name from signals, but this queue has none" : WithSuffixes<keyof Signals>;
+/** The names that a queue's signals allow. Without signals it is a sentence, because an error would otherwise say only `never`. */
+export type SignalName<Signals> = [keyof Signals] extends [never]
+  ? "a name from signals, but this queue has none"
+  : WithSuffixes<keyof Signals>;
 
 type WithoutSuffix<Name> = Name extends `${infer Declared}:${string}` ? Declared : never;
 
-/** It has no condition on `Signals`, so that a function that needs only some of a queue's signals accepts its messages and jobs. */
-type SignalValue<Signals, Name> = Signals[(Name | WithoutSuffix<Name>) & keyof Signals];
+/**
+ * The value of the signal with this name. It has no condition on `Signals`, so that a function that needs only some of a queue's signals
+ * accepts its messages and jobs.
+ */
+export type SignalValue<Signals, Name> = Signals[(Name | WithoutSuffix<Name>) & keyof Signals];
 
 /** The type of what a queue's handler gets, as in `MessageOf<typeof orders>`. It takes a defined queue, or its schemas. */
 export type MessageOf<Queue extends QueueOrSchemas> = Queue extends QueueSchemas
