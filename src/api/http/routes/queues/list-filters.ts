@@ -17,7 +17,12 @@ import { Omission, SEARCH_FILTERS } from "../framework/search-filters.ts";
 export const JOB_FILTERS = {
   id: { description: "The id that the job was sent with, or its SQS `MessageId`.", schema: t.String() },
   ...SEARCH_FILTERS,
-  text: { description: "Text in the key, a header, the body or the last error, in any case.", schema: t.String() },
+  text: {
+    description:
+      "Text in the key, a header, the body or the last error, in any case. " +
+      "Trace headers, and ids that are hashes, are searched only for a text of at least 16 characters.",
+    schema: t.String(),
+  },
 };
 
 export const FILTER_FIELDS = {
