@@ -4,6 +4,7 @@
  *
  *   node scripts/bootstrap.mjs scripts/release/bundle-server.ts DIRECTORY
  */
+import { spawnSync } from "node:child_process";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, posix, relative, resolve, sep } from "node:path";
 import { ENTRY_POINTS } from "../../src/io/entry-points.ts";
@@ -28,6 +29,14 @@ function relocateSources(mapFile: string): void {
   writeFileSync(mapFile, JSON.stringify(map));
 }
 
+/** Names the commit as compile.sh does. */
+function describeCommit(): string {
+  const head = spawnSync("git", ["rev-parse", "--short=12", "HEAD"], { cwd: ROOT, encoding: "utf8" });
+  if (head.status !== 0) return "unknown";
+  const changes = spawnSync("git", ["status", "--porcelain"], { cwd: ROOT, encoding: "utf8" });
+  return head.stdout.trim() + (changes.stdout === "" ? "" : "-dirty");
+}
+
 // The paths in the list of modules are relative to the working directory.
 process.chdir(ROOT);
 // As in compile.sh, identifiers are not minified, and a module behind `import()` is loaded only when it is needed.
@@ -39,7 +48,7 @@ const { metafile, outputs } = await Bun.build({
   splitting: true,
   sourcemap: "linked",
   metafile: true,
-  define: { "process.env.NODE_ENV": '"production"', PICO_BUNDLED: "true" },
+  define: { "process.env.NODE_ENV": '"production"', PICO_BUNDLED: "true", PICO_COMMIT: JSON.stringify(describeCommit()) },
 });
 if (metafile === undefined) throw new Error("the bundler returned no list of modules, so the notices cannot be written");
 

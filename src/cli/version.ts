@@ -1,4 +1,4 @@
-/** The version and commit of this program. `compile.sh` defines `PICO_COMMIT`, so only the executable knows its commit. */
+/** The version and commit of this program. A build defines `PICO_COMMIT`, so a run from the sources does not know its commit. */
 import { version } from "../../package.json";
 
 declare const PICO_COMMIT: string;
