@@ -146,8 +146,10 @@ export const outputPatterns: Feature = {
     await expectOutputIsLinked(node, name);
   },
 
-  read({ ds }, name) {
-    return call<object>("GET", `${ds}/__ds/subscriptions/${name}`);
+  /** No worker claims the wake, so the subscription's status changes with time. */
+  async read({ ds }, name) {
+    const { pattern, streams } = await call<{ pattern: string; streams: object[] }>("GET", `${ds}/__ds/subscriptions/${name}`);
+    return { pattern, streams };
   },
 
   resume: expectOutputIsLinked,
