@@ -168,13 +168,12 @@ export class PicoJob<Value = unknown> {
     checkOptionNames("result", options, ["onAttempt", "onProgress", "parse", "signal"]);
     const { onAttempt, onProgress, parse = JSON.parse, signal } = options;
     const wantsEvents = onAttempt !== undefined || onProgress !== undefined;
-    const batchedEnd = wantsEvents ? null : await this.#routes.waitForEndInBatch(this.#ref, signal);
-    if (batchedEnd !== null) return resultOfEnd(batchedEnd, parse) as Result;
+    if (!wantsEvents) return resultOfEnd(await this.#routes.waitForEnd(this.#ref, signal), parse) as Result;
     for (let from = 0; ; ) {
-      const body = await this.#routes.waitForOutput(this.#ref, wantsEvents ? from : undefined, signal);
+      const body = await this.#routes.waitForOutput(this.#ref, from, signal);
       const page = readDocument(body);
       const texts = membersOf(utf8Decoder.decode(body));
-      if (wantsEvents) await passOnEvents(texts.get("events") ?? "[]", options);
+      await passOnEvents(texts.get("events") ?? "[]", options);
       const end = texts.get("end");
       if (end !== undefined) return resultOfEnd(end, parse) as Result;
       from = readInteger(page, "next");

@@ -43,7 +43,8 @@ async function ofJob(name: string) {
   const queue = pico().queue(name.slice(1));
   await queue.create();
   const job = queue.job(await queue.send(1, { output: true }));
-  return { wait: (signal) => job.result({ signal }), write: () => queue.work(() => 7, { untilEmpty: true }) };
+  // Only calls with a callback each hold a request, however many they are.
+  return { wait: (signal) => job.result({ signal, onProgress() {} }), write: () => queue.work(() => 7, { untilEmpty: true }) };
 }
 
 test.each([

@@ -13,6 +13,7 @@ import {
   SHARED_RECEIVE_PATH,
 } from "../../../wire/queue-settings.ts";
 import { isStreamError, malformed, StreamError } from "../../core/errors/stream-error.ts";
+import type { RetryOptions } from "../../core/retry.ts";
 import { normalizeName, pathOf, queryOf } from "../../core/stream/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../../core/values.ts";
 import { readDocument } from "../../group/documents.ts";
@@ -21,7 +22,8 @@ import { readJsonRecord } from "../../pico/records.ts";
 import type { JobCallStep } from "./child-jobs.ts";
 import { keepDeliveredSteps } from "./delivered-steps.ts";
 import { DeadLetter, QueueMessage } from "./message.ts";
-import { type BatchedWait, ResultWaits } from "./result-waits.ts";
+import type { BatchedWait, ResultRequests } from "./result-turns.ts";
+import { ResultWaits } from "./result-waits.ts";
 
 export const QUEUES_PATH = "/_sys/queues";
 /**
@@ -307,28 +309,36 @@ export class QueueRoutes {
    * Returns a page of a job's output as JSON text. It retries for as long as an outage lasts, unless the client's options set a limit,
    * and does not compete with the program's own calls of `fetch`.
    */
-  async waitForOutput(ref: string, from: number | undefined, signal: Signal): Promise<Uint8Array> {
-    const route = `/messages/${ref}/output${queryOf({ from, waitMs: OUTPUT_WAIT_MS })}`;
-    const timeoutMs = OUTPUT_WAIT_MS + this.#transport.timeoutMs;
-    const request = { ...this.#request("GET", route, signal), timeoutMs, waitMs: OUTPUT_WAIT_MS, isUrgent: true, backsOffAtLimit: true };
-    const retry = { ...FAILOVER_RETRY, totalMs: Number.POSITIVE_INFINITY, ...this.#transport.retry };
-    const { body } = await this.#transport.repeat(() => this.#transport.attempt(request), signal, retry);
-    return body;
+  waitForOutput(ref: string, from: number, signal: Signal): Promise<Uint8Array> {
+    return this.#transport.repeat(() => this.#readOutput(ref, from, OUTPUT_WAIT_MS, signal), signal, this.#outputRetry);
   }
 
-  /** Waits briefly for a job's end, in requests that it shares with other jobs. Returns its JSON text, or null if it is not known yet. */
-  waitForEndInBatch(ref: string, signal: Signal): Promise<string | null> {
-    const sendBatch = (json: string, abandoned: AbortSignal) => {
-      const timeoutMs = RESULT_BATCH_WAIT_MS + this.#exchangeMs;
-      const request = {
-        ...this.#handlerRequest("/results", json, abandoned),
-        timeoutMs,
-        waitMs: RESULT_BATCH_WAIT_MS,
-        backsOffAtLimit: true,
-      };
-      return this.#transport.exchange(request, ({ body }) => readBatchedWaits(body));
+  /** Returns the JSON text of a job's end. It retries like `waitForOutput`, and may share its requests with other jobs. */
+  waitForEnd(ref: string, signal: Signal): Promise<string> {
+    const requests: ResultRequests = {
+      queue: this.queue,
+      sendBatch: (json, abandoned) => this.#sendResultBatch(json, abandoned),
+      read: (ref, signal) => this.#readOutput(ref, undefined, 0, signal).then(readEndJson),
+      poll: (ref, signal) => this.#readOutput(ref, undefined, OUTPUT_WAIT_MS, signal).then(readEndJson),
     };
-    return ResultWaits.of(this.#transport, this.queue, sendBatch).waitForEnd(ref, signal);
+    return ResultWaits.of(this.#transport).waitForEnd(requests, ref, signal, this.#outputRetry);
+  }
+
+  get #outputRetry(): RetryOptions {
+    return { ...FAILOVER_RETRY, totalMs: Number.POSITIVE_INFINITY, ...this.#transport.retry };
+  }
+
+  async #readOutput(ref: string, from: number | undefined, waitMs: number, signal: Signal): Promise<Uint8Array> {
+    const route = `/messages/${ref}/output${queryOf({ from, waitMs })}`;
+    const timeoutMs = waitMs + this.#transport.timeoutMs;
+    const request = { ...this.#request("GET", route, signal), timeoutMs, waitMs, isUrgent: true, backsOffAtLimit: true };
+    return (await this.#transport.attempt(request)).body;
+  }
+
+  #sendResultBatch(json: string, signal: AbortSignal): Promise<(BatchedWait | null)[]> {
+    const timeoutMs = RESULT_BATCH_WAIT_MS + this.#exchangeMs;
+    const request = { ...this.#handlerRequest("/results", json, signal), timeoutMs, waitMs: RESULT_BATCH_WAIT_MS, backsOffAtLimit: true };
+    return this.#transport.exchange(request, ({ body }) => readBatchedWaits(body));
   }
 
   /** Finds the jobs of a sender's last append, with retries. It changes nothing. */
@@ -418,6 +428,13 @@ function readReportStatus({ status }: JsonObject): ReportStatus {
 }
 
 /** An end stays JSON text, so that its numbers keep their digits. */
+function readEndJson(body: Uint8Array): string | null {
+  const page = readDocument(body);
+  // Any other document must fail, or it would be requested again without a pause.
+  if (page.end === undefined) readInteger(page, "next");
+  return membersOf(utf8Decoder.decode(body)).get("end") ?? null;
+}
+
 function readBatchedWaits(body: Uint8Array): (BatchedWait | null)[] {
   const items = readObjects(readDocument(body), "responses");
   const texts = elementsOf(membersOf(utf8Decoder.decode(body)).get("responses") ?? "[]");
