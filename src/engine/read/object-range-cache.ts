@@ -4,7 +4,8 @@
  *
  * The number of entries is bounded. The least recently updated entry is evicted first.
  */
-import { LruMap } from "../../lib/collections/lru-map.ts";
+import { PrunedMap } from "../../lib/collections/pruned-map.ts";
+import type { IsLiveObject } from "./live-objects.ts";
 
 /** What is known about one stream in one object. */
 export interface ObjectRangeInfo {
@@ -20,10 +21,10 @@ export interface ObjectRangeInfo {
 const UNKNOWN: ObjectRangeInfo = { from: 0, to: 0, end: Number.POSITIVE_INFINITY, isHolder: false };
 
 export class ObjectRangeCache {
-  readonly #gaps: LruMap<string, ObjectRangeInfo>;
+  readonly #gaps: PrunedMap<string, ObjectRangeInfo>;
 
-  constructor(countMax: number) {
-    this.#gaps = new LruMap(countMax);
+  constructor(countMax: number, isLive: IsLiveObject) {
+    this.#gaps = new PrunedMap(countMax, (key) => isLive(objectIdOf(key)));
   }
 
   get count(): number {
@@ -60,6 +61,10 @@ export class ObjectRangeCache {
     const key = keyOf(objectId, streamId);
     this.#gaps.set(key, { ...(this.#gaps.get(key) ?? UNKNOWN), ...update });
   }
+}
+
+function objectIdOf(key: string): number {
+  return Number.parseInt(key, 10);
 }
 
 function keyOf(objectId: number, streamId: number): string {

@@ -9,9 +9,10 @@
  * number of readers is bounded, and the least recently active one is evicted first.
  */
 
-import { LruMap } from "../../lib/collections/lru-map.ts";
+import { PrunedMap } from "../../lib/collections/pruned-map.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { READ_AHEAD_STEP_BYTES } from "./limits.ts";
+import type { IsLiveObject } from "./live-objects.ts";
 
 /** A window is at most this many times what its reader has read. Growing by less costs a round trip for each doubling. */
 const WINDOW_GROWTH = 8;
@@ -47,14 +48,15 @@ export class SequentialRead {
 }
 
 export class ReadAheadTracker {
-  readonly #reads: LruMap<string, SequentialRead>;
+  readonly #reads: PrunedMap<string, SequentialRead>;
   #totalBytes = 0;
 
   constructor(
     countMax: number,
     private readonly budgetBytes: number,
+    isLive: IsLiveObject,
   ) {
-    this.#reads = new LruMap(countMax);
+    this.#reads = new PrunedMap(countMax, (_key, { objects }) => objects.some(({ objectId }) => isLive(objectId)));
   }
 
   get count(): number {

@@ -4,10 +4,12 @@
  *
  * Everything here is a guess. No read waits for a prefetch to start, and neither a wrong guess nor an error changes a page.
  */
+
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
+import { liveObjectCheck } from "./live-objects.ts";
 import type { ObjectReader } from "./object-reader.ts";
 import { ReadAheadTracker, SequentialRead } from "./read-ahead-tracker.ts";
 
@@ -42,7 +44,7 @@ export class ReadAhead {
     private readonly metadata: Pick<Metadata, "view">,
     private readonly objects: ObjectReader,
   ) {
-    this.#reads = new ReadAheadTracker(SEQUENTIAL_READS_MAX, objects.cache.prefetchBytesMax);
+    this.#reads = new ReadAheadTracker(SEQUENTIAL_READS_MAX, objects.cache.prefetchBytesMax, liveObjectCheck(metadata));
   }
 
   /** Returns the reader whose last page ended at `offset`, or null. It is forgotten until `notePage`. */

@@ -4,10 +4,11 @@
  *
  * A plan is a guess. Neither a wrong one nor an error changes a page.
  */
-import { LruMap } from "../../lib/collections/lru-map.ts";
+import { PrunedMap } from "../../lib/collections/pruned-map.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import type { IndexEntry } from "../objects/format.ts";
 import { lengthOf } from "./block-loader.ts";
+import type { IsLiveObject } from "./live-objects.ts";
 import type { ObjectReader } from "./object-reader.ts";
 import type { ReadAhead } from "./read-ahead.ts";
 
@@ -32,12 +33,15 @@ export interface ReadPlannerDeps {
   readonly readAhead: Pick<ReadAhead, "holdersOf">;
   /** Returns the id under which a stream's offset is stored, and where that part of the stream ends. Null if the offset is gone. */
   readonly originOf: (streamId: number, offset: number) => { readonly streamId: number; readonly end: number } | null;
+  readonly isLive: IsLiveObject;
   readonly nextTurn: () => Promise<void>;
 }
 
 export class ReadPlanner {
   /** The objects of each planned page, in order. A search for them would read blocks that the plan has left out. */
-  readonly #pages = new LruMap<string, ObjectEntry[]>(PLANNED_PAGES_MAX);
+  readonly #pages = new PrunedMap<string, ObjectEntry[]>(PLANNED_PAGES_MAX, (_key, objects) =>
+    objects.some(({ objectId }) => this.deps.isLive(objectId)),
+  );
 
   constructor(private readonly deps: ReadPlannerDeps) {}
 

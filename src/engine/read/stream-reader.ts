@@ -28,6 +28,7 @@ import { mayHaveAborted } from "../records/transactions.ts";
 import { AbortedOffsets } from "./aborted-offsets.ts";
 import type { AbortedSpan } from "./aborted-pages.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
+import { liveObjectCheck } from "./live-objects.ts";
 import { ObjectRangeCache } from "./object-range-cache.ts";
 import type { ObjectReader } from "./object-reader.ts";
 import { BatchLocator, PageBuilder } from "./page-builder.ts";
@@ -92,7 +93,7 @@ interface Source {
 
 export class StreamReader {
   readonly planner: ReadPlanner;
-  readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
+  readonly #ranges: ObjectRangeCache;
   readonly #readAhead: ReadAhead;
   readonly #unwrapped: UnwrapCache;
   readonly #aborted: AbortedOffsets;
@@ -105,13 +106,15 @@ export class StreamReader {
     private readonly nextTurn: () => Promise<void> = async () => {},
     unwrapCacheBytes?: number,
   ) {
+    const isLive = liveObjectCheck(metadata);
+    this.#ranges = new ObjectRangeCache(OBJECT_RANGES_MAX, isLive);
     this.#unwrapped = new UnwrapCache(unwrapCacheBytes);
     this.#readAhead = new ReadAhead(metadata, objects);
     const originOf = (streamId: number, offset: number): Origin | null => {
       const entry = metadata.view.streamById(streamId);
       return entry === null || offset < entry.startOffset ? null : this.#originOf(entry, offset);
     };
-    this.planner = new ReadPlanner({ objects, readAhead: this.#readAhead, originOf, nextTurn });
+    this.planner = new ReadPlanner({ objects, readAhead: this.#readAhead, originOf, isLive, nextTurn });
     const readFirstBody = async (entry: StreamEntry) => (await this.locate(entry, 0)).batch.record(0).body ?? new Uint8Array(0);
     this.#aborted = new AbortedOffsets({ cache, metadata, readTailState: (streamId) => this.readTailState(streamId), readFirstBody });
   }

@@ -7,13 +7,14 @@
  * two blocks, once. A block or dedicated object that counts only in part is divided evenly, so the result is an estimate.
  */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import { LruMap } from "../../lib/collections/lru-map.ts";
+import { PrunedMap } from "../../lib/collections/pruned-map.ts";
 import { unavailable } from "../../lib/errors.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import { orMissing } from "../read/block-loader.ts";
+import { liveObjectCheck } from "../read/live-objects.ts";
 import { type BlockSize, type ObjectReader, shareFrom } from "../read/object-reader.ts";
 
 /** Pairs of an object and a stream whose size is remembered. */
@@ -23,13 +24,17 @@ const CONCURRENT_OBJECTS_MAX = 8;
 const ATTEMPTS_MAX = 3;
 
 export class StreamSizes {
-  readonly #measured = new LruMap<string, number>(MEASURED_MAX);
+  /** Each key begins with the id of its object. */
+  readonly #measured: PrunedMap<string, number>;
 
   constructor(
     private readonly metadata: Pick<Metadata, "view" | "catchUp">,
     private readonly cache: Pick<LogCache, "pendingBytes">,
     private readonly objects: Pick<ObjectReader, "measure" | "listBlocks" | "findBlocks">,
-  ) {}
+  ) {
+    const isLive = liveObjectCheck(metadata);
+    this.#measured = new PrunedMap(MEASURED_MAX, (key) => isLive(Number.parseInt(key, 10)));
+  }
 
   /** Throws `unavailable` if objects are replaced faster than they can be read, and otherwise what a read throws. */
   async sizeOf({ streamId, startOffset, name, base }: StreamEntry): Promise<number> {

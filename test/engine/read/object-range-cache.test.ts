@@ -4,7 +4,7 @@ import { ObjectRangeCache } from "../../../src/engine/read/object-range-cache.ts
 const INFINITE = Number.POSITIVE_INFINITY;
 
 test("touching gaps are merged, a separate gap replaces the old one, and the known end is kept", () => {
-  const gaps = new ObjectRangeCache(10);
+  const gaps = new ObjectRangeCache(10, () => true);
   expect(gaps.find(1, 1)).toBeNull();
   gaps.noteGap(1, 1, 5, 10);
   gaps.noteGap(1, 1, 10, 12);
@@ -25,7 +25,7 @@ test("touching gaps are merged, a separate gap replaces the old one, and the kno
 });
 
 test("the least recently updated entry is evicted first", () => {
-  const gaps = new ObjectRangeCache(2);
+  const gaps = new ObjectRangeCache(2, () => true);
   gaps.noteGap(1, 1, 0, 1);
   gaps.noteGap(2, 1, 0, 1);
   gaps.noteHolder(1, 1);

@@ -5,6 +5,8 @@ import { READ_AHEAD_EXPIRY_MS } from "../../../src/engine/read/limits.ts";
 import type { PageBuilder } from "../../../src/engine/read/page-builder.ts";
 import { type PageBounds, StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
+import { StreamSizes } from "../../../src/engine/search/stream-size.ts";
+import { LruMap } from "../../../src/lib/collections/lru-map.ts";
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
@@ -854,4 +856,28 @@ describe("the tail state in objects", () => {
     expect(await fixture.reader.readTailState(streamId)).toMatchObject({ nextOffset: 5, changeNumber: 5 });
     expect(fixture.catchUps).toBe(6);
   });
+});
+
+test("no cache of readers keeps growing while merges replace the objects", async () => {
+  const fixture = new ReaderFixture(16 * 1024);
+  const sizes = new StreamSizes(fixture.metadata, fixture.cache, readersOf(fixture.store, 16 * 1024, fixture.clock).readers);
+  const entries = [];
+  for (let at = 0; at < 40; at++) entries.push(await fixture.create(`/partition-${at}`));
+  const roundCount = 30;
+  const streams = entries.map(({ streamId }) => namedStream(streamId, 0, 2 * roundCount + 2));
+  using sets = spyOn(LruMap.prototype, "set");
+
+  for (let round = 0; round < roundCount; round++) {
+    await fixture.upload(streams, round === 0 ? 0 : 1, round === 0 ? [] : [fixture.newestObjectId]);
+    const [from, end] = [2 * round, 2 * roundCount + 2];
+    for (const entry of entries) {
+      // The reader stops after one page, and never asks for the page that was planned for it.
+      expect(await fixture.read(entry, from, end, { recordsMax: 1 })).toHaveLength(1);
+      await fixture.reader.planner.prefetch([{ streamId: entry.streamId, from: from + 1, end, bytes: 100 }], 100, false);
+      await sizes.sizeOf(entry);
+    }
+  }
+  const maps = [...new Set(sets.mock.contexts)];
+  expect(maps.length).toBeGreaterThanOrEqual(4);
+  expect(maps.map(({ size }) => size).filter((size) => size > 400)).toEqual([]);
 });
