@@ -30,6 +30,5 @@ export async function injectFaults({ site, ending, fault, reportProblem }: LoadC
     faultCount += 1;
     if (signal === "SIGTERM") stopCount += 1;
   }
-  if (cluster.nodes.some((node) => node.process.hasExited)) reportProblem("a node has exited by itself");
   return `${stopCount} graceful stops and ${faultCount - stopCount} kills`;
 }

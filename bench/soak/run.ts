@@ -13,17 +13,17 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { unexpectedErrors } from "../../test/e2e/cluster/chaos-run.ts";
 import { injectFaults } from "./faults.ts";
+import { watchHeap } from "./heap.ts";
 import { type Load, type LoadContext, MINUTE_MS, pause } from "./load.ts";
 import { officialProducer, plainAppends } from "./loads/appends.ts";
 import { backups } from "./loads/backups.ts";
 import { chats } from "./loads/chats.ts";
-import { watchHeap } from "./heap.ts";
 import { fairQueue } from "./loads/fair-queue.ts";
-import { manyQueues } from "./loads/many-queues.ts";
-import { results } from "./loads/results.ts";
 import { jobs } from "./loads/jobs.ts";
 import { kafka } from "./loads/kafka.ts";
+import { manyQueues } from "./loads/many-queues.ts";
 import { outbox } from "./loads/outbox.ts";
+import { results } from "./loads/results.ts";
 import { compactedStream, elasticTopic, wideTopic } from "./loads/topics.ts";
 import { workflows } from "./loads/workflows.ts";
 import { MEASURES, type Measure, RUN_DIRECTORY, SAMPLES_FILE, type Sample, trendOf } from "./measures.ts";
@@ -100,7 +100,10 @@ async function soak(): Promise<void> {
   ]);
   console.log(`${failedDuringStopsCount} calls or checks failed during graceful stops`);
   for (const line of unexpectedErrors(site.cluster)) countProblem("logs", line);
-  for (const [at, { logPath }] of site.cluster.nodes.entries()) copyFileSync(logPath, join(RUN_DIRECTORY, `node-${at + 1}.log`));
+  for (const [at, { logPath, process: server }] of site.cluster.nodes.entries()) {
+    if (server.hasExited) countProblem("nodes", `node ${at + 1} has exited by itself: ${JSON.stringify(await server.exited)}`);
+    copyFileSync(logPath, join(RUN_DIRECTORY, `node-${at + 1}.log`));
+  }
 }
 
 function countProblem(part: string, problem: unknown): void {

@@ -30,9 +30,10 @@ export interface Site {
   /** The listeners of the load balancer, which are all that HTTP clients know. */
   readonly url: string;
   readonly durableStreamsUrl: string;
-  /** The listeners of the steady node. Kafka clients find the other nodes from there. */
+  /** That of the steady node. */
   readonly adminUrl: string;
-  readonly kafkaAddress: string;
+  /** Those of all nodes, with commas between them. */
+  readonly kafkaAddresses: string;
   /** Has the default settings. */
   readonly client: PicoClient;
 }
@@ -73,7 +74,7 @@ export async function startSite(cleanup: AsyncDisposableStack): Promise<Site> {
     url,
     durableStreamsUrl,
     adminUrl: `http://127.0.0.1:${ports.admin}`,
-    kafkaAddress: kafkaAddressOf(STEADY_NODE_ID),
+    kafkaAddresses: cluster.nodes.map((_, at) => kafkaAddressOf(at + 1)).join(","),
     client: new PicoClient({ url }),
   };
 }

@@ -31,11 +31,11 @@ export async function kafka(context: LoadContext): Promise<string> {
   await output.create(settings);
   await output.updateSettings({ files: "iceberg", filesIntervalMs: FILES_INTERVAL_MS, columns: [{ name: "n", type: "long" }] });
 
-  const copierCommand = (await COPIERS.confluent?.(site.kafkaAddress, OUTPUT, directory)) ?? [];
+  const copierCommand = (await COPIERS.confluent?.(site.kafkaAddresses, OUTPUT, directory)) ?? [];
   const [python = ""] = copierCommand;
 
   async function* runClient(role: "produce" | "consume", topic: string, signal: AbortSignal): AsyncGenerator<RecordReport> {
-    const command = [python, join(import.meta.dir, "kafka_clients.py"), role, site.kafkaAddress, topic];
+    const command = [python, join(import.meta.dir, "kafka_clients.py"), role, site.kafkaAddresses, topic];
     const logPath = join(directory, `kafka-${role}.log`);
     const child = Bun.spawn(command, { stdio: ["ignore", "pipe", Bun.file(logPath)], signal });
     for await (const line of createInterface(Readable.from(child.stdout))) {
