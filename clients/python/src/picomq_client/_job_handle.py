@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Literal, overload
+from typing import Any, Literal, TypeVar, overload
 
 from ._concurrency.loops import awaitable, call_back, in_thread
 from ._concurrency.per_process import PerProcess
@@ -19,11 +19,12 @@ from ._json import Document, encode_json
 from ._paths import job_path, query
 from ._priority import priority_of
 from ._records import read_headers
+from ._result_turns import LAST_RESPONSE_SECONDS
 from ._result_waits import ResultWaits
 
 OUTPUT_WAIT_SECONDS = 20
-#: A request that starts just before the deadline of `result` still gets this long for its response.
-LAST_RESPONSE_SECONDS = 2
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -147,9 +148,9 @@ class JobHandle:
         if on_progress is None and on_attempt is None:
             waits = self._result_waits.get()
             with waits.counting(self._queue):
-                end = waits.wait_for_end(self._queue, self.ref, deadline) or self._wait_alone(deadline, None, None)
+                end = waits.wait_in_first_batches(self._queue, self.ref, deadline) or self._wait_for_end(waits, deadline)
         else:
-            end = self._wait_alone(deadline, on_progress, on_attempt)
+            end = self._follow_events(deadline, on_progress, on_attempt)
         if end["type"] == "result":
             return end.get("value")
         raise JobError(end["error"], reason=end["type"], outcome=end.get("outcome"))
@@ -241,15 +242,30 @@ class JobHandle:
     def _call(self, request: Request, *required: str) -> Document:
         return self._transport.call(request, lambda response: response.document(*required))
 
-    def _wait_alone(
+    def _wait_for_end(self, waits: ResultWaits, deadline: float) -> Document:
+        def poll() -> Document | None:
+            return self._read_output(None, OUTPUT_WAIT_SECONDS, deadline).get("end")
+
+        def read() -> Document | None:
+            return self._read_output(None, 0, deadline).get("end")
+
+        with waits.asking(self._queue, self.ref, deadline, poll=poll, read=read) as ask:
+            while True:
+                is_overdue = time.monotonic() >= deadline
+                end = self._repeat_until(deadline, ask)
+                if end is not None:
+                    return end
+                if is_overdue:
+                    raise self._timeout_error()
+
+    def _follow_events(
         self, deadline: float, on_progress: Callable[[Any], object] | None, on_attempt: Callable[[int], object] | None
     ) -> Document:
         """Returns the job's end, after it has passed the earlier events to the callbacks."""
-        wants_events = on_progress is not None or on_attempt is not None
         position = 0
         while True:
             is_overdue = time.monotonic() >= deadline
-            page = self._wait_for_output(position if wants_events else None, deadline)
+            page = self._repeat_until(deadline, functools.partial(self._read_output, position, OUTPUT_WAIT_SECONDS, deadline))
             for event in page["events"]:
                 if event["type"] == "started" and on_attempt is not None:
                     call_back(functools.partial(on_attempt, event["attempt"]), _async_callback_error)
@@ -259,19 +275,21 @@ class JobHandle:
             if end is not None:
                 return end
             if is_overdue:
-                raise TimeoutError(f"job {self.ref} has not ended in time; it goes on, so call result again, or cancel it")
+                raise self._timeout_error()
             position = page["next"]
 
-    def _wait_for_output(self, position: int | None, deadline: float) -> Document:
+    def _timeout_error(self) -> TimeoutError:
+        return TimeoutError(f"job {self.ref} has not ended in time; it goes on, so call result again, or cancel it")
+
+    def _read_output(self, position: int | None, wait_max: float, deadline: float) -> Document:
         """Without a position, it waits for the job's end, and otherwise for its next event."""
+        time_left = max(0.0, deadline - time.monotonic())
+        wait = min(time_left, wait_max)
+        path = f"{self._path}/output" + query({"from": position, "waitMs": to_milliseconds(wait)})
+        request = Request("GET", path, wait=wait, timeout=time_left - wait + LAST_RESPONSE_SECONDS)
+        return self._transport.attempt(request).document("events", "next")
 
-        def attempt() -> Document:
-            time_left = max(0.0, deadline - time.monotonic())
-            wait = min(time_left, OUTPUT_WAIT_SECONDS)
-            path = f"{self._path}/output" + query({"from": position, "waitMs": to_milliseconds(wait)})
-            request = Request("GET", path, wait=wait, timeout=time_left - wait + LAST_RESPONSE_SECONDS)
-            return self._transport.attempt(request).document("events", "next")
-
+    def _repeat_until(self, deadline: float, attempt: Callable[[], T]) -> T:
         try:
             return self._transport.repeat(attempt, lambda error, _, pause: error.is_temporary and time.monotonic() + pause < deadline)
         except PicoError as error:
