@@ -149,7 +149,11 @@ function emptyState(route, { next, scanned }, feed, navigate) {
   }
   if (search !== "") {
     const everywhere = isRoot(prefix) ? [] : [element("a", { href: streamsHref({ search }) }, "Search all folders")];
-    return [element("h2", {}, `No name${isRoot(prefix) ? "" : " in this folder"} contains `, element("code", {}, search)), ...everywhere];
+    return [
+      element("h2", {}, `No name${isRoot(prefix) ? "" : " in this folder"} contains `, element("code", {}, search)),
+      element("p", {}, "Most outputs of jobs are searched only inside their folder, or by a job's whole reference."),
+      ...everywhere,
+    ];
   }
   if (!isRoot(prefix)) {
     return [

@@ -55,7 +55,7 @@ export const LS_COMMAND: CommandDefinition = {
     for (;;) {
       const pageSize = isOnePage ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
       const page = await client.listPage({ prefix, ...pageSize, ...position });
-      const items = skipsOutputs ? page.items.filter(({ name }) => !isJobOutputName(name)) : page.items;
+      const items = skipsOutputs ? page.items.filter(({ name }) => !isOutput(name)) : page.items;
       await printLines(self, items.map(values.isOn("--json") ? toJson : describe));
       if (page.next === null) return 0;
       left -= items.length;
@@ -65,14 +65,19 @@ export const LS_COMMAND: CommandDefinition = {
         self.errors.write(noteOfMore(lastName));
         return 0;
       }
-      const skipsQueue = skipsOutputs && lastName !== undefined && isJobOutputName(lastName);
+      const skipsQueue = skipsOutputs && lastName !== undefined && isOutput(lastName);
       position = skipsQueue ? { after: prefixOfJobOutput(lastName) + AFTER_DIGITS } : { cursor: page.next };
     }
   },
 };
 
+/** An output's name ends with a time in milliseconds, which tells it from a stream such as /builds/output/2030-01-31-1. */
+function isOutput(name: string): boolean {
+  return isJobOutputName(name) && /-\d{13}$/.test(name);
+}
+
 function noteOfMore(lastName: string): string {
-  const hint = isJobOutputName(lastName) ? "pico: to leave out the outputs of jobs, add --no-outputs\n" : "";
+  const hint = isOutput(lastName) ? "pico: to leave out the outputs of jobs, add --no-outputs\n" : "";
   return `${hint}${toPlainLine(`pico: there are more streams; continue with --after ${shellQuote(lastName)}`)}\n`;
 }
 

@@ -307,6 +307,11 @@ test("ls suggests --no-outputs if it ends among the outputs of jobs, and with th
   expect(pages).toHaveBeenCalledTimes(2);
 });
 
+test("ls --no-outputs keeps a stream whose name only resembles that of an output", async () => {
+  await pico("create /builds/output/2030-01-31-1");
+  expect(await outputOf("ls /builds --no-outputs")).toStartWith("/builds/output/2030-01-31-1 ");
+});
+
 test("ls goes on after a page that is empty", async () => {
   await pico("create /after-empty");
   using _pages = spyOn(PicoClient.prototype, "listPage").mockResolvedValueOnce({

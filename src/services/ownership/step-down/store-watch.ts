@@ -133,7 +133,7 @@ export class StoreWatch {
 
   get #problem(): string {
     const { lastError } = this.#probe;
-    const stores = [...this.#deps.stores, this.#deps.wal].flatMap((store) => store?.description ?? []).join(" and ");
+    const stores = [...this.#deps.stores, this.#deps.wal].flatMap((store) => store?.description ?? []).join(", or else to ");
     return `cannot write to ${stores}: ${lastError === null ? "there is no response" : messageOf(lastError)}`;
   }
 
