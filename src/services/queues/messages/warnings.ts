@@ -15,7 +15,8 @@ const WARNINGS = {
     "a queue drops endings that had not reached its stream of finished jobs, because it is being deleted or the setting was turned off",
   outputsFollowed:
     "a queue creates a stream for each job's output, which takes memory on every node, because a subscription or a Kafka group follows " +
-    "its outputs; narrow that reader's pattern so that it matches nothing under the source's /output/, or shorten the queue's outputTtlMs",
+    "its outputs; narrow that reader's pattern so that it matches nothing under the source's /output/, or shorten the queue's outputTtlMs. " +
+    "A reader can still count for ten minutes after it has gone",
   letterNotWithdrawn: "failed to take a retried job out of the dead-letter queue, so it may run there too; cancel it in that queue",
 } as const;
 
