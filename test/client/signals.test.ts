@@ -193,7 +193,8 @@ describe.each(names)("%s", (name) => {
     expect(error).toMatchObject({ name: "AbortError", address: ADDRESS });
     const { message, isOutcomeUnknown } = error as Error & exported.AbortFacts;
     expect(isOutcomeUnknown).toBeBoolean();
-    expect(message).toContain(`${ADDRESS}; ${isOutcomeUnknown ? "something may have been stored" : "nothing was stored"}`);
+    const stored = isOutcomeUnknown ? "something may have been stored" : "nothing was stored";
+    expect(message).toContain(`${ADDRESS}; ${name.endsWith(".result") ? "the job goes on" : stored}`);
   }
 
   test("ends at an abort while the server is silent", async () => {

@@ -206,8 +206,8 @@ export class Transport {
   }
 
   /** Returns the reason of a signal that has aborted, with the address, the last failure and the outcome added to it. */
-  abortReason(signal: AbortSignal, isOutcomeUnknown: boolean): unknown {
-    explainReason(signal.reason, { address: this.origin, lastFailure: this.#lastFailure, isOutcomeUnknown });
+  abortReason(signal: AbortSignal, isOutcomeUnknown: boolean, outcome?: string): unknown {
+    explainReason(signal.reason, { address: this.origin, lastFailure: this.#lastFailure, isOutcomeUnknown, outcome });
     return signal.reason;
   }
 

@@ -341,6 +341,7 @@ export class TopicProducer<Input, Fields = unknown> {
       if (isStreamError(error) && error.isOutcomeUnknown) this.#noteUnknownOutcome();
     }
     this.#inFlight.delete(batch);
+    this.#noteLaterRecords();
     // The callers that waited for this batch may write again at once. They would otherwise just miss the next batch.
     if (!HAS_ISOLATED_REQUESTS) void afterMicrotasks().then(() => this.#dispatch());
     this.#notifyFlushWaiters();
@@ -384,6 +385,13 @@ export class TopicProducer<Input, Fields = unknown> {
     const reason = this.#failure?.reason;
     if (!isStreamError(reason) || reason.isOutcomeUnknown) return;
     this.#failure = { reason: reason.with({}, { isOutcomeUnknown: true, isRetryable: false }) };
+  }
+
+  /** If records of other keys have overtaken the failed ones, a program that resends from `durableCount` on would store those twice. */
+  #noteLaterRecords(): void {
+    const reason = this.#failure?.reason;
+    if (!isStreamError(reason) || this.#inFlight.size > 0 || this.#settledCount <= this.durableCount) return;
+    this.#failure = { reason: reason.with({ isPartial: true }, { isRetryable: false }) };
   }
 
   #abort(): void {

@@ -255,6 +255,23 @@ describe("failures", () => {
     expect([topic.appends.length, producer.durableCount]).toEqual([2, 1]);
   });
 
+  test.each([
+    [0, true],
+    [1, undefined],
+  ])("if batch %i of two fails, flush tells whether records beyond durableCount were stored", async (failing, isPartial) => {
+    const topic = new ScriptedTopic("partitioned", unaddressed(2));
+    const producer = topic.handle.producer({ id: "p", batchRecordsMax: 1, retry: { attemptsMax: 1 } });
+    for (const partition of [0, 1]) await producer.write({ key: keyIn(partition, 2) });
+    const flushed = producer.flush().catch((error) => error);
+    await topic.settle();
+    topic.held[failing].reject(503, "unavailable", { "retry-after": "1" });
+    await topic.acceptAll();
+    for (const error of [await flushed, await producer.close().catch((error) => error)]) {
+      expect([producer.durableCount, error.facts.isPartial]).toEqual([failing, isPartial]);
+      expect(error.message).toEndWith(isPartial ? "some of the records were stored" : "nothing was stored by this request");
+    }
+  });
+
   test("a batch that is too large is cut in half, in order", async () => {
     const topic = new ScriptedTopic("elastic", unaddressed(1));
     const producer = topic.handle.producer({ id: "p" });

@@ -17,6 +17,8 @@ export interface AbortFacts {
 export interface AbortedCall extends AbortFacts {
   /** Why the server could not be used, if it could not. */
   readonly lastFailure: string | null;
+  /** Ends the message, instead of saying whether anything was stored. */
+  readonly outcome?: string | undefined;
 }
 
 const originalMessages = new WeakMap<object, string>();
@@ -24,7 +26,7 @@ const originalMessages = new WeakMap<object, string>();
 const callbacksBySignal = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** Adds the facts to `reason`. The message changes only if the runtime wrote it, because a program may compare its own. */
-export function explainReason(reason: unknown, { address, isOutcomeUnknown, lastFailure }: AbortedCall): void {
+export function explainReason(reason: unknown, { address, isOutcomeUnknown, lastFailure, outcome }: AbortedCall): void {
   if (typeof reason !== "object" || reason === null || !("message" in reason)) return;
   if (!isOutcomeUnknown && Reflect.get(reason, "isOutcomeUnknown") === true) return;
   setField(reason, "isOutcomeUnknown", isOutcomeUnknown, true);
@@ -35,7 +37,7 @@ export function explainReason(reason: unknown, { address, isOutcomeUnknown, last
   const original = originalMessages.get(reason) ?? previous;
   originalMessages.set(reason, original);
   const failure = lastFailure === null ? "" : ` (last failure: ${lastFailure})`;
-  const message = `${original.replace(/\.$/, "")} while waiting for ${address}${failure}; ${describeOutcome(isOutcomeUnknown)}`;
+  const message = `${original.replace(/\.$/, "")} while waiting for ${address}${failure}; ${outcome ?? describeOutcome(isOutcomeUnknown)}`;
   const stack: unknown = Reflect.get(reason, "stack");
   setField(reason, "message", message, false);
   // Loggers print the stack, which has a copy of the message.

@@ -63,7 +63,7 @@ export interface StreamErrorFacts {
   readonly position?: string;
   /** The partition count with which a producer's request must be retried. */
   readonly partitions?: number;
-  /** True if some parts of an append to a topic are stored, although another part was rejected. */
+  /** True if some parts of an append to a topic are stored, although another part was rejected, or a producer's records beyond `durableCount`. */
   readonly isPartial?: boolean;
   /** If only some segments of a topic have fenced a producer, the parts that the others have stored. */
   readonly storedParts?: readonly TopicAppendPart[];
@@ -171,10 +171,11 @@ export class StreamError extends Error {
   }
 }
 
-function fullMessage(code: StreamErrorCode, detail: string, { address, isOutcomeUnknown = false }: StreamErrorOptions): string {
+function fullMessage(code: StreamErrorCode, detail: string, { address, facts, isOutcomeUnknown = false }: StreamErrorOptions): string {
   if (address === undefined || !(isOutcomeUnknown || OUTAGE_CODES.includes(code))) return detail;
   const origin = detail.includes(address) ? "" : ` (from ${address})`;
-  return `${detail}${origin}; ${describeOutcome(isOutcomeUnknown)}`;
+  const outcome = facts?.isPartial === true && !isOutcomeUnknown ? "some of the records were stored" : describeOutcome(isOutcomeUnknown);
+  return `${detail}${origin}; ${outcome}`;
 }
 
 /** Returns true if `error` is a `StreamError` and, when `code` is given, has that code. */

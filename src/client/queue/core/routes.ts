@@ -310,7 +310,8 @@ export class QueueRoutes {
    * and does not compete with the program's own calls of `fetch`.
    */
   waitForOutput(ref: string, from: number, signal: Signal): Promise<Uint8Array> {
-    return this.#transport.repeat(() => this.#readOutput(ref, from, OUTPUT_WAIT_MS, signal), signal, this.#outputRetry);
+    const read = (): Promise<Uint8Array> => this.#readOutput(ref, from, OUTPUT_WAIT_MS, signal);
+    return this.#explainAbortedWait(this.#transport.repeat(read, signal, this.#outputRetry), signal);
   }
 
   /** Returns the JSON text of a job's end. It retries like `waitForOutput`, and may share its requests with other jobs. */
@@ -321,7 +322,17 @@ export class QueueRoutes {
       read: (ref, signal) => this.#readOutput(ref, undefined, 0, signal).then(readEndJson),
       poll: (ref, signal) => this.#readOutput(ref, undefined, OUTPUT_WAIT_MS, signal).then(readEndJson),
     };
-    return ResultWaits.of(this.#transport).waitForEnd(requests, ref, signal, this.#outputRetry);
+    return this.#explainAbortedWait(ResultWaits.of(this.#transport).waitForEnd(requests, ref, signal, this.#outputRetry), signal);
+  }
+
+  /** The usual "nothing was stored" would invite the caller to send the job again. */
+  async #explainAbortedWait<Value>(waiting: Promise<Value>, signal: Signal): Promise<Value> {
+    try {
+      return await waiting;
+    } catch (error) {
+      if (!signal?.aborted || error !== signal.reason) throw error;
+      throw this.#transport.abortReason(signal, false, "the job goes on, so call result again, or cancel it");
+    }
   }
 
   get #outputRetry(): RetryOptions {
