@@ -66,7 +66,7 @@ function tailCells({ records, compacted, bytes = null, lastWriteAtMs }, nowMs) {
       ? element("td", { "data-cell": "absent" }, "unknown")
       : element("td", { class: "number", "data-cell": "size" }, formatBytes(bytes)),
     lastWriteAtMs === null
-      ? element("td", { "data-cell": "absent" }, records === 0 ? "never" : "unknown")
+      ? element("td", { "data-cell": "absent" }, bytes === null && records > 0 ? "unknown" : "never")
       : element("td", { class: "number", "data-cell": "written", title: formatInstant(lastWriteAtMs) }, formatAge(nowMs - lastWriteAtMs)),
   ];
 }
