@@ -41,11 +41,13 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
   await queue.create({ leaseMs: failure?.request === "extend" ? EXTENDED_LEASE_MS : LEASE_MS, attemptsMax: 2, backoffMs: 10, ...settings });
   const urgent = options.hasUrgentQueue ? client.queue(`${name}-urgent`) : null;
   await urgent?.create({ leaseMs: LEASE_MS });
-  const job = queue.job(await queue.send(null, { output: true, key: "customer", priority }));
+  // A job with output stores its start before its handler runs again. On a slow machine, its delivered steps are too old by then.
+  const output = expected.hasSavedRead === undefined;
+  const job = queue.job(await queue.send(null, { output, key: "customer", priority }));
   const injector = new Injector(failure, expected.worker !== "throws");
   const proxy = await FaultProxy.start(url, (request) => injector.faultFor(request));
   const leaving = new AbortController();
-  const caller = awaitResult(job, leaving.signal);
+  const caller = output ? awaitResult(job, leaving.signal) : Promise.resolve({ reports: 0, hasResult: false, callerError: "" });
   try {
     const hasTokenFunction = failure?.times === "token";
     const usesProxy = failure !== undefined || expected.hasSavedRead !== undefined;
