@@ -6,11 +6,11 @@
  */
 
 import { JOB_BATCH_ITEM_BYTES_MAX, JOB_BATCH_MAX } from "../../../wire/jobs.ts";
-import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
+import { onceAfterMicrotasks } from "../../core/async/after-microtasks.ts";
 import { TimedOut } from "../../core/async/deadline.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
-import { unlessAborted } from "../../core/errors/abort.ts";
 import { isStreamError } from "../../core/errors/stream-error.ts";
+import { type BatchMember, joinBatch, signalOfBatch } from "./batch-members.ts";
 
 /** Requests that arrive while this many batches are in flight share the next. */
 const IN_FLIGHT_MAX = 3;
@@ -31,18 +31,13 @@ export interface JobRequest<Response> {
 /** Returns null for each request that must be repeated alone. */
 type SendBatch<Response> = (json: string, signal: AbortSignal) => Promise<(Response | null)[]>;
 
-interface Waiting<Response> extends JobRequest<Response> {
-  readonly resolve: (response: Response | null) => void;
-  readonly reject: (error: unknown) => void;
-  /** Set once its batch is in flight. */
-  onAbort?: () => void;
-}
+type Waiting<Response> = BatchMember<JobRequest<Response>, Response>;
 
 export class JobBatches<Response> {
   /** In the order of arrival. A job has one request at a time, so the number of running or awaited jobs bounds this. */
   readonly #waiting = new Set<Waiting<Response>>();
+  readonly #sendSoon = onceAfterMicrotasks(() => this.#sendWaiting(IN_FLIGHT_MAX));
   #inFlight = 0;
-  #isSendDue = false;
   #waitTimer: ClientTimer | null = null;
   #pausedUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -59,26 +54,8 @@ export class JobBatches<Response> {
    */
   exchange(request: JobRequest<Response>): Promise<Response | null> {
     if (request.json.length > JOB_BATCH_ITEM_BYTES_MAX || this.clock.monotonicMs() < this.#pausedUntilMs) return Promise.resolve(null);
-    let waiting: Waiting<Response>;
-    const response = new Promise<Response | null>((resolve, reject) => {
-      waiting = { ...request, resolve, reject };
-      this.#waiting.add(waiting);
-    });
     this.#sendSoon();
-    return unlessAborted(response, request.signal, ({ reason }) => {
-      this.#waiting.delete(waiting);
-      waiting.onAbort?.();
-      return reason;
-    });
-  }
-
-  #sendSoon(): void {
-    if (this.#isSendDue) return;
-    this.#isSendDue = true;
-    void afterMicrotasks().then(() => {
-      this.#isSendDue = false;
-      this.#sendWaiting(IN_FLIGHT_MAX);
-    });
+    return joinBatch(this.#waiting, request);
   }
 
   #sendWaiting(inFlightMax: number): void {
@@ -117,14 +94,9 @@ export class JobBatches<Response> {
   }
 
   async #sendTogether(batch: readonly Waiting<Response>[]): Promise<(Response | null)[]> {
-    const abandoned = new AbortController();
-    const abortIfAbandoned = (): void => {
-      if (batch.every(({ signal }) => signal?.aborted)) abandoned.abort();
-    };
-    for (const waiting of batch) waiting.onAbort = abortIfAbandoned;
     const requests = batch.map(({ ref, json }) => (json === "{}" ? `{"ref":"${ref}"}` : `{"ref":"${ref}",${json.slice(1)}`));
     try {
-      return await this.sendBatch(`{"requests":[${requests.join(",")}]}`, abandoned.signal);
+      return await this.sendBatch(`{"requests":[${requests.join(",")}]}`, signalOfBatch(batch));
     } catch (error) {
       if (!isStreamError(error)) return [];
       const hasTimedOut = error.cause instanceof TimedOut;

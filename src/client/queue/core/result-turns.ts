@@ -5,10 +5,10 @@
 
 import { Semaphore } from "../../../lib/async/semaphore.ts";
 import { JOB_BATCH_MAX } from "../../../wire/jobs.ts";
-import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
+import { onceAfterMicrotasks } from "../../core/async/after-microtasks.ts";
 import type { ClientClock } from "../../core/environment.ts";
-import { unlessAborted } from "../../core/errors/abort.ts";
 import { isStreamError } from "../../core/errors/stream-error.ts";
+import { type BatchMember, joinBatch, signalOfBatch } from "./batch-members.ts";
 
 /** Batches ask about at most 1,000 waiting jobs a second. */
 const BATCH_SLOTS = 10;
@@ -34,28 +34,27 @@ export interface ResultRequests {
   poll(ref: string, signal: AbortSignal | undefined): Promise<string | null>;
 }
 
-interface Turn {
+interface AwaitedJob {
   readonly requests: ResultRequests;
   readonly ref: string;
   readonly signal: AbortSignal | undefined;
-  readonly resolve: (response: BatchedWait | null) => void;
-  readonly reject: (error: unknown) => void;
-  /** Set once its batch is in flight. */
-  onAbort?: () => void;
 }
+
+type Turn = BatchMember<AwaitedJob, BatchedWait>;
 
 export class ResultTurns {
   /** In the order of arrival. */
   readonly #waiting = new Set<Turn>();
   readonly #readSlots = new Semaphore(READ_SLOTS);
+  readonly #sendSoon = onceAfterMicrotasks(() => this.#sendWaiting());
   #freeBatchSlots = BATCH_SLOTS;
-  #isSendDue = false;
 
   constructor(private readonly clock: ClientClock) {}
 
   /** Asks about the job once, when its turn comes. Returns the JSON text of its end, or null if it has not ended. */
   async ask(requests: ResultRequests, ref: string, signal: AbortSignal | undefined): Promise<string | null> {
-    const response = await this.#joinBatch(requests, ref, signal);
+    this.#sendSoon();
+    const response = await joinBatch(this.#waiting, { requests, ref, signal });
     if (response !== null) return response.endJson;
     if (!(await this.#readSlots.acquire(signal ?? new AbortController().signal))) throw signal?.reason;
     const startMs = this.clock.monotonicMs();
@@ -68,30 +67,11 @@ export class ResultTurns {
     }
   }
 
-  #joinBatch(requests: ResultRequests, ref: string, signal: AbortSignal | undefined): Promise<BatchedWait | null> {
-    let turn: Turn;
-    const response = new Promise<BatchedWait | null>((resolve, reject) => {
-      turn = { requests, ref, signal, resolve, reject };
-      this.#waiting.add(turn);
-    });
-    this.#sendSoon();
-    return unlessAborted(response, signal, ({ reason }) => {
-      this.#waiting.delete(turn);
-      turn.onAbort?.();
-      return reason;
-    });
-  }
-
-  #sendSoon(): void {
-    if (this.#isSendDue) return;
-    this.#isSendDue = true;
-    void afterMicrotasks().then(() => {
-      this.#isSendDue = false;
-      for (const { requests } of this.#waiting) {
-        if (this.#freeBatchSlots === 0) break;
-        void this.#send(requests, this.#takeBatch(requests.queue));
-      }
-    });
+  #sendWaiting(): void {
+    for (const { requests } of this.#waiting) {
+      if (this.#freeBatchSlots === 0) break;
+      void this.#send(requests, this.#takeBatch(requests.queue));
+    }
   }
 
   #takeBatch(queue: string): Turn[] {
@@ -108,14 +88,9 @@ export class ResultTurns {
   async #send(requests: ResultRequests, batch: readonly Turn[]): Promise<void> {
     this.#freeBatchSlots -= 1;
     const startMs = this.clock.monotonicMs();
-    const abandoned = new AbortController();
-    const abortIfAbandoned = (): void => {
-      if (batch.every(({ signal }) => signal?.aborted)) abandoned.abort();
-    };
-    for (const turn of batch) turn.onAbort = abortIfAbandoned;
     let endedCount = 0;
     try {
-      const responses = await requests.sendBatch(JSON.stringify({ requests: batch.map(({ ref }) => ({ ref })) }), abandoned.signal);
+      const responses = await requests.sendBatch(JSON.stringify({ requests: batch.map(({ ref }) => ({ ref })) }), signalOfBatch(batch));
       endedCount = responses.filter((response) => response !== null && response.endJson !== null).length;
       for (const [at, { resolve }] of batch.entries()) resolve(responses[at] ?? null);
     } catch (error) {

@@ -17,7 +17,7 @@
 
 import { MIB } from "../../../lib/units.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
-import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
+import { onceAfterMicrotasks } from "../../core/async/after-microtasks.ts";
 import { type ClientClock, type ClientTimer, printWarning } from "../../core/environment.ts";
 import type { Transport } from "../../http/transport.ts";
 import { errorText } from "../core/error-text.ts";
@@ -93,7 +93,7 @@ export class QueueWorker implements WorkerLoop {
   /** True while an exchange interrupts the poll. The next poll starts after it, so that it can include the slots left unfilled. */
   #isInterrupting = false;
   #emptyPollMs = EMPTY_POLL_MS_MIN;
-  #isPumpDue = false;
+  readonly #pumpSoon = onceAfterMicrotasks(() => this.#pump());
   #stoppedAtMs: number | null = null;
   #failure: { readonly reason: unknown } | null = null;
   #hasEnded = false;
@@ -179,12 +179,7 @@ export class QueueWorker implements WorkerLoop {
 
   /** Runs `#pump` after the pending microtasks, so that the outcomes of handlers that end together share one request. */
   schedulePump(): void {
-    if (this.#isPumpDue) return;
-    this.#isPumpDue = true;
-    void afterMicrotasks().then(() => {
-      this.#isPumpDue = false;
-      this.#pump();
-    });
+    this.#pumpSoon();
   }
 
   #pump(): void {
