@@ -76,7 +76,7 @@ export interface Presigner {
 }
 
 export interface ObjectStore {
-  /** For messages and logs, without secrets: `file:///var/lib/pico/objects`. */
+  /** For messages and logs, without secrets: `file:///var/lib/pico/objects`. The URL of a bucket may be followed by ` at ENDPOINT`. */
   readonly description: string;
   /** Absent if clients cannot reach the store. */
   readonly presigner?: Presigner | undefined;
@@ -118,6 +118,12 @@ export interface ReplacingStore extends ObjectStore {
   replace(key: string, bytes: Uint8Array): Promise<void>;
 }
 
+/** Names an object in a message, with a URL that the reader can copy: `s3://bucket/prefix/key at https://endpoint`. */
+export function describeObject({ description }: Pick<ObjectStore, "description">, key: string): string {
+  const urlEnd = / at https?:\/\/\S+$/.exec(description)?.index ?? description.length;
+  return `${description.slice(0, urlEnd)}/${key}${description.slice(urlEnd)}`;
+}
+
 /** Yields every object under `prefix` whose key is greater than `after`. Throws if any page fails. */
 export async function* listAll(
   store: Pick<ObjectStore, "list">,
@@ -138,7 +144,7 @@ export async function deleteAll(store: Pick<ObjectStore, "description" | "delete
   for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
     for (const outcome of await store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX))) {
       if (!outcome.deleted)
-        throw new PicoError("storage_failed", `failed to delete ${store.description}/${outcome.key}: ${outcome.message}`);
+        throw new PicoError("storage_failed", `failed to delete ${describeObject(store, outcome.key)}: ${outcome.message}`);
     }
   }
 }

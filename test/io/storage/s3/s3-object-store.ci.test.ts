@@ -1,7 +1,7 @@
 /** Tests the S3 store against a scripted fake that reproduces the faults of real stores and networks. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { OBJECT_BYTES_TARGET } from "../../../../src/domain/limits.ts";
-import { listAll } from "../../../../src/io/storage/object-store.ts";
+import { describeObject, listAll } from "../../../../src/io/storage/object-store.ts";
 import { probeObjectStore } from "../../../../src/io/storage/object-store-probe.ts";
 import { S3ObjectStore } from "../../../../src/io/storage/s3/s3-object-store.ts";
 import { S3_CALL_TIMEOUT_MS, S3_OBJECT_BYTES_MAX } from "../../../../src/io/storage/s3/transport/limits.ts";
@@ -792,4 +792,10 @@ test("the probe deletes only old leftovers of earlier probes", async () => {
   fake.objects.set("cluster/probe/other", { ...old[1], modifiedMs: 0 });
   await probeObjectStore(store, "cluster", systemRandom);
   expect([...fake.objects.keys()].sort()).toEqual([young[0], unrelated, "cluster/probe/other"].sort());
+});
+
+test("a message names an object by its URL, which the endpoint follows", async () => {
+  const { fake, store } = await setUp({}, { prefix: "backups/" });
+  expect(describeObject(store, "objects/7")).toBe(`s3://${FAKE_BUCKET}/backups/objects/7 at ${fake.endpoint}`);
+  expect(describeObject({ description: "file:///copies at home" }, "objects/7")).toBe("file:///copies at home/objects/7");
 });

@@ -8,7 +8,7 @@
 import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
 import { verifyObject } from "../../../../engine/scrub/verify-object.ts";
 import { hashChunks, readChunks } from "../../../../io/storage/chunks.ts";
-import { type Digest, deleteAll } from "../../../../io/storage/object-store.ts";
+import { type Digest, deleteAll, describeObject } from "../../../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../../../lib/async/map-concurrently.ts";
 import { retry } from "../../../../lib/async/retry.ts";
 import { Semaphore } from "../../../../lib/async/semaphore.ts";
@@ -123,7 +123,7 @@ export async function compareTableFile(task: ItemTask, copy: Address, original: 
   if (task.item.store !== "files") return null;
   const originalHash = await hashWhole(original);
   if (originalHash === null || originalHash === (await hashWhole(copy))) return null;
-  return damaged(task, original, `differs from its copy ${copy.store.description}/${copy.key}`);
+  return damaged(task, original, `differs from its copy ${describeObject(copy.store, copy.key)}`);
 }
 
 export function bytesOf(items: readonly Item[]): number {

@@ -1,5 +1,6 @@
 /** Finds what a cluster has lost, by comparing it with the generations in its archive. */
 
+import { describeObject } from "../../../../io/storage/object-store.ts";
 import { parsePayloadKey } from "../../../../metadata/state/payload-key.ts";
 import type { Obstacle } from "../../../consistency/obstacles.ts";
 import type { Archive, Generation } from "../archive/archive.ts";
@@ -47,7 +48,7 @@ export async function findLosses(
   const hasCopy = (item: Item): boolean => archive.faultOf(item) === null;
   const addItem = (item: Item, problem: string, isOfRecords = false): void => {
     const { store, key } = archive.addressOf(item);
-    const message = `${problem}; put back its copy, ${store.description}/${key}`;
+    const message = `${problem}; put back its copy, ${describeObject(store, key)}`;
     const remedy = "until then, nothing is deleted from the archive";
     if (hasCopy(item)) add(item.key, { kind: "lost_object", message, remedy, consequence: KEPT_COPY });
     else add(item.key, lostItem(problem, "put an intact copy in its place"), isOfRecords);
