@@ -10,13 +10,20 @@ const FAULTS = [
   { name: "kill with an immediate restart", signal: "SIGKILL", downMs: 0 },
 ] as const;
 
-export async function injectFaults({ site, ending, fault, reportProblem }: LoadContext, intervalMs: number): Promise<string> {
+export interface FaultOptions {
+  readonly intervalMs: number;
+  readonly hasKills: boolean;
+}
+
+export async function injectFaults(context: LoadContext, { intervalMs, hasKills }: FaultOptions): Promise<string> {
+  const { site, ending, fault, reportProblem } = context;
+  const faults = FAULTS.filter(({ signal }) => hasKills || signal !== "SIGKILL");
   const { cluster, balancer } = site;
   let stopCount = 0;
   let faultCount = 0;
   while (await pause(intervalMs, ending)) {
     const nodeId = NODE_IDS[faultCount % NODE_IDS.length] ?? NODE_IDS[0];
-    const { name, signal, downMs } = FAULTS[faultCount % FAULTS.length] ?? FAULTS[0];
+    const { name, signal, downMs } = faults[faultCount % faults.length] ?? FAULTS[0];
     const { process: server } = cluster.node(nodeId);
     if (server.hasExited) reportProblem(`node ${nodeId} has exited by itself: ${JSON.stringify(await server.exited)}`);
     console.log(`node ${nodeId}: ${name}`);

@@ -3,7 +3,7 @@
  * MinIO, behind HAProxy and under the loads in `loads/`. Every few minutes one of them is stopped or killed.
  * It needs Linux and root, for the memory limit.
  *
- *   bun bench/soak/run.ts [--minutes 120] [--fault-seconds 180] [--only LOAD]...
+ *   bun bench/soak/run.ts [--minutes 120] [--fault-seconds 180] [--no-kills] [--only LOAD]...
  *
  * Exits with 1 if a call has failed, if a record or job is missing or repeated, or if a measure still grows. Retention and caches need
  * a while to fill, so a shorter run than an hour only prints the trends. `scripts/soak-chart.ts` draws the samples.
@@ -54,6 +54,7 @@ const { values: flags } = parseArgs({
   options: {
     minutes: { type: "string", default: "120" },
     "fault-seconds": { type: "string", default: "180" },
+    "no-kills": { type: "boolean", default: false },
     only: { type: "string", multiple: true, default: Object.keys(LOADS) },
   },
 });
@@ -94,7 +95,7 @@ async function soak(): Promise<void> {
   const loads = Object.entries(LOADS).filter(([name]) => flags.only.includes(name));
   await Promise.all([
     ...loads.map(([name, load]) => runPart(name, load)),
-    runPart("faults", (context) => injectFaults(context, faultIntervalMs)),
+    runPart("faults", (context) => injectFaults(context, { intervalMs: faultIntervalMs, hasKills: !flags["no-kills"] })),
     runPart("growth", watchGrowth),
     runPart("heap", watchHeap),
   ]);
