@@ -16,7 +16,7 @@ import { checkWheels } from "./wheels.ts";
 interface Target {
   readonly name: string;
   readonly platform: Platform;
-  readonly prepare: (scratch: string) => Promise<launchers.Launcher>;
+  readonly prepare: (scratch: string, executable: string) => Promise<launchers.Launcher>;
 }
 
 const TARGETS: readonly Target[] = [
@@ -38,7 +38,7 @@ async function passes({ platform, prepare }: Target): Promise<boolean> {
   const scratch = mkdtempSync(join(tmpdir(), "pico-platform-"));
   cleanup.defer(() => rmSync(scratch, { recursive: true, force: true }));
   const executable = await unpackArchive(platform, RELEASE_DIRECTORY, scratch);
-  const { words, stop } = await prepare(scratch);
+  const { words, stop } = await prepare(scratch, executable);
   if (stop !== undefined) cleanup.defer(stop);
   const launcherFlag = words.length === 0 ? [] : ["--launcher", ...words];
   const smokeTest = Bun.spawn([process.execPath, join(import.meta.dir, "run.ts"), executable, ...launcherFlag], {

@@ -1,5 +1,5 @@
 /** Prepares Debian 12 on x64 to run the executables of other platforms. Everything but Debian's packages goes into a scratch directory. */
-import { copyFileSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 export const DEBIAN_PACKAGES = [
@@ -89,7 +89,19 @@ async function makeMuslLibraries({ name, libraries, glibcLoader }: Architecture,
   return directory;
 }
 
-export async function wine(scratch: string): Promise<Launcher> {
+/**
+ * Bun calls `DiscardVirtualMemory`, which Windows 10 has and Wine 8 lacks. The call only gives up the contents of unused pages. So the
+ * unpacked copy imports another function in its place, which changes nothing and returns 0, the code for success.
+ */
+function replaceMissingImport(executable: string): void {
+  const missingName = "DiscardVirtualMemory\0";
+  const bytes = readFileSync(executable);
+  for (let at = bytes.indexOf(missingName); at !== -1; at = bytes.indexOf(missingName, at)) bytes.write("IsDebuggerPresent\0", at);
+  writeFileSync(executable, bytes);
+}
+
+export async function wine(scratch: string, executable: string): Promise<Launcher> {
+  replaceMissingImport(executable);
   const prefix = join(scratch, "prefix");
   // The overrides keep Wine from downloading Mono and Gecko.
   const environment = ["env", `WINEPREFIX=${prefix}`, "WINEDLLOVERRIDES=mscoree,mshtml=", "WINEDEBUG=-all"];
