@@ -83,6 +83,23 @@ export const RELEASES = [
     isDirectoryBackupRestored: true,
     hasClusterBackup: true,
   },
+  {
+    name: "0.8.0",
+    commit: "65473187",
+    adds: [
+      "fairQueues",
+      "httpMemberChanges",
+      "inlineRecords",
+      "outputPatterns",
+      "packs",
+      "relativeCronDays",
+      "stepSummaries",
+      "waitingSummaries",
+    ],
+    directoryBackupOmits: [],
+    isDirectoryBackupRestored: true,
+    hasClusterBackup: true,
+  },
 ] as const satisfies readonly Release[];
 
 const FIRST_RELEASE = RELEASES[0].commit;
