@@ -77,7 +77,7 @@ test("records, configs and group offsets arrive across a kill of the node, and g
   await writeTopic(kafka.address, "orders", ["key:after the switch"]);
   await awaitSame("orders", distinctValues);
   for (const group of GROUPS) expect(await consume(harness.address, group)).toBe("after the switch\n");
-  const errors = mirrorMaker.output.match(/ ERROR .*Mirror(Source|Checkpoint).*/g) ?? [];
+  const errors = mirrorMaker.output.match(/ ERROR .*Mirror(Source|Checkpoint).*(\n\S+Exception.*)?/g) ?? [];
   expect(errors.filter((line) => !SLOW_STOP.test(line))).toEqual([]);
 
   // Keys in Protobuf have newlines too.
