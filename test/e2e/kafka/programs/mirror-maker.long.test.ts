@@ -13,6 +13,8 @@ const ARTIFACTS = ["mirror", "runtime"].map((name) => `org.apache.kafka:connect-
 const GROUPS = ["billing", "connect-archive"];
 /** Connect logs these if a task or connector takes 5 s to stop, as when a new group restarts a task or the node is slow to return. */
 const SLOW_STOP = /Graceful stop of task \S+ failed|Connector '\S+' failed to properly shut down/;
+/** A task that is being restarted may use its admin client after it has closed it. Such a call never reaches the node. */
+const CLOSED_CLIENT = "Cannot accept new calls when AdminClient is closing";
 const CONFIGS = {
   orders: { "retention.ms": "86400000" },
   profiles: { "cleanup.policy": "compact", "delete.retention.ms": "3600000" },
@@ -78,7 +80,7 @@ test("records, configs and group offsets arrive across a kill of the node, and g
   await awaitSame("orders", distinctValues);
   for (const group of GROUPS) expect(await consume(harness.address, group)).toBe("after the switch\n");
   const errors = mirrorMaker.output.match(/ ERROR .*Mirror(Source|Checkpoint).*(\n\S+Exception.*)?/g) ?? [];
-  expect(errors.filter((line) => !SLOW_STOP.test(line))).toEqual([]);
+  expect(errors.filter((line) => !SLOW_STOP.test(line) && !line.includes(CLOSED_CLIENT))).toEqual([]);
 
   // Keys in Protobuf have newlines too.
   const writeBinaryKey = () => runProgram(["bash", "-c", `printf '\\nid:value' | kcat -b ${kafka.address} -P -t orders -p 0 -K : -D ';'`]);
