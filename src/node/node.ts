@@ -26,10 +26,11 @@ import { RequestBodies } from "../api/http/server/request-body.ts";
 import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
 import { type GarbageMeter, MemoryGovernor, systemHeap } from "../domain/memory/memory-governor.ts";
-import { MemoryGuard, systemMemory } from "../domain/memory/memory-guard.ts";
+import { MemoryGuard } from "../domain/memory/memory-guard.ts";
 import { watchStreamCount } from "../domain/memory/stream-capacity.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
 import { createPortProbe } from "../io/port-probe.ts";
+import { systemMemory } from "../io/process-memory.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
 import { PostgresOutbox } from "../io/sql/outbox/postgres-outbox.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
@@ -201,7 +202,7 @@ class Node implements RunningNode {
     if (settings.memoryLimit !== undefined) this.#log.info("memory limit", memoryLimitFields(settings.memoryLimit));
     for (const warning of startWarnings(settings)) this.#log.warn(warning);
     // It covers the recovery at the start, and the last upload at the end.
-    const guard = new MemoryGuard(systemClock, systemMemory, budgetsOf(settings));
+    const guard = new MemoryGuard(systemClock, systemMemory, settings.memoryLimit?.bytes ?? null);
     this.#memoryGuard = guard;
     if (settings.tls !== undefined) await this.#openTls(settings.tls);
     this.#startGate.close();
@@ -218,6 +219,7 @@ class Node implements RunningNode {
       random: systemRandom,
       log: this.#log,
       memory,
+      memoryPressure: guard,
       codec: threadedCodec,
       probePort: createPortProbe(systemClock),
       openBuilder: this.#builders.open,

@@ -1,8 +1,10 @@
 /** `pico copy`. Prints a report on stdout, and progress and refusals on stderr. */
+
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
+import { MemoryGuard } from "../../domain/memory/memory-guard.ts";
 import type { MemoryLimit } from "../../io/memory-limit.ts";
+import { systemMemory } from "../../io/process-memory.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { budgetsOf } from "../../node/config/settings.ts";
@@ -69,7 +71,7 @@ async function copy(call: CommandCall): Promise<number> {
   const retryMs = readRetryMs(values);
   const memoryLimit = chooseMemoryLimit(values, self.readMemoryLimit?.());
   const budgets = budgetsOf({ memoryLimit });
-  using _guard = new MemoryGuard(self.clock, systemMemory, budgets);
+  using _guard = new MemoryGuard(self.clock, systemMemory, budgets.scarceBytes);
 
   const line = new ProgressLine(self);
   const connect = ({ endpoint, token }: ServerAccess, name: string): RemoteStream => {

@@ -1,6 +1,7 @@
 /** What `pico backup` and `pico restore --from` share: their locations, their progress and their report. */
 
-import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
+import { MemoryGuard } from "../../domain/memory/memory-guard.ts";
+import { systemMemory } from "../../io/process-memory.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
@@ -60,7 +61,7 @@ export async function withProgress<Result>(
 ): Promise<Result> {
   const { clock, random } = self;
   const budgets = budgetsOf({ memoryLimit: chooseMemoryLimit(values, self.readMemoryLimit?.()) });
-  using _guard = new MemoryGuard(clock, systemMemory, budgets);
+  using _guard = new MemoryGuard(clock, systemMemory, budgets.scarceBytes);
   const line = new ProgressLine(self);
   const progressLog = logToStderr(self, "info");
   let quietSinceMs = clock.monotonicMs();

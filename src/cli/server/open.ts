@@ -5,7 +5,8 @@
  * selects the backup, and `--memory-limit`. The variables of the others do not reach it.
  */
 
-import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
+import { MemoryGuard } from "../../domain/memory/memory-guard.ts";
+import { systemMemory } from "../../io/process-memory.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { budgetsOf, type StorageSettings } from "../../node/config/settings.ts";
 import { formatMoment } from "../../node/ops/backup/core/report.ts";
@@ -73,7 +74,7 @@ async function openBackup(call: CommandCall, place: StorageSettings): Promise<Op
   const { clock, random, startNode } = self;
   const memoryLimit = chooseMemoryLimit(values, self.readMemoryLimit?.());
   const budgets = budgetsOf({ memoryLimit });
-  using _guard = new MemoryGuard(clock, systemMemory, budgets);
+  using _guard = new MemoryGuard(clock, systemMemory, budgets.scarceBytes);
   const deps = { clusterId: readClusterId(values), clock, random, log: logToStderr(self), onProgress: () => {}, budgets };
   return await openGeneration(deps, place, { atMs: readMoment(call), memoryLimit, startNode });
 }

@@ -4,6 +4,7 @@
  */
 
 import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
+import { type MemoryPressure, NO_MEMORY_PRESSURE } from "../../domain/memory/memory-level.ts";
 import { Engine } from "../../engine/engine.ts";
 import { DeleteGuard } from "../../engine/gc/delete-guard.ts";
 import { BlockCache } from "../../engine/read/block-cache.ts";
@@ -21,6 +22,7 @@ export interface NodeComponents {
   /** The given settings, with the chosen id if the node id is automatic. */
   readonly settings: NodeCoreSettings;
   readonly budgets: MemoryBudgets;
+  readonly memoryPressure: MemoryPressure;
   readonly metadata: MetadataLog;
   /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
@@ -48,6 +50,7 @@ export function createComponents(
   { metadata, stopping, onFatal }: Pick<NodeComponents, "metadata" | "stopping" | "onFatal">,
 ): NodeComponents {
   const { clock, random, log, sql, store, wal, codec, space = new DiskSpace({ disks: [], clock, log }) } = deps;
+  const { memoryPressure = NO_MEMORY_PRESSURE } = deps;
   const settings = deps.settings.isNodeIdAutomatic === true ? { ...deps.settings, nodeId: lowestFreeNodeId(metadata.view) } : deps.settings;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes, budgets = AMPLE_BUDGETS } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
@@ -66,5 +69,20 @@ export function createComponents(
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, space, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
   const ids = new StreamIdAllocator(metadata);
-  return { settings, budgets, metadata, mirror, deleteGuard, countedStore, space, uploader, blockCache, engine, ids, stopping, onFatal };
+  return {
+    settings,
+    budgets,
+    memoryPressure,
+    metadata,
+    mirror,
+    deleteGuard,
+    countedStore,
+    space,
+    uploader,
+    blockCache,
+    engine,
+    ids,
+    stopping,
+    onFatal,
+  };
 }

@@ -2,6 +2,7 @@
 
 import type { Token } from "../../domain/auth/token-format.ts";
 import type { GarbageMeter, TrafficMeter } from "../../domain/memory/memory-governor.ts";
+import type { MemoryPressure } from "../../domain/memory/memory-level.ts";
 import type { CleaningLimits } from "../../engine/cleaning/base-writer.ts";
 import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
@@ -87,6 +88,8 @@ export interface NodeDeps extends Backends {
   readonly streamStats?: StreamStats;
   /** @default garbage is left to the runtime */
   readonly memory?: TrafficMeter & GarbageMeter;
+  /** @default the level is always `ok` */
+  readonly memoryPressure?: MemoryPressure;
   /** Compresses the blocks of data objects. @default on this thread */
   readonly codec?: BlockCodec;
   /** Reaches the owners of topic segments. @default no other node can be reached */
