@@ -49,10 +49,9 @@ export interface PrefetchKey {
 }
 
 export class BlockCache {
-  #bytes = 0;
   readonly #entries = new Map<string, Entry>();
   /** Least recently used first. */
-  readonly #groups = new LruMap<Group, null>(Number.POSITIVE_INFINITY);
+  readonly #groups: LruMap<Group, null>;
   readonly #fetches = new Map<string, Fetch>();
   /** The prefetched blocks that have not been read yet, including those in flight. Oldest first. */
   readonly #prefetched = new Map<string, { readonly bytes: number; readonly startedMs: number }>();
@@ -63,10 +62,16 @@ export class BlockCache {
   evictionCount = 0;
 
   constructor(
-    readonly bytesMax: number,
+    bytesMax: number,
     /** Told of evictions. A cached block lives so long that only a full collection frees it. */
     private readonly memory?: GarbageMeter,
-  ) {}
+  ) {
+    this.#groups = new LruMap(bytesMax, (group) => this.#onEvicted(group));
+  }
+
+  get bytesMax(): number {
+    return this.#groups.capacity;
+  }
 
   /** The limit on unread prefetched bytes. 0 if the cache is too small for prefetching. */
   get prefetchBytesMax(): number {
@@ -80,7 +85,7 @@ export class BlockCache {
 
   /** Cached bytes, including the overhead per entry. */
   get bytes(): number {
-    return this.#bytes;
+    return this.#groups.weight;
   }
 
   get count(): number {
@@ -97,7 +102,7 @@ export class BlockCache {
     const entry = this.#entries.get(key);
     if (entry === undefined) return null;
     if (this.#prefetchBytes > 0) this.#forgetPrefetched(key);
-    this.#groups.set(entry.group, null);
+    this.#groups.touch(entry.group);
     this.hitCount += 1;
     return entry.block;
   }
@@ -125,7 +130,7 @@ export class BlockCache {
   /** Like `has`, for a block that will be read soon: it moves to the end of the LRU order. */
   renew(key: string): boolean {
     const group = this.#entries.get(key)?.group;
-    if (group !== undefined) this.#groups.set(group, null);
+    if (group !== undefined) this.#groups.touch(group);
     return this.has(key);
   }
 
@@ -206,16 +211,10 @@ export class BlockCache {
     const group = { keys, bytes: costOf(blocks) };
     if (group.bytes > this.bytesMax / 2) return;
     for (const [index, key] of keys.entries()) this.#entries.set(key, { block: blockAt(blocks, index), group });
-    this.#groups.set(group, null);
-    this.#bytes += group.bytes;
-    while (this.#bytes > this.bytesMax) this.#evictOldest();
+    this.#groups.set(group, null, group.bytes);
   }
 
-  #evictOldest(): void {
-    const group = this.#groups.oldestKey;
-    assert(group !== undefined, "a cache with a nonzero size has a group");
-    this.#groups.delete(group);
-    this.#bytes -= group.bytes;
+  #onEvicted(group: Group): void {
     this.evictionCount += group.keys.length;
     for (const key of group.keys) {
       this.#entries.delete(key);

@@ -20,23 +20,34 @@ export interface PageHolder {
 }
 
 interface CachedPage {
+  readonly holder: PageHolder;
   readonly buffers: readonly ArrayBufferLike[];
-  /** Without the buffers. */
-  readonly ownBytes: number;
 }
 
 export class PageCache {
-  /** Oldest first. */
-  readonly #pages = new LruMap<PageHolder, CachedPage>(Number.POSITIVE_INFINITY);
-  /** The size that was charged for each buffer, and the number of its uses by pages. */
-  readonly #buffers = new Map<ArrayBufferLike, { readonly sizeBytes: number; useCount: number }>();
-  #sizeBytes = 0;
+  /**
+   * The pages, and an entry without a value for each buffer. A buffer's entry is newer than all pages that use it, so those are evicted
+   * first, and the last of them deletes it.
+   */
+  readonly #entries: LruMap<PageHolder | ArrayBufferLike, CachedPage | null>;
+  /** The number of each buffer's uses by pages. */
+  readonly #useCounts = new Map<ArrayBufferLike, number>();
 
-  constructor(readonly sizeBytesMax: number = AMPLE_BUDGETS.pageCacheBytes) {}
+  constructor(sizeBytesMax: number = AMPLE_BUDGETS.pageCacheBytes) {
+    this.#entries = new LruMap(sizeBytesMax, (_key, page) => {
+      if (page === null) return;
+      this.#releaseBuffers(page);
+      page.holder.releasePage();
+    });
+  }
+
+  get sizeBytesMax(): number {
+    return this.#entries.capacity;
+  }
 
   /** An estimate of the memory that the pages retain. */
   get sizeBytes(): number {
-    return this.#sizeBytes;
+    return this.#entries.weight;
   }
 
   /**
@@ -45,42 +56,35 @@ export class PageCache {
    */
   add(holder: PageHolder, slices: readonly PageSlice[], encodedBytes: number): void {
     this.remove(holder);
-    const page = { buffers: buffersOf(slices), ownBytes: encodedBytes + PAGE_OVERHEAD_BYTES };
-    if (page.buffers.reduce((sum, { byteLength }) => sum + byteLength, page.ownBytes) > this.sizeBytesMax) {
+    const buffers = buffersOf(slices);
+    const ownBytes = encodedBytes + PAGE_OVERHEAD_BYTES;
+    if (buffers.reduce((sum, { byteLength }) => sum + byteLength, ownBytes) > this.sizeBytesMax) {
       // Do not evict every other page for one that cannot fit.
       holder.releasePage();
       return;
     }
-    this.#pages.set(holder, page);
-    this.#sizeBytes += page.ownBytes;
-    for (const buffer of page.buffers) {
-      const shared = this.#buffers.get(buffer);
-      if (shared === undefined) {
-        this.#buffers.set(buffer, { sizeBytes: buffer.byteLength, useCount: 1 });
-        this.#sizeBytes += buffer.byteLength;
-      } else shared.useCount += 1;
-    }
-    while (this.#sizeBytes > this.sizeBytesMax) {
-      const oldest = this.#pages.oldestKey;
-      assert(oldest !== undefined, "a cache with a nonzero size has a page");
-      this.remove(oldest);
-      oldest.releasePage();
-    }
+    for (const buffer of buffers) this.#useCounts.set(buffer, (this.#useCounts.get(buffer) ?? 0) + 1);
+    this.#entries.set(holder, { holder, buffers }, ownBytes);
+    for (const buffer of buffers) this.#entries.set(buffer, null, buffer.byteLength);
   }
 
   /** Notes that `holder` no longer has a page. */
   remove(holder: PageHolder): void {
-    const page = this.#pages.get(holder);
-    if (page === undefined) return;
-    this.#pages.delete(holder);
-    this.#sizeBytes -= page.ownBytes;
-    for (const buffer of page.buffers) {
-      const shared = this.#buffers.get(buffer);
-      assert(shared !== undefined, "the buffers of a cached page are charged");
-      shared.useCount -= 1;
-      if (shared.useCount > 0) continue;
-      this.#buffers.delete(buffer);
-      this.#sizeBytes -= shared.sizeBytes;
+    const page = this.#entries.get(holder) ?? null;
+    if (page === null) return;
+    this.#entries.delete(holder);
+    this.#releaseBuffers(page);
+  }
+
+  #releaseBuffers({ buffers }: CachedPage): void {
+    for (const buffer of buffers) {
+      const useCount = this.#useCounts.get(buffer);
+      assert(useCount !== undefined, "the buffers of a cached page are charged");
+      if (useCount > 1) this.#useCounts.set(buffer, useCount - 1);
+      else {
+        this.#useCounts.delete(buffer);
+        this.#entries.delete(buffer);
+      }
     }
   }
 }

@@ -12,31 +12,24 @@ import type { RecordBatchView } from "../records/record-batch-view.ts";
 const ENTRY_OVERHEAD_BYTES = 512;
 
 export class UnwrapCache {
-  readonly #entries = new LruMap<string, readonly RecordBatchView[]>(Number.POSITIVE_INFINITY);
-  #sizeBytes = 0;
+  readonly #entries: LruMap<string, readonly RecordBatchView[]>;
 
-  constructor(private readonly bytesMax: number = AMPLE_BUDGETS.unwrapCacheBytes) {}
+  constructor(bytesMax: number = AMPLE_BUDGETS.unwrapCacheBytes) {
+    this.#entries = new LruMap(bytesMax);
+  }
 
   get sizeBytes(): number {
-    return this.#sizeBytes;
+    return this.#entries.weight;
   }
 
   find(streamId: number, batch: RecordBatchView): readonly RecordBatchView[] | undefined {
-    const key = keyOf(streamId, batch);
-    const batches = this.#entries.get(key);
-    if (batches !== undefined) this.#entries.set(key, batches);
-    return batches;
+    return this.#entries.touch(keyOf(streamId, batch));
   }
 
   /** Unwraps a batch that `find` did not find. `streamId` is the stream that wrote it. Throws `corrupt`. */
   add(streamId: number, batch: RecordBatchView): readonly RecordBatchView[] {
     const batches = unwrapBatch(batch);
-    this.#entries.set(keyOf(streamId, batch), batches);
-    this.#sizeBytes += costOf(batches);
-    for (let key = this.#entries.oldestKey; key !== undefined && this.#sizeBytes > this.bytesMax; key = this.#entries.oldestKey) {
-      this.#sizeBytes -= costOf(this.#entries.get(key) ?? []);
-      this.#entries.delete(key);
-    }
+    this.#entries.set(keyOf(streamId, batch), batches, costOf(batches));
     return batches;
   }
 }

@@ -1,5 +1,6 @@
 /**
- * A bounded map that evicts the least recently set entry. `get` does not affect the order.
+ * A bounded map that evicts the least recently set entry. `get` does not affect the order. Each entry has a weight, such as its
+ * size in bytes, and the capacity bounds their sum. By default an entry weighs 1, so the capacity is a number of entries.
  *
  * The order is kept in a doubly linked list. The insertion order of a `Map` would work, but the runtime leaves a tombstone for
  * each deleted key and scans them all to find the first entry, which takes 10 to 50 µs with tens of thousands of entries.
@@ -8,36 +9,68 @@ export class LruMap<K, V> {
   readonly #links = new Map<K, Link<K, V>>();
   #oldest: Link<K, V> | null = null;
   #newest: Link<K, V> | null = null;
+  #weight = 0;
+  #capacity: number;
 
-  /** `sizeMax` must be at least 1. Pass infinity if the caller enforces another bound, such as bytes. */
-  constructor(readonly sizeMax: number) {}
+  /** `onEvicted` is called after an entry has been removed for lack of room, and not after `delete`. It may delete other entries. */
+  constructor(
+    capacity: number,
+    private readonly onEvicted?: (key: K, value: V) => void,
+  ) {
+    this.#capacity = capacity;
+  }
+
+  get capacity(): number {
+    return this.#capacity;
+  }
+
+  /** The sum of the entries' weights. */
+  get weight(): number {
+    return this.#weight;
+  }
 
   get size(): number {
     return this.#links.size;
-  }
-
-  /** The least recently set key, or undefined if the map is empty. */
-  get oldestKey(): K | undefined {
-    return this.#oldest?.key;
   }
 
   get(key: K): V | undefined {
     return this.#links.get(key)?.value;
   }
 
-  /** Inserts or updates the entry and makes it the newest. */
-  set(key: K, value: V): void {
+  /** Inserts or updates the entry and makes it the newest. One that is heavier than the capacity is evicted at once, and no other is. */
+  set(key: K, value: V, weight = 1): void {
+    if (weight > this.#capacity) {
+      this.#evict(key, value);
+      return;
+    }
     let link = this.#links.get(key);
     if (link === undefined) {
-      if (this.#oldest !== null && this.size >= this.sizeMax) this.delete(this.#oldest.key);
-      link = { key, value, older: null, newer: null };
+      link = { key, value, weight, older: null, newer: null };
       this.#links.set(key, link);
     } else {
+      this.#weight -= link.weight;
       link.value = value;
+      link.weight = weight;
       this.#join(link.older, link.newer);
     }
-    this.#join(this.#newest, link);
-    this.#join(link, null);
+    this.#weight += weight;
+    this.#append(link);
+    this.#evictExcess();
+  }
+
+  /** Like `get`, but also makes the entry the newest. */
+  touch(key: K): V | undefined {
+    const link = this.#links.get(key);
+    if (link === undefined) return undefined;
+    this.#join(link.older, link.newer);
+    this.#append(link);
+    return link.value;
+  }
+
+  /** Changes the capacity, and evicts what no longer fits. */
+  resize(capacity: number): void {
+    this.#capacity = capacity;
+    this.#evictExcess();
   }
 
   /** Returns false if the key was absent. */
@@ -45,6 +78,7 @@ export class LruMap<K, V> {
     const link = this.#links.get(key);
     if (link === undefined) return false;
     this.#join(link.older, link.newer);
+    this.#weight -= link.weight;
     return this.#links.delete(key);
   }
 
@@ -60,6 +94,20 @@ export class LruMap<K, V> {
     return this.entries().map(([, value]) => value);
   }
 
+  #evictExcess(): void {
+    while (this.#oldest !== null && this.#weight > this.#capacity) this.#evict(this.#oldest.key, this.#oldest.value);
+  }
+
+  #evict(key: K, value: V): void {
+    this.delete(key);
+    this.onEvicted?.(key, value);
+  }
+
+  #append(link: Link<K, V>): void {
+    this.#join(this.#newest, link);
+    this.#join(link, null);
+  }
+
   /** Links two entries as neighbours. Null stands for an end of the list. */
   #join(older: Link<K, V> | null, newer: Link<K, V> | null): void {
     if (older === null) this.#oldest = newer;
@@ -72,6 +120,7 @@ export class LruMap<K, V> {
 interface Link<K, V> {
   readonly key: K;
   value: V;
+  weight: number;
   older: Link<K, V> | null;
   newer: Link<K, V> | null;
 }

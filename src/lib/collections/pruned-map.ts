@@ -13,16 +13,16 @@ export class PrunedMap<K, V> extends LruMap<K, V> {
   #setsUntilPrune = SETS_BETWEEN_PRUNES_MIN;
 
   constructor(
-    sizeMax: number,
+    capacity: number,
     private readonly isUseful: (key: K, value: V) => boolean,
   ) {
-    super(sizeMax);
+    super(capacity);
   }
 
-  override set(key: K, value: V): void {
+  override set(key: K, value: V, weight?: number): void {
     this.#setsUntilPrune -= 1;
     if (this.#setsUntilPrune === 0) this.#prune();
-    super.set(key, value);
+    super.set(key, value, weight);
   }
 
   #prune(): void {

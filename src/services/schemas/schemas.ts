@@ -21,7 +21,8 @@ import { normalizeContext } from "./context-names.ts";
 import { findSchema, type SchemaQuery } from "./find-schema.ts";
 import { type FoundSchema, type LookUpSchemas, lengthOf, type RecordPart, type SchemaId, type SchemaSource } from "./schema.ts";
 
-const CACHED_SCHEMAS_MAX = 2000;
+/** A shorter schema counts as this many characters, because it is also held in its compiled form. */
+const SCHEMA_CHARACTERS_MIN = 4000;
 const CACHED_CHARACTERS_MAX = 8 * MIB;
 const REMEMBERED_MAX = 10_000;
 const CONCURRENT_REQUESTS_MAX = 8;
@@ -60,8 +61,7 @@ interface Allowance {
 
 export class Schemas {
   /** By the hash of the source, so that the topics that share a schema hold and compile it once. */
-  readonly #sources = new LruMap<string, FoundSchema>(Number.POSITIVE_INFINITY);
-  #cachedCharacters = 0;
+  readonly #sources = new LruMap<string, FoundSchema>(CACHED_CHARACTERS_MAX);
   /** By a query's key. */
   readonly #hashes = new LruMap<string, string>(REMEMBERED_MAX);
   readonly #unknownKeys = new LruMap<string, true>(REMEMBERED_MAX);
@@ -139,15 +139,9 @@ export class Schemas {
   #remember(key: string, fetched: FoundSchema): FoundSchema {
     const hash = Bun.CryptoHasher.hash("sha256", JSON.stringify(fetched), "base64");
     const source = this.#sources.get(hash) ?? fetched;
-    if (source === fetched) this.#cachedCharacters += lengthOf(source);
     this.#unknownKeys.delete(key);
     this.#hashes.set(key, hash);
-    this.#sources.set(hash, source);
-    while (this.#sources.size > CACHED_SCHEMAS_MAX || this.#cachedCharacters > CACHED_CHARACTERS_MAX) {
-      const oldest = this.#sources.oldestKey ?? hash;
-      this.#cachedCharacters -= lengthOf(this.#sources.get(oldest) ?? source);
-      this.#sources.delete(oldest);
-    }
+    this.#sources.set(hash, source, Math.max(SCHEMA_CHARACTERS_MIN, lengthOf(source)));
     return source;
   }
 }

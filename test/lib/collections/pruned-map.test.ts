@@ -17,6 +17,6 @@ test("useful entries are still bounded, and each set costs at most two checks on
   let checkCount = 0;
   const map = new PrunedMap(5000, () => ++checkCount > 0);
   for (let key = 0; key < 20_000; key++) map.set(key, "value");
-  expect([map.size, map.oldestKey]).toEqual([5000, 15_000]);
+  expect([map.size, map.entries()[0]?.[0]]).toEqual([5000, 15_000]);
   expect(checkCount).toBeLessThanOrEqual(40_000);
 });

@@ -61,7 +61,7 @@ export function renewedMark(storedMs: number | null, { firstAtMs, lastAtMs }: Us
 export class UseMarks {
   readonly loop: BackgroundLoop;
   /** By the id of the topic or plain stream. */
-  readonly #uses = new LruMap<number, Use>(2 * LISTED_TOPICS_MAX);
+  readonly #uses = new LruMap<number, Use>(2 * LISTED_TOPICS_MAX, (id) => this.#unchecked.delete(id));
   /** The keys of `#uses` whose marks may be outdated. */
   readonly #unchecked = new Set<number>();
 
@@ -96,9 +96,7 @@ export class UseMarks {
     const nowMs = metadata.databaseNowMs();
     const earlier = this.#uses.get(topicId);
     const isContinued = earlier !== undefined && nowMs - earlier.lastAtMs <= PAUSE_MS_MAX;
-    const { oldestKey } = this.#uses;
     this.#uses.set(topicId, { firstAtMs: isContinued ? earlier.firstAtMs : nowMs, lastAtMs: nowMs });
-    if (oldestKey !== undefined && this.#uses.get(oldestKey) === undefined) this.#unchecked.delete(oldestKey);
     this.#unchecked.add(topicId);
   }
 

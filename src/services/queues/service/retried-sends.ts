@@ -18,13 +18,14 @@ import type { StoredPart } from "../../topics/topic-service.ts";
 const JOBS_MAX = 50_000;
 
 export class RetriedSends {
-  readonly #origins = new LruMap<string, JobOrigin[]>(Number.POSITIVE_INFINITY);
-  #jobCount = 0;
+  readonly #origins = new LruMap<string, JobOrigin[]>(JOBS_MAX);
   readonly #keepAtOwner: OwnerCall<{ readonly key: string; readonly origins: JobOrigin[] }, void>;
   readonly #findAtOwner: OwnerCall<string, JobOrigin[] | null>;
 
   constructor(private readonly deps: OwnerCallsDeps) {
-    this.#keepAtOwner = defineOwnerCall(deps, "keep retried send", async (_, { key, origins }) => this.#keep(key, origins));
+    this.#keepAtOwner = defineOwnerCall(deps, "keep retried send", async (_, { key, origins }) =>
+      this.#origins.set(key, origins, origins.length),
+    );
     this.#findAtOwner = defineOwnerCall(deps, "find retried send", async (_, key) => this.#origins.get(key) ?? null);
   }
 
@@ -53,18 +54,6 @@ export class RetriedSends {
 
   #firstSegmentOf(source: string): number | undefined {
     return this.deps.metadata.view.topics.byName(source)?.active[0];
-  }
-
-  #keep(key: string, origins: JobOrigin[]): void {
-    this.#drop(key);
-    this.#origins.set(key, origins);
-    this.#jobCount += origins.length;
-    while (this.#jobCount > JOBS_MAX) this.#drop(this.#origins.oldestKey ?? key);
-  }
-
-  #drop(key: string): void {
-    this.#jobCount -= this.#origins.get(key)?.length ?? 0;
-    this.#origins.delete(key);
   }
 }
 

@@ -30,24 +30,19 @@ export class StepSummary {
 }
 
 export class StepSummaries {
-  readonly #byStream = new LruMap<string, { readonly summary: StepSummary; readonly weight: number }>(Number.POSITIVE_INFINITY);
-  #weight = 0;
+  readonly #byStream = new LruMap<string, StepSummary>(WEIGHT_MAX);
 
   /** Returns an empty summary if the stream has none. Call `keep` after extending it. */
   of(stream: string): StepSummary {
-    return this.#byStream.get(stream)?.summary ?? new StepSummary();
+    return this.#byStream.get(stream) ?? new StepSummary();
   }
 
   keep(stream: string, summary: StepSummary): void {
-    this.forget(stream);
     const weight = Math.min(1 + summary.waits.size + summary.calls.weight, WEIGHT_MAX);
-    this.#byStream.set(stream, { summary, weight });
-    this.#weight += weight;
-    while (this.#weight > WEIGHT_MAX) this.forget(this.#byStream.oldestKey ?? stream);
+    this.#byStream.set(stream, summary, weight);
   }
 
   forget(stream: string): void {
-    this.#weight -= this.#byStream.get(stream)?.weight ?? 0;
     this.#byStream.delete(stream);
   }
 }

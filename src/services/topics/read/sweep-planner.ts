@@ -33,9 +33,8 @@ export interface SweepRequest extends PageLimits {
 export class SweepPlanner {
   /** Oldest first, so that a reader stays with its sweep when a later one contains it too. */
   readonly #sweeps = new Set<Sweep>();
-  /** The same sweeps by their last use, with the turns that each had at first. */
-  readonly #turnCounts = new LruMap<Sweep, number>(Number.POSITIVE_INFINITY);
-  #turnCount = 0;
+  /** The same sweeps by their last use, weighted by the turns that each had at first. */
+  readonly #byLastUse = new LruMap<Sweep, null>(TURNS_MAX, (sweep) => this.#sweeps.delete(sweep));
 
   constructor(private readonly deps: SweepPlannerDeps) {}
 
@@ -63,7 +62,7 @@ export class SweepPlanner {
   #find({ topicId, readable }: SweepRequest): Sweep | null {
     for (const sweep of this.#sweeps) {
       if (sweep.topicId !== topicId || !sweep.contains(readable)) continue;
-      this.#turnCounts.set(sweep, this.#turnCounts.get(sweep) ?? 0);
+      this.#byLastUse.touch(sweep);
       return sweep;
     }
     return null;
@@ -107,15 +106,12 @@ export class SweepPlanner {
 
   #keep(sweep: Sweep): Sweep {
     this.#sweeps.add(sweep);
-    this.#turnCounts.set(sweep, sweep.turnCount);
-    this.#turnCount += sweep.turnCount;
-    while (this.#turnCount > TURNS_MAX) this.#forget(this.#turnCounts.oldestKey ?? sweep);
+    this.#byLastUse.set(sweep, null, sweep.turnCount);
     return sweep;
   }
 
   #forget(sweep: Sweep): void {
-    this.#turnCount -= this.#turnCounts.get(sweep) ?? 0;
-    this.#turnCounts.delete(sweep);
+    this.#byLastUse.delete(sweep);
     this.#sweeps.delete(sweep);
   }
 }
