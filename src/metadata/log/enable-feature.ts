@@ -12,14 +12,14 @@ import { settlesWithin } from "../../lib/clock.ts";
 import { unavailable } from "../../lib/errors.ts";
 import type { Command } from "../commands/command.ts";
 import type { Feature } from "../commands/features.ts";
-import { hasFeature, labelOf, olderNodeError, olderNodeId, supports, versionOf } from "../commands/features.ts";
+import { labelOf, olderNodeError, olderNodeId, supports, versionOf } from "../commands/features.ts";
 import type { Metadata } from "./metadata.ts";
 
 export type FeatureSource = Pick<Metadata, "view" | "propose">;
 
 /** The command for each version above the floor. */
 const COMMANDS: Readonly<Record<number, Command>> = {
-  14: { type: "enable_version_14" },
+  15: { type: "enable_version_15" },
 };
 
 /** Each node's proposals in flight, so that a thousand requests during a database outage add one command to its queue. */
@@ -37,12 +37,6 @@ export function enableFeature(metadata: FeatureSource, feature: Feature, clock?:
     if (isInTime) return enabling;
     throw unavailable(`enabling ${labelOf(feature)} is waiting for the database`);
   });
-}
-
-/** For a caller that can do without the feature. It never rejects, and also returns null while an older node is live. */
-export function tryEnableFeature(metadata: FeatureSource, feature: Feature): Promise<void> | null {
-  if (supports(metadata.view, feature) || !hasFeature(metadata.view, feature)) return null;
-  return propose(metadata, feature).catch(() => {});
 }
 
 async function propose(metadata: FeatureSource, feature: Feature): Promise<void> {

@@ -11,9 +11,7 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { afterPossibleEffect } from "../../wire/error-table.ts";
 import { requireClient } from "../ownership/client-gone.ts";
-import { mayRejectAfterEffect } from "../ownership/handovers.ts";
 import { errorOfRoute } from "../ownership/owner-down.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { CallOptions, PeerChannel } from "../ownership/peer-channel.ts";
@@ -97,7 +95,6 @@ function defineCall<Target, Request, Result>(
   targetOf: (entry: StreamEntry) => Promise<Target>,
   handle: (target: Target, request: Request, signal: AbortSignal) => Promise<Result>,
   checkOwner: (owner: RouteElsewhere, request: Request) => void,
-  isIdempotent: (request: Request) => boolean = () => true,
 ): OwnerCall<Request, Result> {
   const { view } = metadata;
 
@@ -159,7 +156,7 @@ function defineCall<Target, Request, Result>(
         const message = { ...pack(request), streamId, index: view.appliedIndex, ...deadline };
         transitMsMax *= 2;
         const { error, json, records = [], index } = await send(route, message, signal);
-        if (error !== undefined) throw mayRejectAfterEffect(route) && !isIdempotent(request) ? afterPossibleEffect(error) : error;
+        if (error !== undefined) throw error;
         if (json !== undefined) return unpack({ json, records });
         if (index > view.appliedIndex) await metadata.catchUp();
       }
@@ -194,19 +191,14 @@ export function readOnly<Request, Result>(call: OwnerCall<Request, Result>): Own
     });
 }
 
-interface MethodOptions<Values> extends CallOptions {
-  /** If it returns false, an older owner's `unavailable` becomes an unknown outcome, so that nothing repeats the call. @default true */
-  readonly isIdempotent?: (values: Values) => boolean;
-}
-
 /** Defines one call. `method` identifies it between nodes, so it is permanent, as is the order of the values. */
 export type DefineOwnerMethod<Target> = <Result, Values extends readonly unknown[] = []>(
   method: string,
   handle: (target: Target, values: Values, signal: AbortSignal) => Promise<Result>,
-  options?: MethodOptions<NoInfer<Values>>,
+  options?: CallOptions,
 ) => OwnerCall<Values, Result>;
 
-interface Method<Target> extends MethodOptions<never> {
+interface Method<Target> extends CallOptions {
   readonly handle: (target: Target, values: never, signal: AbortSignal) => Promise<unknown>;
 }
 
@@ -228,13 +220,8 @@ export function defineOwnerMethods<Target>(
     // Both casts hold because one definition gives a method its caller and its handler.
     return handle(target, values as never, signal) as Promise<never>;
   };
-  const call = defineCall(
-    deps,
-    type,
-    targetOf,
-    dispatch,
-    (owner, { method }) => deps.peers.requireSupport(owner, `${type} ${method}`, methods.get(method) ?? {}),
-    ({ method, values }) => methods.get(method)?.isIdempotent?.(values as never) ?? true,
+  const call = defineCall(deps, type, targetOf, dispatch, (owner, { method }) =>
+    deps.peers.requireSupport(owner, `${type} ${method}`, methods.get(method) ?? {}),
   );
   return (method, handle, options) => {
     methods.set(method, { ...options, handle });

@@ -3,7 +3,6 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
-import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
@@ -91,8 +90,6 @@ export class Groups implements GroupService {
     const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
     this.lookup.checkGuard(coordinator);
     const assignment = await coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
-    // Until the feature is enabled, each change stores all members.
-    if (assignment.memberIds.length > 2) void tryEnableFeature(this.deps.metadata, "httpMemberChanges");
     this.lookup.checkGuard(coordinator);
     return assignment;
   }

@@ -7,7 +7,7 @@
 import { sameRegistration } from "../../domain/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
-import { COMMAND_VERSION, supports } from "../../metadata/commands/features.ts";
+import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import { type EventSource, type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
@@ -69,12 +69,9 @@ export class Handovers {
     }
   }
 
-  /** Whether a handover may be why a request has been rejected ever since `firstRejectedAtMs`. */
-  mayExplain(firstRejectedAtMs: number): boolean {
-    if (this.isSeenHere || this.#isRecent(this.#reportedAtMs)) return true;
-    // An older node reports nothing, and its heartbeats take a moment to show that it is stopping.
-    const olderPeers = this.#responsivePeers().filter((peer) => !supports(peer, "handoverReports"));
-    return olderPeers.some(({ name }) => this.#isRecent(firstRejectedAtMs) || !this.deps.liveness.isServing(name));
+  /** Whether a handover may be why a request has just been rejected. */
+  mayExplainRejection(): boolean {
+    return this.isSeenHere || this.#isRecent(this.#reportedAtMs);
   }
 
   /** Returns the best nodes to serve the clients of this one while it stops, apart from those at the `excluded` addresses. */
@@ -89,9 +86,7 @@ export class Handovers {
     // A node that has only just started may be serving although its heartbeats do not show it yet.
     const serving = preferring(candidates, ({ peer }) => liveness.isServing(peer.name));
     const reached = preferring(serving, ({ peer }) => reachability.hasReached(peer.name));
-    // An older node does not shorten a poll's wait, which then delays the stop.
-    const best = preferring(reached, ({ peer }) => supports(peer, "handoverReports"));
-    return best.map(({ peer, address }) => ({
+    return reached.map(({ peer, address }) => ({
       kind: "elsewhere",
       address,
       node: peer.name,
@@ -110,11 +105,6 @@ export class Handovers {
   #isRecent(timeMs: number): boolean {
     return this.deps.clock.monotonicMs() - timeMs < HANDOVER_NOTICE_MS;
   }
-}
-
-/** Whether the node may respond with a 503 to a purge, a redrive or a retry that has taken effect, as one of 0.7.0 does. */
-export function mayRejectAfterEffect({ olderVersion }: RouteElsewhere): boolean {
-  return olderVersion !== undefined && !supports({ commandVersion: olderVersion }, "handoverReports");
 }
 
 function isHandover(event: OwnershipEvent): boolean {

@@ -6,9 +6,7 @@
  */
 
 import { assert } from "../../lib/assert.ts";
-import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { OPEN_BRACE } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { olderNodeError } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -20,17 +18,9 @@ const RECEIVER_CHECK_MS = 500;
 /** The longest wait for a reply. The receiver's own time limits end a request sooner. */
 const REPLY_WAIT_MS = 45_000;
 
-const FORMAT = { encode: encodePeerMessage, decode: decodePeerMessage };
-
-/** A node of 0.7.0 sends this format to a registration that is no longer in its view. */
-const BARE_JSON: typeof FORMAT = {
-  encode: (message) => utf8Encoder.encode(JSON.stringify(message)),
-  decode: (bytes) => JSON.parse(utf8Decoder.decode(bytes)),
-};
-
 /** A request about no segments, to which a serving node of any version replies without doing anything. An unregistered one rejects it. */
 export function emptyPeerMessage(): Uint8Array {
-  return FORMAT.encode({ type: "segments", operation: "peek", request: { parts: [] }, listener: "pico", index: 0 });
+  return encodePeerMessage({ type: "segments", operation: "peek", request: { parts: [] }, listener: "pico", index: 0 });
 }
 
 /** Carries a message to another node's `PeerChannel.serve`, once. */
@@ -78,7 +68,7 @@ export class PeerChannel {
     this.#handlers.set(type, handler);
     return async (to, request, signal) => {
       this.requireSupport(to, type, options);
-      return FORMAT.decode<Reply>(await this.#send(to, FORMAT.encode({ type, ...request }), signal));
+      return decodePeerMessage<Reply>(await this.#send(to, encodePeerMessage({ type, ...request }), signal));
     };
   }
 
@@ -91,11 +81,10 @@ export class PeerChannel {
 
   /** Handles a message from another node, and returns the reply. */
   async serve(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const format = bytes[0] === OPEN_BRACE ? BARE_JSON : FORMAT;
-    const { type, ...request } = format.decode<{ readonly type: string }>(bytes);
+    const { type, ...request } = decodePeerMessage<{ readonly type: string }>(bytes);
     const handler = this.#handlers.get(type);
     if (handler === undefined) throw new PicoError("incompatible", `another node sent a message of type ${type}; upgrade PicoMQ`, { type });
-    return format.encode(await handler(request as never, signal));
+    return encodePeerMessage(await handler(request as never, signal));
   }
 
   /** Stops waiting for the reply once none can be expected. */

@@ -217,8 +217,8 @@ export interface Message extends SentMessage {
   readonly receipt: string;
   /** From 1. */
   readonly attempt: number;
-  /** The limit that applies to this job now, or null if there is none. Absent if the coordinator is a node of 0.7.0. */
-  readonly attemptsMax?: number | null;
+  /** The limit that applies to this job now, or null if there is none. */
+  readonly attemptsMax: number | null;
   readonly leaseMs: number;
   readonly firstReceivedAtMs: number;
   /** This is attempt 1, but not the first delivery. The job has been released, snoozed or redriven, and may have a result. */
@@ -269,7 +269,7 @@ export interface DeadLetter extends SentMessage {
 export type LetterOrder = "oldest" | "newest";
 
 export interface DeadLetterPage {
-  /** Absent if the oldest come first, as they always do if the coordinator runs 0.7.0 or older. */
+  /** Absent if the oldest come first. */
   readonly order?: "newest";
   readonly messages: readonly DeadLetter[];
   /** The cursor of the next page, or null on the last. */
@@ -384,7 +384,7 @@ export interface StepPage {
 }
 
 export interface StepListOptions {
-  /** Keeps `seen` and `outer` in the records. A coordinator of 0.7.0 ignores it. */
+  /** Keeps `seen` and `outer` in the records. */
   readonly withMarks?: boolean;
 }
 

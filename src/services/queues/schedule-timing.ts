@@ -3,7 +3,6 @@ import { invalidBody, messageOf } from "../../lib/errors.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { CRON_FIELDS, splitFields } from "./cron/fields.ts";
 import { nextTick } from "./cron/next-tick.ts";
-import { relativeDaysOf } from "./cron/relative-days.ts";
 import { respell } from "./cron/spellings.ts";
 
 export type Timing = { readonly cron: string; readonly timeZone: string } | { readonly everyMs: number };
@@ -40,11 +39,6 @@ function problemOf(cron: string, timeZone: string): string | null {
   } catch (error) {
     return messageOf(error);
   }
-}
-
-/** Whether the timing has `L` or `#`, which a node of 0.7.0 cannot read. */
-export function hasRelativeDays(timing: Timing): boolean {
-  return "cron" in timing && relativeDaysOf(timing.cron).length > 0;
 }
 
 export function tickAfter(timing: Timing, afterMs: number): number {

@@ -1,7 +1,6 @@
 /** Sets the option of `stored-patterns.ts` for the subscriptions that an earlier release has created. */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -32,9 +31,9 @@ export class PatternUpgrade {
     this.#pending.delete(runner);
   }
 
-  /** A runner whose upgrade fails stays for the next call. Nothing reads the option while every output of a job gets a stream. */
+  /** A runner whose upgrade fails stays for the next call. */
   async run(): Promise<void> {
-    if (this.#pending.size === 0 || !supports(this.deps.metadata.view, "inlineRecords")) return;
+    if (this.#pending.size === 0) return;
     await mapConcurrently([...this.#pending], CONCURRENT_UPGRADES_MAX, (runner) => this.#upgrade(runner));
   }
 

@@ -230,6 +230,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_version_12" }, "c2"],
   [{ type: "enable_version_13" }, "c3"],
   [{ type: "enable_version_14" }, "c4"],
+  [{ type: "enable_version_15" }, "c5"],
   [{ type: "acquire_expired_stream", streamId: 7 }, "c107"],
   [{ type: "end_final_export", streamId: 7, isAbandoned: true }, "dc0701"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
@@ -340,6 +341,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [193, 194, 200, 201, 202, 210, 211, 212],
     [124, 195, 220],
     [196],
+    [197],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -3,12 +3,13 @@ import { PROPOSAL_WAIT_MS } from "../../../src/domain/limits.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { COMMAND_VERSION, type Feature, labelOf, supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
-import { enableFeature, tryEnableFeature } from "../../../src/metadata/log/enable-feature.ts";
+import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import type { Proposal } from "../../../src/metadata/log/metadata.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
 
+const FEATURE: Feature = { since: COMMAND_VERSION, label: "the newest setting" };
 const OLDER_NODE: Omit<CommandOf<"register">, "commandVersion"> = {
   type: "register",
   node: { nodeId: 2, nodeEpoch: 1 },
@@ -19,12 +20,12 @@ const OLDER_NODE: Omit<CommandOf<"register">, "commandVersion"> = {
   replaces: null,
 };
 
-async function start(feature: Feature) {
+async function start() {
   const clock = new ManualClock();
   const backends = memoryBackends(clock);
   const { metadata } = await startMemoryCore(clock, backends);
   const registerOlderNode = async () => {
-    const payload = encodeBatch([encodeCommand({ ...OLDER_NODE, commandVersion: versionOf(feature) - 1 })]);
+    const payload = encodeBatch([encodeCommand({ ...OLDER_NODE, commandVersion: versionOf(FEATURE) - 1 })]);
     await settled(backends.sql.insertBatch({ rowId: "1".repeat(32), proposer: OLDER_NODE.node, batch: 0, payload, fences: [] }));
     await settled(metadata.catchUp());
     return metadata.view.registration(OLDER_NODE.node)?.state;
@@ -32,29 +33,28 @@ async function start(feature: Feature) {
   return { clock, metadata, registerOlderNode };
 }
 
-describe.each<Feature>(["httpMemberChanges", { since: COMMAND_VERSION, label: "the newest setting" }])("%j", (feature) => {
+describe("a new feature", () => {
   test("stays off while an older node is live", async () => {
-    const { metadata, registerOlderNode } = await start(feature);
+    const { metadata, registerOlderNode } = await start();
     expect(await registerOlderNode()).toBe("live");
-    await expect(enableFeature(metadata, feature)).rejects.toThrow(`${labelOf(feature)} cannot be used yet: node 2 runs an older version`);
-    expect(tryEnableFeature(metadata, feature)).toBeNull();
-    expect(supports(metadata.view, feature)).toBe(false);
+    await expect(enableFeature(metadata, FEATURE)).rejects.toThrow(`${labelOf(FEATURE)} cannot be used yet: node 2 runs an older version`);
+    expect(supports(metadata.view, FEATURE)).toBe(false);
   });
 
   test("is enabled by one command for all callers, which keeps older nodes out", async () => {
-    const { metadata, registerOlderNode } = await start(feature);
+    const { metadata, registerOlderNode } = await start();
     const propose = spyOn(metadata, "propose");
-    await settled(Promise.all([enableFeature(metadata, feature), tryEnableFeature(metadata, feature)]));
+    await settled(Promise.all([enableFeature(metadata, FEATURE), enableFeature(metadata, FEATURE)]));
     expect(propose).toHaveBeenCalledTimes(1);
-    expect(enableFeature(metadata, feature)).toBeNull();
+    expect(enableFeature(metadata, FEATURE)).toBeNull();
     expect(await registerOlderNode()).toBeUndefined();
   });
 });
 
 test("a caller with a clock does not wait out a database outage", async () => {
-  const { clock, metadata } = await start("httpMemberChanges");
+  const { clock, metadata } = await start();
   const propose = (): Proposal => ({ outcome: new Promise(() => {}), isSent: true, withdraw: () => false });
-  const failure = enableFeature({ view: metadata.view, propose }, "httpMemberChanges", clock)?.catch((error: unknown) => error);
+  const failure = enableFeature({ view: metadata.view, propose }, FEATURE, clock)?.catch((error: unknown) => error);
   await clock.advance(PROPOSAL_WAIT_MS);
   expect(await failure).toMatchObject({ code: "unavailable" });
 });

@@ -1,6 +1,5 @@
 /** What a change of an HTTP group's members costs, and what a new coordinator makes of its records. */
 import { expect, spyOn, test } from "bun:test";
-import { supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { Assignment, JoinRequest, MemberClaim } from "../../../src/services/groups/core/group-service.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -44,27 +43,6 @@ test("a join and a leave store only that member", async () => {
     { version: 8, memberChanges: { members: [{ memberId: claim.memberId }], left: [] } },
     { version: 8, memberChanges: { members: [], left: [claim.memberId] } },
   ]);
-});
-
-test("the records keep their first version while an older node is live", async () => {
-  using nodes = new NodeGroup();
-  const node = await nodes.start(1);
-  await join(node);
-  await nodes.startWithVersion(7, versionOf("httpMemberChanges") - 1);
-  await settled(node.metadata.catchUp());
-  await joinBystanders(node, 4);
-  expect((await groupRecords(node, "g")).map(({ version }) => version)).toEqual([1, 1, 1, 1, 1]);
-});
-
-test("the feature is enabled by a third member, and not by a second join of the same one", async () => {
-  using nodes = new NodeGroup();
-  const node = await nodes.start(1);
-  for (const { memberId } of await joinBystanders(node, 2)) await settled(node.groups.join("g", { ...REQUEST, memberId }, NEVER));
-  await nodes.clock.advance(10);
-  expect(supports(node.metadata.view, "httpMemberChanges")).toBe(false);
-  await join(node);
-  await nodes.clock.advance(10);
-  expect(supports(node.metadata.view, "httpMemberChanges")).toBe(true);
 });
 
 test("a join does not restart the waits of members that it does not affect", async () => {

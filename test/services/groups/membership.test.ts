@@ -1,6 +1,5 @@
 import { describe, expect, test } from "bun:test";
 import { GROUP_MEMBERS_MAX } from "../../../src/domain/limits.ts";
-import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import type { JoinRequest } from "../../../src/services/groups/core/group-service.ts";
 import { heldBy, Membership } from "../../../src/services/groups/membership/membership.ts";
 import { NO_MEMBERS, replaySides } from "../../../src/services/groups/membership/protocol-change.ts";
@@ -41,8 +40,7 @@ class Group {
   wait(ms: number) {
     this.nowMs += ms;
     this.membership.reconcile(this.nowMs);
-    if (this.membership.takeChange())
-      this.durable = replaySides(this.durable, this.membership.changeRecord({ commandVersion: COMMAND_VERSION }));
+    if (this.membership.takeChange()) this.durable = replaySides(this.durable, this.membership.changeRecord());
   }
 
   /** The member reports that it has given up everything that was revoked. */

@@ -36,10 +36,6 @@ test("messages reach the handler of their type", async () => {
   expect(sent).toEqual([framed('{"type":"poll","n":1}'), framed('{"type":"segments","n":2}')]);
 });
 
-test("a message in bare JSON gets a reply in that form", async () => {
-  expect(textOf(await loopback(COMMAND_VERSION).channel.serve(Buffer.from('{"type":"poll","n":1}'), signal))).toBe('{"polled":1}');
-});
-
 test("a message with `since` is sent only to a node of that version", async () => {
   const sendNew = (channel: PeerChannel) => channel.define("new", async () => ({ isServed: true }), { since: COMMAND_VERSION })(TO, {});
   expect(await sendNew(loopback(COMMAND_VERSION).channel)).toEqual({ isServed: true });

@@ -1,6 +1,7 @@
 /** `POST /results` waits for many jobs, and leaves whatever is unusual to the single request. */
 import { expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
+import { unavailable } from "../../../src/lib/errors.ts";
 import { ResultBatch } from "../../../src/services/queues/jobs/result-batch.ts";
 import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -77,15 +78,13 @@ test("a duplicate gets the result of its original", async () => {
   expect((await queue.call("POST", "/results", batchOf(duplicate))).responses).toMatchObject([{ end: { value: 7 } }]);
 });
 
-test("a coordinator of 0.7.0 is not called, and all jobs get alone at once", async () => {
+test("all jobs get alone at once if the coordinator is unavailable", async () => {
   await using cluster = new PayloadCluster();
-  const queue = new JobRequests(cluster, await cluster.start(1, 13));
-  await queue.call("PUT", "", {});
+  const queue = await JobRequests.create(cluster, {});
   const ref = await queue.post({ output: true });
-  const upgraded = await cluster.start(2);
-  using read = spyOn(ResultBatch.prototype, "read");
-  expect(statusesOf(await (await postTo(upgraded, ref, ref)).json())).toEqual(["alone", "alone"]);
-  expect(read).not.toHaveBeenCalled();
+  const peer = await cluster.start(2);
+  using _read = spyOn(ResultBatch.prototype, "read").mockImplementation(() => Promise.reject(unavailable("the queue is being loaded")));
+  expect(statusesOf(await (await postTo(peer, ref, ref)).json())).toEqual(["alone", "alone"]);
 });
 
 test("an interrupted wait reports its jobs as open, and a read that hangs does not hold up the others", async () => {

@@ -1,6 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { mustRun } from "../../../src/services/queues/directory.ts";
 import { latestTick, type Timing, tickAfter, ticksPerSecond, toTiming } from "../../../src/services/queues/schedule-timing.ts";
@@ -91,26 +90,12 @@ test.each([
   }
 });
 
-test("L and # are refused while an older node is live, unlike the spellings that it reads", async () => {
-  using nodes = new NodeGroup();
-  const node = await nodes.start(1);
-  await put(node, { everyMs: 80_000 });
-  await nodes.startWithVersion(7, versionOf("relativeCronDays") - 1);
-  await settled(node.metadata.catchUp());
-  for (const cron of ["0 9 L * *", "0 9 * * 1#1", "0 9 * * 5L"]) {
-    await expect(put(node, toTiming(cron, null, "UTC"))).rejects.toThrow("node 7 runs an older version");
-  }
-  expect(await put(node, toTiming("0 22-2 ? jul fri-mon", null, "UTC"))).toBeNumber();
-});
-
-test("a schedule with L shuts out older nodes, and survives a restart", async () => {
+test("a schedule with L survives a restart", async () => {
   using nodes = new NodeGroup();
   let node = await nodes.start(1);
   await put(node, toTiming("0 9 * * *", null, "UTC"));
-  expect(supports(node.metadata.view, "relativeCronDays")).toBe(false);
   const timing = toTiming("0 9 L * *", null, "UTC");
   const nextAtMs = await put(node, timing);
-  expect(supports(node.metadata.view, "relativeCronDays")).toBe(true);
   node.abandon();
   node = await nodes.start(1);
   expect(await settled(node.queues.schedules("jobs", "", 1))).toMatchObject([{ timing, nextAtMs }]);

@@ -8,7 +8,6 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     thinnedCountIn: () => 0,
     retentionMsOf: () => null,
     createdAtMsOf: () => 0,
-    mayStoreSummaries: () => true,
     jobsWithOutput: () => [],
   };
 }

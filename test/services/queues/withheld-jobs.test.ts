@@ -52,7 +52,7 @@ test("with a state, the jobs in other states are not withheld", async () => {
 test("children are cancelled even if their queue cannot withhold them", async () => {
   await using family = await Family.create();
   const parent = await family.waiting();
-  using _ = spyOn(ChildCanceller.prototype, "withhold").mockImplementation(() => Promise.reject(unavailable("an older version")));
+  using _ = spyOn(ChildCanceller.prototype, "withhold").mockImplementation(() => Promise.reject(unavailable("the node is unreachable")));
   await family.parents.cancel(parent.ref);
   await family.untilCleaned();
   expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);

@@ -5,7 +5,6 @@ import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { COMMAND_VERSION, supports } from "../../../metadata/commands/features.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import { emptyPeerMessage, type PeerTransport } from "../../../services/ownership/peer-channel.ts";
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
@@ -61,7 +60,7 @@ export class PeerClient implements PeerTransport {
     const cut = () => request.abort("the node does not respond");
     let timer: Timer | undefined;
     const abort = (): void => {
-      if (this.#isClosed && supports({ commandVersion: to.olderVersion ?? COMMAND_VERSION }, "handoverReports")) {
+      if (this.#isClosed) {
         timer = this.clock.schedule(LAST_REPLY_MS, cut);
         void this.#endWaitsAt(to);
       } else cut();

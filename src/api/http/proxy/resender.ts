@@ -10,26 +10,24 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isOverload, isPicoError } from "../../../lib/errors.ts";
-import { type Handovers, mayRejectAfterEffect } from "../../../services/ownership/handovers.ts";
+import type { Handovers } from "../../../services/ownership/handovers.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import { HOLD_MS_MAX, type RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { ListenerKind, RouteElsewhere } from "../../../services/ownership/router.ts";
-import { afterPossibleEffect } from "../../../wire/error-table.ts";
 import type { Exchange, ExchangeHandler } from "../server/exchange.ts";
 import { stopMetering } from "../server/metering.ts";
 import type { RequestForwarder } from "./forwarder.ts";
 import { RELAYED_HEADER } from "./headers.ts";
-import { PeerRejection } from "./peer-rejection.ts";
 
 /** After a failed connection, new requests avoid the peer for this long. */
 export const AVOID_PEER_MS = 1000;
 
 /** Returns what the request's route declares, or undefined for a stream's own path. */
-export type RouteLookup = (exchange: Exchange) => { readonly isPoll?: boolean; readonly isHarmfulToRepeat?: boolean } | undefined;
+export type RouteLookup = (exchange: Exchange) => { readonly isPoll?: boolean } | undefined;
 
 export interface ResenderDeps {
   readonly clock: Pick<Clock, "monotonicMs">;
-  readonly handovers: Pick<Handovers, "mayExplain" | "substitutes">;
+  readonly handovers: Pick<Handovers, "mayExplainRejection" | "substitutes">;
   readonly holds: Pick<RequestHolds, "pause">;
   readonly forwarder: Pick<RequestForwarder, "relay">;
   readonly listener: ListenerKind;
@@ -88,8 +86,6 @@ export class Resender {
     try {
       return await this.deps.forwarder.relay(exchange, substitute);
     } catch (error) {
-      const isInDoubt = mayRejectAfterEffect(substitute) && this.deps.routeOf(exchange)?.isHarmfulToRepeat === true;
-      if (isInDoubt && error instanceof PeerRejection) throw afterPossibleEffect(error);
       if (!(error instanceof OwnerDownError) || exchange.request.signal.aborted) throw error;
       this.#unreachableAtMs.set(substitute.address, this.deps.clock.monotonicMs());
       return this.#attempt(exchange, heldSinceMs);
@@ -107,7 +103,7 @@ export class Resender {
     const { handovers, stopping } = this.deps;
     if (stopping.aborted) return this.#substitutesFor(exchange, heldSinceMs).length > 0;
     // A request whose owner is down has already been held for as long as a failover could be expected.
-    return !(error instanceof OwnerDownError) && handovers.mayExplain(heldSinceMs);
+    return !(error instanceof OwnerDownError) && handovers.mayExplainRejection();
   }
 }
 

@@ -14,7 +14,7 @@ export const FORWARD_HEADERS = {
   base: "pico-forwarded-base",
   /** The origin that may read the response, as determined by the forwarding node. */
   origin: "pico-forwarded-origin",
-  /** The client's address, a space, and the secret again, without which a node of 0.7.0 ignores the address. */
+  /** The client's address, a space, and the secret again, without which the receiver ignores the address. */
   client: "pico-forwarded-client",
 } as const;
 

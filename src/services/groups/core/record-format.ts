@@ -51,7 +51,7 @@
 import type { ClassicGroup } from "../classic/protocol.ts";
 import type { Assignor } from "./assign.ts";
 
-/** The highest version. It needs the feature `httpMemberChanges`. */
+/** The highest version. */
 export const GROUP_RECORD_VERSION = 8;
 
 /** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */

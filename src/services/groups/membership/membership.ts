@@ -11,8 +11,6 @@
 
 import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
-import type { View } from "../../../metadata/state/view.ts";
 import { unknownMember } from "../classic/admission.ts";
 import type { TopicFilter } from "../classic/protocol.ts";
 import { type Assignor, assignRanges, assignUnits, type UnitsByName } from "../core/assign.ts";
@@ -110,7 +108,7 @@ export class Membership {
   }
 
   /** Returns the record for a change. Members change a few at a time, so storing all of them each time would be quadratic. */
-  changeRecord(view: Pick<View, "commandVersion">): GroupRecord {
+  changeRecord(): GroupRecord {
     const unsavedIds = [...this.#unsavedIds];
     this.#unsavedIds.clear();
     const changed = rememberedOf(unsavedIds.flatMap((memberId) => this.members.get(memberId) ?? []));
@@ -121,8 +119,7 @@ export class Membership {
     );
     const isFirstOrLast = !this.#hadMembers || this.members.size === 0;
     this.#hadMembers = this.members.size > 0;
-    const canStoreChanges = this.isKafka || supports(view, "httpMemberChanges");
-    if (isFirstOrLast || !canStoreChanges) return { membership: this.stored };
+    if (isFirstOrLast) return { membership: this.stored };
     return { memberChanges: { ...(!this.isKafka && { isHttp: true }), generation: this.generation, ...changes, left } };
   }
 

@@ -54,7 +54,7 @@ export function reconcileSides(sides: Sides, view: View, nowMs: number): GroupRe
   membership.reconcile(nowMs, division && ((name) => isClassicTopic(division, name)));
   classic.divide(division ?? (membership.members.size === 0 ? ONLY_CLASSIC : ONLY_CONSUMER), nowMs);
 
-  const memberChange = membership.takeChange() ? membership.changeRecord(view) : null;
+  const memberChange = membership.takeChange() ? membership.changeRecord() : null;
   const classicChange = classic.takeChange();
   if (memberChange === null && classicChange === null) return null;
   if (isMixed(sides)) return { ...memberChange, ...classicChange, isMixed: true };

@@ -129,7 +129,7 @@ async function* partsOf({ reader, name }: ParentSteps, related: readonly CallPro
   }
 }
 
-/** The children's queue may be unavailable, or on a node of 0.7.0, which cannot withhold jobs. */
+/** The children's queue may be unavailable. */
 async function unlessRejected(work: () => Promise<void>): Promise<void> {
   try {
     await work();

@@ -55,10 +55,9 @@ export class ChildCanceller {
     await withholder.withholdFamilies(withholding, children);
   }
 
-  /** A node of 0.7.0 does not say when the parent ended. */
-  async cancel(parentQueueId: number | null, parentRef: string, refs: readonly string[], endedAtMs?: number): Promise<void> {
-    const { state, withheld, queue, queueId, nowMs } = this.context;
-    const parent = { ref: parentRef, endedAtMs: endedAtMs ?? nowMs() };
+  async cancel(parentQueueId: number | null, parentRef: string, refs: readonly string[], endedAtMs: number): Promise<void> {
+    const { state, withheld, queue, queueId } = this.context;
+    const parent = { ref: parentRef, endedAtMs };
     if (await this.#isAmbiguous(parentQueueId, parentRef)) return;
     // All parts have been withheld by now.
     withheld.releaseParent(parentRef);

@@ -27,8 +27,7 @@ export interface CollectedEnds {
 export type CollectValues = [parentQueueId: number, session: number | null, added: readonly NamedChild[]];
 /** `parentQueueId` is null if that queue has been deleted. */
 type CalledChildren = [parentQueueId: number | null, parent: string, refs: readonly string[]];
-/** A node of 0.7.0 neither sends nor reads `endedAtMs`. */
-export type CancelValues = [...CalledChildren, endedAtMs?: number];
+export type CancelValues = [...CalledChildren, endedAtMs: number];
 export type WithholdValues = [...CalledChildren, withholding: Withholding];
 
 export interface ChildMessages {

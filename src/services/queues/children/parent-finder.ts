@@ -1,6 +1,5 @@
 /** Finds, in the children's queue, the parent that a header names. A parent has steps until it ends, so its queue is asked about those. */
 import { isPicoError } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -36,8 +35,6 @@ export class ParentFinder {
     // A queue may have been deleted since the list was made, and its steps stay until its children are cancelled.
     if (liveEntry(view, queueId) === null) return false;
     if (cluster.exists(stepStreamName(queueId, first))) return true;
-    // Until then, the view has the steps of every job, and a coordinator may be too old to be asked.
-    if (!supports(view, "inlineRecords")) return false;
     try {
       return (await this.deps.childMessages.hasSteps(queueId, [first]))?.result ?? false;
     } catch (error) {

@@ -33,7 +33,7 @@ export function noteFinished(state: QueueState, job: EndingJob, entry: Entry | u
     failedStep: details?.failedStep ?? null,
     origin,
     duplicateOf: job.duplicateOf ?? null,
-    ...(firstOrigin !== undefined && state.lookups.mayStoreSummaries() && { firstOrigin }),
+    ...(firstOrigin !== undefined && { firstOrigin }),
   });
 }
 

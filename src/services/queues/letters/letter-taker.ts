@@ -135,7 +135,7 @@ export class LetterTaker {
         await queues.withhold(deadLetterQueue.id, [requestId, streamId, offsets.slice(at, at + PAGE_RECORDS)]);
       }
     } catch (error) {
-      // The dead-letter queue may be on a node of 0.7.0. If it is unavailable, the withdrawal reports that.
+      // If the dead-letter queue is unavailable, the withdrawal reports that.
       if (!isPicoError(error)) throw error;
     }
   }

@@ -30,7 +30,7 @@ export class BusyWorkers {
       this.#busyUntilMs.set(streamId, Math.max(this.busyUntilMs(streamId) ?? 0, Math.floor(deps.clock.nowMs() + busyMs)));
       return null;
     };
-    this.#send = readOnly(defineOwnerCall(deps, "queue busy worker", takeReport, { since: 14 }));
+    this.#send = readOnly(defineOwnerCall(deps, "queue busy worker", takeReport));
   }
 
   /** Call it on the queue's owner. Returns null if no worker is known to be busy. */

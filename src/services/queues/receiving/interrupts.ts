@@ -29,7 +29,7 @@ export class Interrupts {
       this.#interruptHere(receiverId);
       return {};
     };
-    this.#sendToPeer = deps.peers.define("interrupt receive", handle, { since: 14 });
+    this.#sendToPeer = deps.peers.define("interrupt receive", handle);
   }
 
   /** Runs a receive. The signal that it gets aborts at an interrupt. */

@@ -1,6 +1,4 @@
 /** Finds the queues of a receive from many, and the queue of each of its receipts. */
-import { PicoError } from "../../../lib/errors.ts";
-import { labelOf, olderNodeId } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
@@ -21,7 +19,6 @@ export async function findListedQueues(
   settlement: Settlement,
 ): Promise<ListedQueues> {
   for (const queue of queues) access.checkName(queue, "consume");
-  requireSupport(metadata);
   const parts = splitSettlement(settlement);
   const lookUp = () => queues.map((queue) => metadata.view.streamByName(queueStreamName(queue)));
   let entries = lookUp();
@@ -45,12 +42,4 @@ export async function findListedQueues(
     else throw unknownReceipt(receiptsIn(part)[0] ?? "", true);
   }
   return { queueIds, settlements, stale };
-}
-
-/** This is not the usual `unavailable`, because a worker must not wait for the upgrade. It asks each queue instead. */
-function requireSupport({ view }: ViewSource): void {
-  const nodeId = olderNodeId(view, "sharedReceives");
-  if (nodeId === null) return;
-  const problem = `${labelOf("sharedReceives")} cannot be used yet: node ${nodeId} runs an older version`;
-  throw new PicoError("conflict", `${problem}; upgrade it, and until then receive from each queue`);
 }

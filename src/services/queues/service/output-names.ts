@@ -5,7 +5,6 @@
 import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type DefineOwnerMethod, type OwnerCall, type OwnerCallsDeps, readOnly, withHold } from "../../cluster/owner-calls.ts";
@@ -40,17 +39,12 @@ export class OutputNames implements JobOutputs, OutputSource {
   ) {
     this.#prefixes = new OutputPrefixes(deps.metadata);
     const defineWaiting: typeof define = (...definition) => readOnly(withHold(deps.holds, define(...definition)));
-    const options = { since: 14 };
-    this.#reveal = defineWaiting("reveal", (queue, [origin]) => queue.withJobs(() => queue.outputs.reveal(origin), false), options);
-    this.#revealEarly = defineWaiting(
-      "revealEarly",
-      (queue, [origin]) => queue.withJobs(() => queue.outputs.revealEarly(origin), false),
-      options,
-    );
-    this.#followAll = defineWaiting("followAll", (queue) => this.#followHere(queue), options);
+    this.#reveal = defineWaiting("reveal", (queue, [origin]) => queue.withJobs(() => queue.outputs.reveal(origin), false));
+    this.#revealEarly = defineWaiting("revealEarly", (queue, [origin]) => queue.withJobs(() => queue.outputs.revealEarly(origin), false));
+    this.#followAll = defineWaiting("followAll", (queue) => this.#followHere(queue));
     // A list does not wait for a failover, because it can end its page before this queue.
     this.#list = readOnly(
-      define("list", (queue, [after, limit]) => queue.withJobs(({ jobStreams }) => jobStreams.listOutputs(after, limit), false), options),
+      define("list", (queue, [after, limit]) => queue.withJobs(({ jobStreams }) => jobStreams.listOutputs(after, limit), false)),
     );
   }
 
@@ -63,9 +57,7 @@ export class OutputNames implements JobOutputs, OutputSource {
 
   async #ask(name: string, use: OutputUse): Promise<void> {
     const { metadata, cluster } = this.deps;
-    // The job that a reader follows may be the one whose first report enables the feature.
-    const mayLackStream = (): boolean => this.#isEnabled || (use === "follow" && hasFeature(metadata.view, "inlineRecords"));
-    const find = (): ReturnType<typeof findOutputOfQueue> => (mayLackStream() ? findOutputOfQueue(metadata.view, name) : null);
+    const find = (): ReturnType<typeof findOutputOfQueue> => findOutputOfQueue(metadata.view, name);
     if (find() === null && !cluster.exists(name)) await requireCurrentView(metadata);
     const output = find();
     if (output === null) return;
@@ -87,8 +79,7 @@ export class OutputNames implements JobOutputs, OutputSource {
   }
 
   prefixes(): readonly string[] {
-    // Until then, every output has a stream.
-    return this.#isEnabled ? this.#prefixes.all() : [];
+    return this.#prefixes.all();
   }
 
   listedPrefixes(): readonly string[] {
@@ -115,10 +106,6 @@ export class OutputNames implements JobOutputs, OutputSource {
     // An output that the queue has left out may have just got its stream. None gets one while the database is down.
     await refreshView(this.deps.metadata);
     return done?.result ?? NO_OUTPUTS;
-  }
-
-  get #isEnabled(): boolean {
-    return supports(this.deps.metadata.view, "inlineRecords");
   }
 
   /** No retry brings the outputs of a corrupt queue back, so it must not keep a list or a reader from all other streams. */

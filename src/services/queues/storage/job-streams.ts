@@ -14,8 +14,6 @@
 import type { Engine } from "../../../engine/engine.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
-import { hasFeature, supports } from "../../../metadata/commands/features.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
@@ -288,18 +286,15 @@ export class JobStreams implements JobStreamSource {
 
   #isEnabledFor(name: string): boolean {
     const { metadata, queueId } = this.context;
-    if (!supports(metadata.view, "inlineRecords")) return false;
     if (!isOutput(name)) return true;
     this.#hasPackStream ||= mayHaveHiddenOutputs(metadata.view, queueId);
     return this.#hasPackStream;
   }
 
-  /** Does nothing while a node of the previous release is live. All records then get streams. */
+  /** An output can be kept inline only once the queue has a stream for its packs. */
   async #enableFor(name: string): Promise<void> {
-    const { metadata, clock, state } = this.context;
-    if (this.#isEnabledFor(name) || this.#own.exists(name) || !hasFeature(metadata.view, "inlineRecords")) return;
-    await enableFeature(metadata, "inlineRecords", clock);
-    if (this.#isEnabledFor(name)) return;
+    const { state } = this.context;
+    if (this.#isEnabledFor(name) || this.#own.exists(name)) return;
     this.#creatingPackStream ??= this.#packer.createStream(outputTtlSecondsOf(state.config.settings)).finally(() => {
       this.#creatingPackStream = null;
     });

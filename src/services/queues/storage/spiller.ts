@@ -10,7 +10,6 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
-import { supports } from "../../../metadata/commands/features.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { outputTtlSecondsOf, parseOutputName } from "../output-streams.ts";
 import type { CommandPosition, InlineRecordsRow } from "../state/format/record.ts";
@@ -133,9 +132,9 @@ export class Spiller {
 
   /** Nothing waits for the mark or for its removal. There are no records that a crash could leave in two places. */
   async #createEmpty(name: string, inline: InlineStream | undefined): Promise<void> {
-    const { state, metadata, write } = this.context;
+    const { state, write } = this.context;
     const first = firstRowOf(this.context, name);
-    if (inline === undefined && isOutput(name) && supports(metadata.view, "inlineRecords")) {
+    if (inline === undefined && isOutput(name)) {
       state.inlineStreams.change({ ...first, wantsStream: true });
       write();
     }

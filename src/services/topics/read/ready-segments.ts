@@ -50,7 +50,7 @@ function findEntry(view: View, { name, segmentId }: SegmentPosition): StreamEntr
 
 /** Returns the parts that are known to be at the tail of an open stream. */
 async function findIdle(deps: ReadySegmentsDeps, parts: readonly ReadPart[], listener: ListenerKind): Promise<Set<ReadPart>> {
-  const { clock, view, dispatcher } = deps;
+  const { clock, dispatcher } = deps;
   const idle: ReadPart[] = [];
   const askOwner = async (group: PartGroup): Promise<void> => {
     const results = await dispatcher.sendGroup("locate", { parts, sinceMs: null }, group, listener);
@@ -58,7 +58,7 @@ async function findIdle(deps: ReadySegmentsDeps, parts: readonly ReadPart[], lis
       const part = parts[index];
       const result = results[at];
       if (part === undefined || result?.kind !== "done") continue;
-      const { offset, isSealed, isClosed = isSealed || isInClosedTopic(view, part) } = result.value;
+      const { offset, isClosed } = result.value;
       if (offset === part.from && !isClosed) idle.push(part);
     }
   };
@@ -66,12 +66,6 @@ async function findIdle(deps: ReadySegmentsDeps, parts: readonly ReadPart[], lis
   const { ready, delayed } = dispatcher.group(parts, listener);
   await waitBriefly(clock, Promise.all([askOwners(ready), delayed?.then(askOwners)]));
   return new Set(idle);
-}
-
-/** Owners up to 0.7.0 do not say whether a segment is closed. */
-function isInClosedTopic(view: View, { streamId }: ReadPart): boolean {
-  const topicId = view.streamById(streamId)?.segment?.topicId;
-  return topicId !== undefined && view.topics.byId(topicId)?.status !== "open";
 }
 
 /** A stream must not expire under a reader that is too busy with others to wait for it. Even the shortest wait renews a TTL. */

@@ -95,8 +95,8 @@ export interface SegmentValues {
   readonly locate: {
     readonly offset: number;
     readonly isSealed: boolean;
-    /** True for a sealed segment too. An owner of 0.7.0 leaves it out. */
-    readonly isClosed?: boolean;
+    /** True for a sealed segment too. */
+    readonly isClosed: boolean;
     readonly imports?: readonly ImportProducer[];
     readonly timestampMs?: number;
     readonly hasStamp?: boolean;

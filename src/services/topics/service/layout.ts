@@ -1,6 +1,5 @@
 /** Describes a topic's segments, their owners and their load, from this node's view and the nodes' heartbeats. */
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
 import type { AppendRates, TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
@@ -37,7 +36,7 @@ export function describeTopic(sources: LayoutSources, topic: TopicEntry, isActiv
     omittedSegments: sealed.length - newest.length,
     segments: entries.map((entry) => describeSegment(sources, entry, scaling !== null, loads)),
     decisions: topic.decisions.map((decision) => ({ ...decision, outcome: decision.children.length > 0 ? "done" : "skipped" })),
-    listsStoredParts: hasFeature(sources.view, "storedParts"),
+    listsStoredParts: true,
   };
 }
 

@@ -170,7 +170,7 @@ test("a request that comes back to the stopping node counts once against its tok
 test("an overloaded owner's rejection is not repeated during an unrelated handover", async () => {
   await using cluster = await startProxyCluster(2);
   await ok(ROOT, `${cluster.nodes[0].pico}/s`, { method: "PUT" });
-  using _handover = spyOn(Handovers.prototype, "mayExplain").mockReturnValue(true);
+  using _handover = spyOn(Handovers.prototype, "mayExplainRejection").mockReturnValue(true);
   using appends = spyOn(Streams.prototype, "append");
   for (const { pico } of cluster.nodes) {
     appends.mockImplementationOnce(() => Promise.reject(unavailable("the upload backlog is full", { details: { subcode: "overloaded" } })));

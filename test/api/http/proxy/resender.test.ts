@@ -10,8 +10,7 @@ import { openExchange } from "../../../../src/api/http/server/exchange.ts";
 import { ForwardHeaders } from "../../../../src/api/http/server/forward-headers.ts";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
 import { nodeStopping } from "../../../../src/lib/errors.ts";
-import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
-import { HANDOVER_NOTICE_MS, Handovers } from "../../../../src/services/ownership/handovers.ts";
+import { Handovers } from "../../../../src/services/ownership/handovers.ts";
 import { OwnerDownError } from "../../../../src/services/ownership/owner-down.ts";
 import { HOLD_MS_MAX } from "../../../../src/services/ownership/request-holds.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -26,10 +25,7 @@ const HANDOVER = { "pico-handover": "true" };
 const rejection = (headers = {}) => Response.json({ error: "unavailable" }, { status: 503, headers: { "retry-after": "1", ...headers } });
 
 /** Returns the client's status, and the number of times that the owner has received the whole body. */
-async function append(
-  respond: (attempt: number) => Response,
-  { commandVersion = COMMAND_VERSION, isServing = true, sizeBytes = 10, attemptMs = 0 } = {},
-) {
+async function append(respond: (attempt: number) => Response, { sizeBytes = 10, attemptMs = 0 } = {}) {
   let attempts = 0;
   using owner = Bun.serve({
     hostname: "127.0.0.1",
@@ -42,9 +38,9 @@ async function append(
   });
   const clock = new ManualClock();
   const stopping = new AbortController().signal;
-  const view = { transferringCount: 0, unendedRegistrations: () => [{ name: OWNER, state: "live", commandVersion }] };
+  const view = { transferringCount: 0 };
   const metadata = { view, registration: { nodeId: 1, nodeEpoch: 1 }, onApplied() {} } as never;
-  const handovers = new Handovers({ clock, metadata, liveness: { isServing: () => isServing, silentForMs: () => 0 }, stopping });
+  const handovers = new Handovers({ clock, metadata, stopping });
   const router = { route: () => ({ kind: "elsewhere", address: owner.url.origin, node: OWNER }) as const, isLost: () => false };
   const bodies = new RequestBodies(400_000, { bytesInFlightMax: 600_000 });
   const marks = new ForwardHeaders(() => "secret");
@@ -89,19 +85,14 @@ test("a body that there is no room to keep is forwarded once", async () => {
   expect(await append(() => rejection(HANDOVER), { sizeBytes: 350_000 })).toEqual({ status: 503, attempts: 1 });
 });
 
-test("an older owner's rejection is repeated until its heartbeats can show whether it is stopping", async () => {
-  expect((await append(() => rejection(), { commandVersion: 13 })).attempts).toBe(1 + HANDOVER_NOTICE_MS / PAUSE_MS);
-  expect((await append(() => rejection(), { commandVersion: 13, isServing: false })).attempts).toBe(1 + HOLD_MS_MAX / PAUSE_MS);
-});
-
 test("an append that the owner has held for the whole time is not repeated", async () => {
   expect(await append(() => rejection(HANDOVER), { attemptMs: HOLD_MS_MAX })).toEqual({ status: 503, attempts: 1 });
 });
 
 /** The node's only peer fails the first request with `error`. `post` returns a status, or the code of an error. */
-function stoppingNode(error: Error, olderVersion?: number) {
+function stoppingNode(error: Error) {
   const clock = new ManualClock();
-  const peer = { kind: "elsewhere", address: "http://node-2", node: OWNER, olderVersion };
+  const peer = { kind: "elsewhere", address: "http://node-2", node: OWNER };
   let attempts = 0;
   const deps = {
     clock,
@@ -127,13 +118,7 @@ test("a stopping node tries a peer again soon after a failed connection", async 
   expect(await post("/s")).toBe(200);
 });
 
-test.each([
-  ["purge", "unknown_outcome"],
-  ["redrive", "unknown_outcome"],
-  ["messages/a/retry", "unknown_outcome"],
-  ["messages", 200],
-])("a relayed POST of %s that an older peer rejects ends with %p", async (route, outcome) => {
+test.each(["purge", "redrive", "messages/a/retry", "messages"])("a relayed POST of %s that a peer rejects is repeated", async (route) => {
   const path = `/_sys/queues/jobs/${route}`;
-  expect(await stoppingNode(new PeerRejection(rejection()), 13).post(path)).toBe(outcome);
   expect(await stoppingNode(new PeerRejection(rejection())).post(path)).toBe(200);
 });

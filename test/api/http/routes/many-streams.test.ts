@@ -126,8 +126,8 @@ test("no entry waits for a route", async () => {
   expect(await append(served.url, [entry("/a"), entry("/b")])).toEqual([DECLINED, DECLINED]);
 });
 
-test("an owner of 0.7.0 is named, because it has the route", async () => {
-  const route: Route = { kind: "elsewhere", address: "http://other.invalid", node: { nodeId: 2, nodeEpoch: 1 }, olderVersion: 13 };
+test("an owner of the previous release is named, because it has the route", async () => {
+  const route: Route = { kind: "elsewhere", address: "http://other.invalid", node: { nodeId: 2, nodeEpoch: 1 }, olderVersion: 14 };
   await using served = await serve({ router: { route: () => route, isLost: () => false } });
   expect(await append(served.url, [entry("/a")])).toEqual([{ declined: true, owner: route.address }]);
 });

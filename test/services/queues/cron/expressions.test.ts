@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { eitherDayWarning } from "../../../../src/services/queues/cron/either-day.ts";
-import { hasRelativeDays, latestTick, tickAfter, toTiming } from "../../../../src/services/queues/schedule-timing.ts";
+import { latestTick, tickAfter, toTiming } from "../../../../src/services/queues/schedule-timing.ts";
 
 const START_MS = Date.parse("2027-01-01T00:00Z");
 
@@ -24,10 +24,9 @@ describe("spellings", () => {
     ["0 0 1 * ?", "0 0 1 * *"],
     ["0 0 * * fri-sun \r\n", "0 0 * * fri-7"],
     ["@daily\n", "@daily"],
-  ])("%j is stored as %j, which needs no new node", (given, cron) => {
+  ])("%j is stored as %j, which Bun's parser reads", (given, cron) => {
     const timing = toTiming(given, null, "UTC");
     expect(timing).toEqual({ cron, timeZone: "UTC" });
-    expect(hasRelativeDays(timing)).toBe(false);
     expect(Bun.cron.parse(cron, START_MS, { tz: "UTC" })?.getTime()).toBe(tickAfter(timing, START_MS));
   });
 

@@ -73,10 +73,3 @@ test.each(["101", "-101", "1.5", "high", ""])("the priority %p makes a dead lett
   await queue.call("POST", "/redrive");
   expect(bodiesOf(await queue.receive())).toEqual(["job"]);
 });
-
-test("fair is refused while a node of the previous release is live", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, 13);
-  const queue = new JobRequests(cluster, await cluster.start());
-  expect(await queue.errorOf("PUT", "", { fair: true })).toMatch(/^503 .*node 2 runs an older version/);
-});

@@ -3,10 +3,9 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
-import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { RunSummaries } from "../../../../src/services/queues/finished/run-summaries.ts";
 import type { NewStep } from "../../../../src/services/queues/queue-service.ts";
-import { versionOfRecord } from "../../../../src/services/queues/state/format/record-format.ts";
+import { FinishedRows } from "../../../../src/services/queues/state/ended/finished-rows.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { JobStreams } from "../../../../src/services/queues/storage/job-streams.ts";
 import { settled } from "../../../support/manual-clock.ts";
@@ -303,27 +302,16 @@ test.each(["before", "after"])("a record that a restore has lost gets its summar
   expect(await summaries(stage)).toEqual(["succeeded", `${outcome} a c`]);
 });
 
-test("while an older node is live, the steps of a moved job are found by its record", async () => {
-  using stage = await Stage.start({ deadLetters: "/letters" }, ({ nodes }) => nodes.startWithVersion(2, COMMAND_VERSION - 1));
-  using changes = spyOn(QueueState.prototype, "takeChange");
+test("the steps of a moved job are found by its record if its row has no first reference, like a row that 0.7.0 has stored", async () => {
+  using stage = await Stage.start({ deadLetters: "/letters" });
+  const { add } = FinishedRows.prototype;
+  using _add = spyOn(FinishedRows.prototype, "add").mockImplementation(function (this: FinishedRows, { firstOrigin: _, ...row }) {
+    return add.call(this, row);
+  });
   await settled(stage.node.queues.create("letters", {}));
   await dieAndRedrive(stage);
   await stage.ackAll();
   expect(await summaries(stage)).toEqual(["dead a", "succeeded a"]);
-  expect(new Set(changes.mock.results.map(({ value }) => versionOfRecord(value ?? {})))).toEqual(new Set([5]));
-});
-
-test("while an older node is live, summaries wait only in memory", async () => {
-  using stage = await Stage.start({}, ({ nodes }) => nodes.startWithVersion(2, COMMAND_VERSION - 1));
-  using changes = spyOn(QueueState.prototype, "takeChange");
-  const resume = stage.failAppends();
-  await stage.run("plain");
-  await stage.letAppend();
-  await runWorkflow(stage, step("a"));
-  await untilStepsAreDeleted(stage);
-  resume();
-  expect(await summaries(stage)).toEqual(["succeeded", "succeeded a"]);
-  expect(new Set(changes.mock.results.map(({ value }) => versionOfRecord(value ?? {})))).toEqual(new Set([5]));
 });
 
 test("a batch that an older node has begun omits its summaries if they would not fit a request", async () => {

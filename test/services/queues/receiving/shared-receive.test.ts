@@ -346,11 +346,3 @@ test("jobs that were leased for a client that has left are released", async () =
   expect(queuesOf(await settled(begin({}, node, client.signal)))).toBe("");
   expect(await describe("a")).toMatchObject({ ready: 1, leased: 0, failed: 0 });
 });
-
-test("it is refused while a node of the previous release is live", async () => {
-  using nodes = new NodeGroup();
-  await nodes.startWithVersion(3, 13);
-  const node = await nodes.startReachable(1);
-  const refused = node.queues.receiveFromMany(NAMES, { max: 1, waitMs: 0, leaseMs: null }, NEVER).catch((error) => error);
-  expect(await settled(refused)).toMatchObject({ code: "conflict", message: expect.stringContaining("node 3 runs an older version") });
-});

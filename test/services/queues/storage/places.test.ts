@@ -334,12 +334,3 @@ test.each([
   const events = await Promise.all(outputStreams(queue).map((name) => queue.eventsOf(name)));
   expect(valuesOf(events.flat())).toEqual(["packed", "inline"].slice(0, streamCount));
 });
-
-test("while a node of 0.7.0 is live, each output gets a stream", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, SETTINGS);
-  await cluster.start(2, 13);
-  await finished(queue, 1);
-  await cluster.clock.advance(UPKEEP_MS);
-  expect([outputStreams(queue).length, namesOf(queue, "results ")]).toEqual([1, []]);
-});

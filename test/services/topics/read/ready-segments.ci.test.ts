@@ -1,6 +1,5 @@
 /** Waiting for segments and plain streams on several nodes, in simulated time. */
 import { expect, spyOn, test } from "bun:test";
-import { LocalSegments } from "../../../../src/services/topics/segments/local-segments.ts";
 import type { SegmentPosition } from "../../../../src/services/topics/topic-service.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { append, create, ownerOf } from "../../ownership/node-group.ts";
@@ -82,10 +81,8 @@ test("a silent owner does not hold up the response, which lists its positions to
   expect(await settled(ready)).toEqual([...partitions, expiring]);
 });
 
-test("a closed topic is ready, although an older owner does not say that it is closed", async () => {
+test("a closed topic is ready", async () => {
   using topic = await WideTopic.of(STARTS.length);
-  using locate = spyOn(LocalSegments.prototype, "locate");
-  locate.mockImplementation(async ({ parts }) => parts.map(() => ({ kind: "done", value: { offset: 0, isSealed: false } })));
   expect(await settled(findReady(topic, STARTS, 0))).toEqual([]);
   await settled(topic.node(1).topics.close(NAME));
   expect(await settled(findReady(topic, STARTS, 0))).toEqual(STARTS);

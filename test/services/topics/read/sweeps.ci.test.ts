@@ -3,7 +3,6 @@ import { utf8Decoder, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { isPicoError, unavailable } from "../../../../src/lib/errors.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { READER_TURN_BYTES } from "../../../../src/services/topics/read/turn-size.ts";
-import { LocalSegments } from "../../../../src/services/topics/segments/local-segments.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { record } from "../../../support/test-node.ts";
 import { ownerOf } from "../../ownership/node-group.ts";
@@ -121,20 +120,6 @@ describe("a reader that is behind in many segments", () => {
     const reader = new Reader({ bytesMax: MIB });
     for (let page = 0; !(await reader.readPage(topic.node(1 + (page % 3)))).isUpToDate; page++) expect(page).toBeLessThan(40);
     expect([...reader.counts.values()]).toEqual(Array(PARTITIONS).fill(12));
-  });
-
-  test("takes turns with owners that ignore a turn's end, as those of 0.7.0 do", async () => {
-    const { read } = LocalSegments.prototype;
-    using _olderOwners = spyOn(LocalSegments.prototype, "read").mockImplementation(function (this: LocalSegments, request) {
-      return read.call(this, { ...request, parts: request.parts.map(({ streamId, from }) => ({ streamId, from })) });
-    });
-    using topic = await WideTopic.of(PARTITIONS, { nodeCount: 2 });
-    await topic.fill(20, 64 * KIB);
-    const reader = new Reader({ bytesMax: MIB });
-    while (reader.readBytes < 1.5 * SWEEP_BYTES) await reader.readPage(topic.node(1));
-    expect(reader.counts.size).toBe(PARTITIONS);
-    await reader.catchUp(topic.node(1));
-    expect([...reader.counts.values()]).toEqual(Array(PARTITIONS).fill(20));
   });
 
   test("goes on with the other partitions if an owner stops responding", async () => {

@@ -87,8 +87,6 @@ export interface Route<
    * forbid other members. @default true for DELETE and PATCH
    */
   readonly isDestructive?: boolean;
-  /** Whether a repeat would also act on jobs that have arrived or changed since. An older node's 503 is then not trusted. */
-  readonly isHarmfulToRepeat?: boolean;
   /** Whether the request may wait for an event before it responds. Only a route other than a GET needs to say so. */
   readonly isPoll?: boolean;
   /**

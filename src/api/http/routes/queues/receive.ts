@@ -38,8 +38,7 @@ const RECEIVING = {
 
 function deliveryMembers(message: Message): string {
   const { receipt, attempt, attemptsMax, leaseMs, isRedelivered, isAlone, isOrdered, holdsKey, holdsSlot, steps } = message;
-  let members = `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}`;
-  if (attemptsMax !== undefined) members += `,"attemptsMax":${attemptsMax}`;
+  let members = `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs},"attemptsMax":${attemptsMax}`;
   if (isRedelivered) members += ',"redelivered":true';
   if (steps !== undefined) members += `,"steps":{"steps":[${steps.texts.join(",")}],"nowMs":${steps.nowMs}}`;
   if (isAlone) members += ',"alone":true';

@@ -38,10 +38,7 @@ import type {
 /** The highest version. Each has only added members and columns, so one decoder reads them all. */
 export const QUEUE_RECORD_VERSION = 6;
 
-/**
- * A record has the members of version 6 only with the feature `inlineRecords` or the setting `fair`. Any other is written in version 5,
- * which 0.7.0 reads.
- */
+/** A record that has none of the members of version 6 is written in version 5. */
 export function versionOfRecord({ inline, packs, config, entries = [], finished = [], summaries }: QueueRecord): number {
   const isOfFairQueue = config?.settings.fair === true || entries.some(({ traits }) => traits?.priority !== undefined);
   const servesSummaries = summaries !== undefined || finished.some(({ firstOrigin }) => firstOrigin !== undefined);
