@@ -134,7 +134,11 @@ const receiveFromMany = routeOf(SHARED_FAMILY)({
       schema: SharedReceived,
       example: { messages: [{ queue: "emails", ...MESSAGE }], stale: [], failed: [] },
     },
-    409: failure("A node runs an older version; receive from each queue instead", "conflict", "node 2 runs an older version"),
+    409: failure(
+      "Only from a server of 0.8.0 that runs beside an older node; receive from each queue instead",
+      "conflict",
+      "node 2 runs an older version",
+    ),
   },
   async handle(call) {
     const body = await call.body();
