@@ -2,7 +2,7 @@
  * Runs three nodes on a real Postgres and MinIO behind a real HAProxy. The clients know only its address, and have their default settings.
  *
  *   bun test/e2e/cluster/load-balancer/chaos.ts [--seconds N] [--seed N] [--within SECONDS] [--fault NAME]... [--load NAME]...
- *                                               [--bucket-wal] [--nginx] [--check-admin-port]
+ *                                               [--bucket-wal] [--nginx]
  *
  * The faults take turns for `--seconds`, and each occurs at least once. What must hold:
  *
@@ -10,7 +10,7 @@
  * - With `--within`, sends, producers, reads and workers resume that soon after a death or a freeze, beyond a poll's own wait.
  * - Nothing is lost, repeated or reordered.
  *
- * `--nginx` uses the manual's settings for nginx, which promise less. `--check-admin-port` is for releases without `/_sys/ready`.
+ * `--nginx` uses the manual's settings for nginx, which promise less.
  * To add a load, write a function like the one in `loads/jobs.ts`, and list it in `LOADS`.
  */
 import { parseArgs } from "node:util";
@@ -49,7 +49,6 @@ const { values: flags } = parseArgs({
     load: { type: "string", multiple: true, default: Object.keys(LOADS) },
     "bucket-wal": { type: "boolean", default: false },
     nginx: { type: "boolean", default: false },
-    "check-admin-port": { type: "boolean", default: false },
   },
 });
 const faultNames = flags.fault.map((name) => checkChoice("--fault", name, FAULT_NAMES));
@@ -68,7 +67,7 @@ process.exit(await runChaos({ title: "chaos behind a load balancer:", flags, fla
 
 async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void> {
   const ports = cluster.nodes.map((node) => node.ports);
-  await using balancer = await (flags.nginx ? startNginx(ports) : startHaproxy(ports, { checksAdminPort: flags["check-admin-port"] }));
+  await using balancer = await (flags.nginx ? startNginx(ports) : startHaproxy(ports));
   await using traffic = new Traffic(balancer);
   const faults = new Faults(cluster, balancer, traffic, new SeededRandom(seed));
 

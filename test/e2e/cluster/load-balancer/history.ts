@@ -19,8 +19,6 @@ export interface HistoryRules {
   readonly pollMs: number;
   /** Numbers keep their order only if they are equal modulo this count. @default 1 */
   readonly keyCount?: number;
-  /** Accepts a failed write in any phase. */
-  readonly allowsFailure?: (error: unknown) => boolean;
 }
 
 interface Delivery {
@@ -69,7 +67,7 @@ export class History {
       const { isOutcomeUnknown = true } = error as { isOutcomeUnknown?: boolean };
       if (isOutcomeUnknown) for (const number of numbers) this.#doubtful.add(number);
       const phase = this.currentPhase();
-      const isAllowed = (!phase.isGraceful && this.rules.writes !== "retried") || this.rules.allowsFailure?.(error);
+      const isAllowed = !phase.isGraceful && this.rules.writes !== "retried";
       (isAllowed ? this.allowedFailures : this.failures).push(`${new Date().toISOString()} ${phase.name}: ${this.name}: ${error}`);
     }
   }

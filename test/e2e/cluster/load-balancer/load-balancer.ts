@@ -28,11 +28,6 @@ export interface Haproxy extends LoadBalancer {
   readonly countRequests: () => Promise<number>;
 }
 
-export interface HaproxyOptions {
-  /** Checks `/ready` on the admin listener, for releases without `/_sys/ready`. */
-  readonly checksAdminPort?: boolean;
-}
-
 /** Ends a test program if the load balancer is not installed. It then counts as skipped, or as failed if `CI` is set. */
 export function exitWithout(kind: ProxyKind): void {
   if (isInstalled(kind)) return;
@@ -41,20 +36,19 @@ export function exitWithout(kind: ProxyKind): void {
 }
 
 /** Takes the ports of up to three nodes, which need not be running. */
-export async function startHaproxy(nodes: readonly Ports[], { checksAdminPort = false }: HaproxyOptions = {}): Promise<Haproxy> {
+export async function startHaproxy(nodes: readonly Ports[]): Promise<Haproxy> {
   const picoPort = await freePort();
   const durableStreamsPort = await freePort();
   const statusPort = await freePort();
   const shipped = fillIn(readShipped("deploy/haproxy/haproxy.cfg"), {
     "bind :4437": `bind 127.0.0.1:${picoPort}\n  http-after-response set-header ${ENTRY_NODE_HEADER} %[srv_id]`,
     "bind :4438": `bind 127.0.0.1:${durableStreamsPort}`,
-    ...(checksAdminPort ? { "/_sys/ready": "/ready" } : {}),
   });
   const local = shipped.replace(/^ *server node(\d) \S+:(\d+)/gm, (_, nodeId: string, shippedPort: string) => {
     const ports = nodes[Number(nodeId) - 1];
     if (ports === undefined) return "";
     const port = shippedPort === "4437" ? ports.pico : ports.durableStreams;
-    return `server node${nodeId} 127.0.0.1:${port} port ${checksAdminPort ? ports.admin : port}`;
+    return `server node${nodeId} 127.0.0.1:${port}`;
   });
   const statusPage = `frontend status\n bind 127.0.0.1:${statusPort}\n stats uri /\n`;
   const proxy = await ReverseProxy.startWith("haproxy", picoPort, () => local + statusPage);

@@ -1,11 +1,11 @@
-/** A real node of 0.7.0 shares a cluster with a new one, and is then upgraded. It knows only outputs and steps in streams. */
+/** A real node of the floor release shares a cluster with a new one, and is then upgraded. */
 import { expect, test } from "bun:test";
 import { PostgresCluster } from "../../../e2e/cluster/postgres-cluster.ts";
-import { extractRelease, isReleaseThere, RELEASE_MISSING, SEVENTH_RELEASE } from "../../../e2e/compatibility/release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere, RELEASE_MISSING } from "../../../e2e/compatibility/release.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
-import { countStreams, EXPECTED, JobsQueue, sendTo } from "./outputs-in-every-place.ts";
+import { countStreams, EXPECTED, hasPacks, JobsQueue, sendTo } from "./outputs-in-every-place.ts";
 
 const TEST_MS = 400_000;
 const START_MS_MAX = 90_000;
@@ -13,14 +13,14 @@ const NEW_NODE = 1;
 const OLD_NODE = 2;
 
 const isSkipped = !isReleaseThere();
-if (isSkipped) console.log(`skipped: outputs beside 0.7.0: ${RELEASE_MISSING}`);
+if (isSkipped) console.log(`skipped: outputs beside the floor release: ${RELEASE_MISSING}`);
 
-describeOnPostgres("a node of 0.7.0", (server) => {
+describeOnPostgres("a node of the floor release", (server) => {
   describeOnMinio("on a bucket", (minio) => {
     test.skipIf(isSkipped)(
-      "reads and takes over what a new node has stored, and outputs go without streams only after its upgrade",
+      "reads and takes over what a new node has stored, and keeps it through its upgrade",
       async () => {
-        using release = await extractRelease(SEVENTH_RELEASE);
+        using release = await extractRelease(FLOOR_COMMIT);
         const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/outputs") };
         await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2 });
         const queueOn = (nodeId: number) => new JobsQueue(sendTo(`http://127.0.0.1:${cluster.node(nodeId).ports.pico}`));
@@ -32,9 +32,8 @@ describeOnPostgres("a node of 0.7.0", (server) => {
         expect(await cluster.node(NEW_NODE).process.stop()).toBe(0);
         await start(NEW_NODE);
 
-        // The node that creates a queue coordinates it. It must not pack, so there is nothing to wait for.
-        const jobs = await queueOn(NEW_NODE).fill(async () => true);
-        expect(await countStreams(admin, "results ")).toBe(0);
+        // The node that creates a queue coordinates it.
+        const jobs = await queueOn(NEW_NODE).fill(hasPacks(admin));
         expect(await queueOn(OLD_NODE).readAll(jobs, "by name")).toEqual(EXPECTED);
         expect(await cluster.node(NEW_NODE).process.stop()).toBe(0);
         expect(await queueOn(OLD_NODE).readAll(jobs, "by reference")).toEqual(EXPECTED);

@@ -1,4 +1,4 @@
-/** Counts failures by phase and cause, including those that clients retry, and decides which ones the upgrade notes allow. */
+/** Counts failures by phase and cause, including those that clients retry. */
 import type { Fetch } from "../../../../../src/client/index.ts";
 import { ENTRY_NODE_HEADER } from "../load-balancer.ts";
 import { followStream, LONG_POLL_MS } from "../loads/reading.ts";
@@ -7,8 +7,6 @@ import { type ClientModule, DEATH_MESSAGE } from "./application.ts";
 import type { Rollout } from "./rollout.ts";
 
 const STREAM_COUNT = 3;
-/** These have the same status and code as a stop or a move. */
-const LOST_OWNER = /is not responding|is in recovery/;
 const RETRIED_SNOOZE = "the worker keeps the job and tries again";
 
 export class Failures {
@@ -34,23 +32,24 @@ export class Failures {
     else this.#count("a worker reported a request that it retries");
   }
 
-  /** The old client does not retry a plain append, so its caller sees every rejection. */
+  /** These appends are not retried, so their caller sees every rejection. */
   async startUnretriedAppends(oldClient: ClientModule): Promise<void> {
     for (let index = 0; index < STREAM_COUNT; index++) {
-      let isAllowed = false;
-      const judgingFetch: Fetch = async (url, init) => {
-        isAllowed = false;
+      const reportingFetch: Fetch = async (url, init) => {
         const response = await fetch(url, init);
         if (response.ok) return response;
         this.#count(`a plain append of the old client failed with ${this.#describe(response)}`);
-        isAllowed = this.#isInUpgradeNotes(response);
         return response;
       };
-      const client = new oldClient.PicoClient({ url: this.traffic.entrance.url, shareAppends: false, seams: { fetch: judgingFetch } });
+      const client = new oldClient.PicoClient({
+        url: this.traffic.entrance.url,
+        shareAppends: false,
+        retry: { attemptsMax: 1 },
+        seams: { fetch: reportingFetch },
+      });
       const stream = client.stream(`/unretried-${index}`);
       await stream.create();
-      const allowsFailure = (error: unknown): boolean => isAllowed && !LOST_OWNER.test(String(error));
-      const rules = { writes: "plain", reader: "follower", pollMs: LONG_POLL_MS, allowsFailure } as const;
+      const rules = { writes: "plain", reader: "follower", pollMs: LONG_POLL_MS } as const;
       const history = this.traffic.addHistory(stream.name, rules);
       this.traffic.repeat(() => history.write((number) => stream.append(String(number))));
       followStream(this.traffic, history);
@@ -59,12 +58,6 @@ export class Failures {
 
   print(): void {
     for (const [cause, count] of this.#counts) console.log(`${String(count).padStart(5)} ${cause}`);
-  }
-
-  /** A request that enters through a node of 0.7.0 can get 503 while a node stops or a stream moves. Streams move in every phase. */
-  #isInUpgradeNotes(response: Response): boolean {
-    const nodeId = entryNodeOf(response);
-    return response.status === 503 && nodeId !== null && this.rollout.ageOf(nodeId) === "old";
   }
 
   #describe(response: Response): string {

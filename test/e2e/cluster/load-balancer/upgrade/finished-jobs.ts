@@ -29,21 +29,20 @@ export function finishedStreamOf(queue: string): string {
   return `/${queue}/finished`;
 }
 
-/** A record may lack its summary only if the job ended before `upgradedAtMs`. */
+/** `upgradedAtMs` is when the last old node exited. */
 export async function problemsOfFinishedJobs(client: PicoClient, jobs: readonly Job[], upgradedAtMs: number): Promise<string[]> {
   const records: FinishedJob[] = [];
   for (const [queue, own] of Map.groupBy(jobs, (job) => job.queue)) {
     records.push(...(await readAtLeast(client, finishedStreamOf(queue), own.flatMap(outcomesOf).length)));
   }
-  const problems = records.filter((record) => !isRight(record, upgradedAtMs)).map((record) => `wrong record: ${JSON.stringify(record)}`);
+  const problems = records.filter((record) => !isRight(record)).map((record) => `wrong record: ${JSON.stringify(record)}`);
   for (const job of jobs) {
     const outcomes = records.filter(({ body }) => body.id === job.id).map(({ outcome }) => outcome);
     if (!Bun.deepEquals(outcomes, outcomesOf(job))) problems.push(`${job.id} has the endings [${outcomes}]`);
   }
   const early = records.filter(({ endedAtMs }) => endedAtMs < upgradedAtMs);
-  const summaryCount = early.filter(({ steps }) => steps !== undefined).length;
-  console.log(`${early.length} of ${records.length} endings came while an old node was live, and ${summaryCount} of those have a summary`);
-  if (summaryCount === 0) problems.push("no summary was written beside an old node, so that path was not tested");
+  console.log(`${early.length} of ${records.length} endings came while an old node was live`);
+  if (early.length === 0) problems.push("no summary was written beside an old node, so that path was not tested");
   return problems;
 }
 
@@ -51,9 +50,9 @@ function outcomesOf({ kind }: Order): string[] {
   return kind === "dead" ? ["dead", "succeeded"] : ["succeeded"];
 }
 
-function isRight({ body, outcome, result, endedAtMs, steps }: FinishedJob, upgradedAtMs: number): boolean {
+function isRight({ body, outcome, result, steps }: FinishedJob): boolean {
   if (outcome === "succeeded" && !Bun.deepEquals(result, expectedResultOf(body))) return false;
-  if (steps === undefined) return endedAtMs < upgradedAtMs;
+  if (steps === undefined) return false;
   const expected = outcome === "dead" ? ["step first"] : ["step first", ...MIDDLE_ENTRIES[body.kind], "step last"];
   const entries = steps.map(({ type, name }) => `${type} ${name}`);
   return Bun.deepEquals(entries, expected);

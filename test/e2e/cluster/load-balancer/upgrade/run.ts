@@ -1,14 +1,14 @@
 /**
- * Upgrades three nodes of 0.7.0 one at a time, as `docs/operate/upgrading.md` says, on a real Postgres and MinIO behind a real HAProxy.
- * One node goes back to 0.7.0 on the way, and all restart once more at the end. Old and new clients in TypeScript and Python keep working.
+ * Upgrades three nodes of the floor release one at a time, as `docs/operate/upgrading.md` says, on a real Postgres and MinIO behind a real
+ * HAProxy. One node goes back on the way, and all restart once more at the end. Old and new clients in TypeScript and Python keep working.
  *
  *   bun test/e2e/cluster/load-balancer/upgrade/run.ts [--bucket-wal] [--failover-timeout-ms N] [--keep-logs]
  *
  * What must hold:
  *
  * - The jobs of every phase finish once, no step runs again, and every client reads their results and progress.
- * - A call fails only as the upgrade notes say.
- * - `fair` is refused while an old node is live, and works afterwards.
+ * - No call fails, not even an append that its client does not retry.
+ * - A fair queue that the old release has filled keeps its order.
  * - No node is fenced.
  *
  * Use an idle machine: a node whose heartbeats are 2 s late counts as silent, and plain appends to its streams then fail.
@@ -23,7 +23,7 @@ import { closeWithoutMinio } from "../../../../support/minio-suite.ts";
 import { closeWithoutPostgres } from "../../../../support/postgres-suite.ts";
 import { closeSuite, SuiteVerdicts } from "../../../../support/test-report.ts";
 import { THIS_CHECKOUT } from "../../../compatibility/checkout.ts";
-import { extractRelease, isReleaseThere, type ReleasedSources, SEVENTH_RELEASE } from "../../../compatibility/release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere, type ReleasedSources } from "../../../compatibility/release.ts";
 import { unexpectedErrors } from "../../chaos-run.ts";
 import { PostgresCluster } from "../../postgres-cluster.ts";
 import { problemsOf } from "../../problems-of.ts";
@@ -34,7 +34,7 @@ import { group } from "../loads/topics.ts";
 import { Traffic } from "../traffic.ts";
 import { type ApplicationOptions, type ClientModule, childQueueOf, startPython, startTypeScript } from "./application.ts";
 import { Failures } from "./failures.ts";
-import { checkFairIsRefused, checkFairOrder, fillFairQueue, TENANTS_QUEUE } from "./fair-queue.ts";
+import { checkFairOrder, fillFairQueue } from "./fair-queue.ts";
 import { finishedStreamOf, problemsOfFinishedJobs } from "./finished-jobs.ts";
 import { checkOutputs, type Job, Orders } from "./orders.ts";
 import { Rollout } from "./rollout.ts";
@@ -65,7 +65,7 @@ async function main(): Promise<number> {
   if (!isMinioThere()) return closeWithoutMinio();
   if (!isPostgresThere()) return closeWithoutPostgres();
   if (!isReleaseThere()) return closeSuite(0, 0, 1);
-  using release = await extractRelease(SEVENTH_RELEASE);
+  using release = await extractRelease(FLOOR_COMMIT);
   await using servers = new AsyncDisposableStack();
   const minio = servers.adopt(await startMinio(), (server) => server.stop());
   const database = servers.adopt(await startPostgres(null, ["fsync=off"]), (server) => server.stop());
@@ -91,7 +91,7 @@ async function main(): Promise<number> {
 async function upgradeUnderLoad(cluster: PostgresCluster, release: ReleasedSources, verdicts: SuiteVerdicts): Promise<void> {
   const oldClient: ClientModule = await import(join(release.checkout, "src/client/index.ts"));
   const ports = cluster.nodes.map((node) => node.ports);
-  await using balancer = await startHaproxy(ports, { checksAdminPort: true });
+  await using balancer = await startHaproxy(ports);
   await using traffic = new Traffic(balancer, { Client: oldClient.PicoClient, roundMs: ROUND_MS });
   const { client } = traffic;
   const rollout = new Rollout(cluster, balancer, traffic, release.program);
@@ -99,6 +99,7 @@ async function upgradeUnderLoad(cluster: PostgresCluster, release: ReleasedSourc
   const orders = new Orders(client);
 
   await createQueues(client);
+  await fillFairQueue(client);
   const optionsOf = (name: string, queue: (typeof QUEUES)[number]): ApplicationOptions => ({
     name,
     queue,
@@ -130,12 +131,10 @@ async function upgradeUnderLoad(cluster: PostgresCluster, release: ReleasedSourc
 
     for (const [nodeId, age] of MIXED_REPLACEMENTS) {
       await rollout.replace(nodeId, age);
-      await Promise.all(NODE_IDS.filter((id) => rollout.ageOf(id) === "new").map((id) => checkFairIsRefused(cluster.node(id))));
       await addJobsOfPhase();
     }
     await rollout.replace(1, "new");
     await addJobsOfPhase();
-    await fillFairQueue(new newClient.PicoClient({ url: balancer.url }));
     await orders.release(applications);
 
     for (const nodeId of NODE_IDS) await rollout.replace(nodeId, "new");
@@ -166,5 +165,4 @@ async function createQueues(client: newClient.PicoClient): Promise<void> {
     await client.queue(queue).create({ finishedJobs: finishedStreamOf(queue) });
     await client.queue(childQueueOf(queue)).create();
   }
-  await client.queue(TENANTS_QUEUE).create();
 }
