@@ -140,8 +140,16 @@ async function forEachPartition<Topic extends { readonly partitions: readonly un
     partitions: topic.partitions.map((partition): Item => ({ topic, partition, result: notOwner })),
   }));
   const items = results.flatMap(({ partitions }) => partitions);
+  // The work queue finishes one job in each turn of the event loop, so all partitions that are waiting share one.
+  let turn: Promise<void> | null = null;
+  const shareTurn = (): Promise<void> => {
+    turn ??= takeTurn(context.work).finally(() => {
+      turn = null;
+    });
+    return turn;
+  };
   await mapConcurrently(items, concurrency, async (item) => {
-    if (items.length > CONCURRENCY) await takeTurn(context.work);
+    if (items.length > CONCURRENCY) await shareTurn();
     item.result = await run(item.topic, item.partition).catch((error: unknown) => ({ errorCode: toKafkaError(context, error).errorCode }));
   });
   await context.partitions.confirmOwnership()?.catch(() => {

@@ -1,8 +1,10 @@
 /**
  * Renders the metrics in the Prometheus text format. Nothing is counted here: a scrape reads the counts that the node's
- * components already have. Its cost depends only on the number of metrics, and it yields to the event loop after each one.
+ * components already have. Its cost depends only on the number of metrics. It yields by time, because on a busy node each turn of
+ * the event loop takes as long as a whole request.
  */
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
+import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Durations, HistogramDefinition, Labels, MetricDefinition, ValueDefinition } from "./metric.ts";
 import type { NodeStats } from "./node-stats.ts";
@@ -13,13 +15,13 @@ export const BUCKET_BOUNDS_MS: readonly number[] = Array.from({ length: 18 }, (_
 export class PrometheusRenderer {
   readonly #registry = new Registry();
   readonly #definitions: readonly MetricDefinition[];
-  readonly #clock: Pick<Clock, "soon">;
+  readonly #clock: Clock;
   readonly #stats: () => Promise<NodeStats>;
   /** The statistics that the scrape in progress renders. */
   #current: NodeStats | null = null;
   #scrape: Promise<string> | null = null;
 
-  constructor(definitions: readonly MetricDefinition[], clock: Pick<Clock, "soon">, stats: () => Promise<NodeStats>) {
+  constructor(definitions: readonly MetricDefinition[], clock: Clock, stats: () => Promise<NodeStats>) {
     this.#definitions = definitions;
     this.#clock = clock;
     this.#stats = stats;
@@ -41,9 +43,10 @@ export class PrometheusRenderer {
   async #render(): Promise<string> {
     this.#current = await this.#stats();
     const texts: string[] = [];
+    const slices = new TimeSlicer(this.#clock);
     for (const { name } of this.#definitions) {
       texts.push(await this.#registry.getSingleMetricAsString(name));
-      await new Promise<void>((resolve) => this.#clock.soon(resolve));
+      await slices.step(0);
     }
     return `${texts.join("\n")}\n`;
   }

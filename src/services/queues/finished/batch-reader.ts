@@ -1,5 +1,6 @@
 /** Makes the records of a batch of finished jobs. The rows say how the jobs ended, and this reads their bodies, results and steps. */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { membersOf } from "../../../lib/encoding/json-text.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
@@ -104,6 +105,7 @@ export class BatchReader {
 
   async fill(draft: Draft): Promise<void> {
     const { state, clock } = this.context;
+    const slices = new TimeSlicer(clock);
     while (!draft.isComplete) {
       const row = state.finished.rows.find((each) => endSequenceOf(each) > draft.next);
       if (row === undefined || row.sequence >= draft.to) return;
@@ -113,7 +115,7 @@ export class BatchReader {
       else await this.#addTaken(draft);
       if (draft.isOverfull) draft.restartWithoutSummaries();
       // Reads from the cache never wait for I/O, so nothing else would give other requests a turn.
-      if (!draft.isComplete) await new Promise<void>((resolve) => clock.soon(resolve));
+      if (!draft.isComplete) await slices.step(0);
     }
   }
 

@@ -2,7 +2,6 @@
 import { expect, spyOn, test } from "bun:test";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MetricsCollector } from "../../../../src/node/admin/metrics/collector.ts";
-import { METRICS } from "../../../../src/node/admin/metrics/definitions.ts";
 import { RecentErrorLogger } from "../../../../src/node/admin/metrics/recent-errors.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
@@ -70,8 +69,8 @@ test("20 concurrent scrapes of 10,000 streams scan no streams and call neither t
   expect(backendCalls()).toEqual(backendCallsBefore);
   // Concurrent requests share one scrape.
   expect(stats.mock.calls.length).toBe(POLLERS + 1);
-  // Rendering yields to the event loop after each metric.
-  expect(turns.mock.calls.length).toBe(METRICS.length);
+  // Rendering yields by time, and none passes on this clock.
+  expect(turns.mock.calls.length).toBe(0);
   for (const { text, activity } of responses) {
     expect(text).toContain(`\npico_streams ${STREAMS}\n`);
     expect(text.split("\n").length).toBe(before.split("\n").length);
