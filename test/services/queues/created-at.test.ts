@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { toMessageRecord } from "../../../src/client/queue/sending/send-options.ts";
 import { createdAtOf, toDeadLetter } from "../../../src/services/queues/message-format.ts";
 import { digestOf, LATE_MS, MessageIds } from "../../../src/services/queues/state/deduplication/message-ids.ts";
+import { takeChangesOf } from "./table-changes.ts";
 
 const ID = Uint8Array.of(1);
 const POSITION = { segmentId: 0, offset: 0 };
@@ -47,7 +48,7 @@ test.each([
   const running = new MessageIds();
   running.admit(ID, { timestampMs: 100, createdAtMs }, WINDOW_MS, POSITION);
   const reloaded = new MessageIds();
-  for (const row of running.takeAdded()) reloaded.put(row);
+  reloaded.apply(takeChangesOf(running));
   running.expireBefore(100 + lateMs - WINDOW_MS);
   for (const ids of [running, reloaded])
     expect(ids.admit(ID, { timestampMs: 100 + lateMs, createdAtMs: 101 }, WINDOW_MS, POSITION)).toBe(isNew);

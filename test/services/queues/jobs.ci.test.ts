@@ -9,6 +9,7 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { QueueRequests } from "./queue-requests.ts";
+import { takeChangesOf } from "./table-changes.ts";
 
 const LATER = { delayMs: HOUR_MS };
 
@@ -231,9 +232,9 @@ test("equal errors are stored once, and distinct ones are bounded", () => {
   const details = new AttemptDetails();
   const entries = Array.from({ length: 20_000 }, (_, offset) => new Entry(1, offset, 0, 0));
   for (const entry of entries) details.noteError(entry, "x".repeat(1000));
-  expect(details.takeChanged()).toHaveLength(1);
+  expect(takeChangesOf(details).details).toHaveLength(1);
   for (const entry of entries) details.noteError(entry, String(entry.offset).padEnd(1000));
-  expect(JSON.stringify(QUEUE_RECORD.encode({ details: details.takeChanged() })).length).toBeLessThan(2_500_000);
+  expect(JSON.stringify(QUEUE_RECORD.encode(takeChangesOf(details))).length).toBeLessThan(2_500_000);
 });
 
 describe("output", () => {

@@ -10,6 +10,7 @@ import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
+import { takeChangesOf } from "./table-changes.ts";
 
 const STREAM = 7;
 const SEGMENT = 2;
@@ -213,6 +214,6 @@ test.each([{ outcome: "cancelled" }, { attempts: 2 }, { endedAtMs: 2001 }, { owe
     const end = { outcome: "succeeded", endedAtMs: 2000, attempts: 1, duplicateOf: null, owesEvent: false };
     history.add({ ...end, origin: { ...ORIGINAL, offset: 0 } });
     history.add({ ...end, origin: { ...ORIGINAL, offset: 1 }, ...difference });
-    expect(history.takeChangedEnds()).toHaveLength(2);
+    expect(takeChangesOf(history).ends).toHaveLength(2);
   },
 );

@@ -10,7 +10,7 @@ export async function countJobsWithSteps({ core }): Promise<number> {
   for (const queue of view.listStreams("queue ", null, 100)) {
     const inline = new InlineStreams();
     try {
-      await openQueueLog({ streams: core.streams, log: console }, queue.name, (record) => inline.apply(record.inline ?? [], false));
+      await openQueueLog({ streams: core.streams, log: console }, queue.name, (record) => inline.apply(record));
     } catch (error) {
       if (!isPicoError(error) || (error.details.ownedElsewhere === undefined && error.code !== "not_found")) throw error;
     }

@@ -1,10 +1,11 @@
 /** The stored part of a queue's schedules. Pure. */
 import type { LastRun } from "../queue-service.ts";
-import type { ScheduleChange, StoredSchedule, TickBatch } from "./format/record.ts";
+import type { QueueRecord, ScheduleChange, StoredSchedule, TickBatch } from "./format/record.ts";
+import type { RecordPart, StateTable } from "./format/state-table.ts";
 
 const SNAPSHOT_ROWS = 50;
 
-export class ScheduleTable {
+export class ScheduleTable implements StateTable {
   readonly #byName = new Map<string, StoredSchedule>();
   readonly #lastRuns = new Map<string, LastRun>();
   #batch: TickBatch = { epoch: 0, ticks: [] };
@@ -31,11 +32,11 @@ export class ScheduleTable {
   }
 
   change(change: ScheduleChange): void {
-    this.apply(change);
+    this.#put(change);
     this.#changes.push(change);
   }
 
-  apply(change: ScheduleChange): void {
+  #put(change: ScheduleChange): void {
     if ("ran" in change) {
       this.#lastRuns.set(change.ran.name, change.ran.run);
       return;
@@ -52,18 +53,26 @@ export class ScheduleTable {
     }
   }
 
-  takeChanged(): readonly ScheduleChange[] {
-    return this.#changes.splice(0);
+  get hasChanges(): boolean {
+    return this.#changes.length > 0;
   }
 
-  *snapshot(): Generator<ScheduleChange[]> {
-    if (this.#batch.epoch > 0) yield [{ batch: this.#batch }];
+  takeChanges(into: RecordPart<"schedules">): void {
+    into.schedules = this.#changes.splice(0);
+  }
+
+  apply({ schedules = [] }: QueueRecord): void {
+    for (const row of schedules) this.#put(row);
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    if (this.#batch.epoch > 0) yield { schedules: [{ batch: this.#batch }] };
     const rows: ScheduleChange[] = [];
     for (const put of this.#byName.values()) {
       rows.push({ put });
-      if (rows.length === SNAPSHOT_ROWS) yield rows.splice(0);
+      if (rows.length === SNAPSHOT_ROWS) yield { schedules: rows.splice(0) };
     }
-    if (rows.length > 0) yield rows;
-    if (this.#lastRuns.size > 0) yield Array.from(this.#lastRuns, ([name, run]) => ({ ran: { name, run } }));
+    if (rows.length > 0) yield { schedules: rows };
+    if (this.#lastRuns.size > 0) yield { schedules: Array.from(this.#lastRuns, ([name, run]) => ({ ran: { name, run } })) };
   }
 }

@@ -78,7 +78,7 @@ function replay(view: View, records: readonly QueueRecord[], lostPacks: LostPack
     for (const row of record.inline ?? []) {
       const before = streams.find(row.name);
       if (mayBeLost && before !== undefined && !homeless.has(row.name) && isLostMove(row, before)) homeless.set(row.name, before);
-      streams.apply([row], false);
+      streams.apply({ inline: [row] });
     }
     for (const row of record.packs ?? []) {
       if (!mayBeLost || row.offset === null || !isLostPack(lostPacks, row.ttlSeconds, row.offset)) index.put(row);
@@ -96,7 +96,7 @@ export function* deletedInlineSteps(records: readonly QueueRecord[], fromIndex: 
       if (deleted !== undefined && !isOutput(row.name)) {
         yield { name: row.name, steps: deleted.texts.map((text, offset) => ({ offset, text, timestampMs: deleted.timesMs[offset] ?? 0 })) };
       }
-      streams.apply([row], false);
+      streams.apply({ inline: [row] });
     }
   }
 }

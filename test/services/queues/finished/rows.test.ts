@@ -9,6 +9,7 @@ import type { QueueRecord } from "../../../../src/services/queues/state/format/r
 import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
+import { takeChangesOf } from "../table-changes.ts";
 
 const STREAM = 7;
 const GOLDEN =
@@ -49,7 +50,7 @@ test("each kind of row is written as the golden text, and survives a load and a 
   state.finished.removeBelow(2_000_001);
   state.finished.beginBatch(2_000_004, 3);
   state.finished.addBatchBoundaries([2_000_010]);
-  expect(textOf(state.finished.takeChange())).toBe(GOLDEN);
+  expect(textOf(takeChangesOf(state.finished))).toBe(GOLDEN);
   const snapshot = load([GOLDEN]).snapshot(() => 0);
   const { finished } = load(snapshot.map(textOf));
   expect([finished.rows, finished.progress]).toEqual([state.finished.rows, state.finished.progress]);

@@ -61,7 +61,7 @@ test("a snapshot replaces a stream whose first rows have been trimmed", () => {
     { inline: [{ ...late, from: 3 }] },
   ]);
   expect(state.inlineStreams.find(RECORDS.name).texts).toEqual(["1", "2", "3", "3"]);
-  const reloaded = load([...state.inlineStreams.snapshot()].map((inline) => ({ inline })));
+  const reloaded = load([...state.inlineStreams.snapshot()]);
   expect(reloaded.inlineStreams.find(RECORDS.name)).toEqual(state.inlineStreams.find(RECORDS.name));
   expect(reloaded.inlineStreams.sizeBytes).toBe(state.inlineStreams.sizeBytes);
 });

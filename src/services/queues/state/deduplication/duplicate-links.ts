@@ -3,7 +3,8 @@
  * forgets a duplicate after a number of other ends, while the original may wait for a month. Pure.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
-import type { OriginalOfDuplicate } from "../format/record.ts";
+import type { OriginalOfDuplicate, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
 /** Beyond this, a tenth is forgotten: first the links to jobs that have left the source, and then the oldest. */
 export const DUPLICATE_LINKS_MAX = 50_000;
@@ -15,7 +16,7 @@ const LINKS_AFTER_EVICTION = 0.9 * DUPLICATE_LINKS_MAX;
  */
 export type Whereabouts = "source" | "unknown" | "ended";
 
-export class DuplicateLinks {
+export class DuplicateLinks implements StateTable {
   /** Oldest first. */
   readonly #originals = new Map<string, JobOrigin>();
   readonly #added: OriginalOfDuplicate[] = [];
@@ -70,12 +71,25 @@ export class DuplicateLinks {
     this.#indexParent(duplicateRef, original);
   }
 
-  takeAdded(): OriginalOfDuplicate[] {
-    return this.#added.splice(0);
+  get hasChanges(): boolean {
+    return this.#added.length > 0;
+  }
+
+  /** The links share a member of the record with the rows of `Originals`, and come after them. */
+  takeChanges(into: RecordPart<"originals">): void {
+    into.originals = [...(into.originals ?? []), ...this.#added.splice(0)];
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const originals of chunksOf(this.#current())) yield { originals };
+  }
+
+  apply({ originals = [] }: QueueRecord): void {
+    for (const row of originals) if (row.kind === "link") this.put(row);
   }
 
   /** Yields the rows for a snapshot, and forgets the links to jobs that have ended. */
-  *current(): Generator<OriginalOfDuplicate> {
+  *#current(): Generator<OriginalOfDuplicate> {
     for (const [key, original] of this.#originals) {
       if (this.whereIs(original) === "ended") this.#delete(key);
       else yield toRow(key, original, this.#parents.get(key));

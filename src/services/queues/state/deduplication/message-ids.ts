@@ -6,7 +6,8 @@
 import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
 import { assert } from "../../../../lib/assert.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
-import type { IdRow, TakenId } from "../format/record.ts";
+import type { IdRow, QueueRecord, TakenId } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
 const DIGEST_BYTES = 12;
 /** The most freed ids in one record. A purge may free a million, and needs several records for them. */
@@ -50,7 +51,7 @@ function windowStartOf({ timestampMs, createdAtMs }: JobTimes): number {
   return createdAtMs ?? timestampMs;
 }
 
-export class MessageIds {
+export class MessageIds implements StateTable {
   #forgottenEarly = 0;
   /** When the job was sent whose id was last forgotten for lack of room. */
   #evictedSentAtMs = Number.NEGATIVE_INFINITY;
@@ -78,7 +79,11 @@ export class MessageIds {
     return this.#rows.size;
   }
 
-  /** While this is true, `takeAdded` has more to store. */
+  get hasChanges(): boolean {
+    return this.#added.length > 0 || this.#removed.length > 0 || this.#endedJobs.length > 0;
+  }
+
+  /** While this is true, `takeChanges` has more to store. */
   get hasRemovals(): boolean {
     this.#scanForEndedJobs();
     return this.#removed.length > 0;
@@ -185,18 +190,22 @@ export class MessageIds {
     for (const digest of this.#expired.splice(0)) this.#removed.push(digest);
   }
 
-  /** Returns the rows for the next record: the new ids, and then up to `REMOVALS_MAX` freed ones. */
-  takeAdded(): readonly IdRow[] {
+  /** Takes the new ids, and then up to `REMOVALS_MAX` freed ones. */
+  takeChanges(into: RecordPart<"ids">): void {
     this.#scanForEndedJobs();
     const added = this.#added;
     this.#added = [];
     for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#rows.has(digest)) added.push({ digest, isFreed: true });
-    return added;
+    if (added.length > 0) into.ids = added;
   }
 
-  snapshot(): IteratorObject<IdRow> {
+  *snapshot(): Generator<QueueRecord> {
     this.#expired = [];
-    return this.#rows.values();
+    for (const ids of chunksOf(this.#rows.values())) yield { ids };
+  }
+
+  apply({ ids = [] }: QueueRecord): void {
+    for (const row of ids) this.put(row);
   }
 }
 

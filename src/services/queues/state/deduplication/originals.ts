@@ -3,13 +3,14 @@
  * name. This table finds that original. It holds only jobs with output, whereas `DuplicateLinks` has any duplicate. Pure.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
-import type { OriginalRow } from "../format/record.ts";
+import type { OriginalRow, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { digestOf, type MessageIds } from "./message-ids.ts";
 
 /** Beyond this many rows, the oldest tenth is forgotten. */
 export const ORIGINALS_MAX = 50_000;
 
-export class Originals {
+export class Originals implements StateTable {
   /** Oldest first. An original is under the digest of its id, and under the position of each of its duplicates. */
   readonly #rows = new Map<string, OriginalRow>();
   readonly #changed = new Set<string>();
@@ -51,14 +52,25 @@ export class Originals {
     if (this.#rows.size > ORIGINALS_MAX) for (const key of this.#rows.keys().take(ORIGINALS_MAX / 10)) this.#delete(key);
   }
 
-  takeChanged(): OriginalRow[] {
-    const rows = Array.from(this.#changed, (key) => this.#rows.get(key)).filter((row) => row !== undefined);
+  get hasChanges(): boolean {
+    return this.#changed.size > 0;
+  }
+
+  takeChanges(into: RecordPart<"originals">): void {
+    into.originals = Array.from(this.#changed, (key) => this.#rows.get(key)).filter((row) => row !== undefined);
     this.#changed.clear();
-    return rows;
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const originals of chunksOf(this.#current())) yield { originals };
+  }
+
+  apply({ originals = [] }: QueueRecord): void {
+    for (const row of originals) if (row.kind !== "link") this.put(row);
   }
 
   /** Yields the rows for a snapshot, and forgets those of ids that have expired. */
-  *current(): Generator<OriginalRow> {
+  *#current(): Generator<OriginalRow> {
     for (const row of this.#rows.values()) {
       if (this.#isCurrent(row)) yield row;
       else this.#delete(keyOf(row));

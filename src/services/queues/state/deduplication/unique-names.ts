@@ -7,7 +7,8 @@
  * free.
  */
 import { AMPLE_BUDGETS } from "../../../../domain/memory/memory-budgets.ts";
-import type { UniqueJob, UniqueRow } from "../format/record.ts";
+import type { QueueRecord, UniqueJob, UniqueRow } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { digestOf } from "./message-ids.ts";
 
 /**
@@ -18,7 +19,7 @@ const CLOCK_MARGIN_MS = 1000;
 /** At the limit, this many of the oldest names are forgotten together. */
 const EVICTED_NAMES = 1000;
 
-export class UniqueNames {
+export class UniqueNames implements StateTable {
   #forgottenEarly = 0;
   /** The originals that have had no delivery, by the digest of their name, oldest first. Some may have been cancelled or lost since. */
   readonly #undelivered = new Map<string, UniqueJob>();
@@ -35,6 +36,10 @@ export class UniqueNames {
   /** How many names were forgotten for lack of room while they could still have dropped a duplicate, since the queue was loaded. */
   get forgottenEarly(): number {
     return this.#forgottenEarly;
+  }
+
+  get hasChanges(): boolean {
+    return this.#changed.size > 0;
   }
 
   get changedCount(): number {
@@ -117,18 +122,24 @@ export class UniqueNames {
     }
   }
 
-  takeChanged(): UniqueRow[] {
-    if (this.#changed.size === 0) return [];
-    const rows = Array.from(this.#changed, (digest): UniqueRow => {
+  takeChanges(into: RecordPart<"uniques">): void {
+    into.uniques = Array.from(this.#changed, (digest): UniqueRow => {
       const original = this.#undelivered.get(digest) ?? this.#delivered.get(digest) ?? null;
       return { digest, job: original };
     });
     this.#changed.clear();
-    return rows;
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const uniques of chunksOf(this.#current())) yield { uniques };
+  }
+
+  apply({ uniques = [] }: QueueRecord): void {
+    for (const row of uniques) this.put(row);
   }
 
   /** Yields the rows for a snapshot, and forgets the originals that have left the queue without a delivery. */
-  *current(): Generator<UniqueRow> {
+  *#current(): Generator<UniqueRow> {
     for (const [digest, original] of this.#undelivered) {
       if (this.isWaiting(original)) yield { digest, job: original };
       else this.#undelivered.delete(digest);

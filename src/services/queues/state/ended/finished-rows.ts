@@ -21,6 +21,7 @@
 import type { Run } from "../../../../engine/cleaning/offset-runs.ts";
 import { assert } from "../../../../lib/assert.ts";
 import type { FinishedProgress, FinishedRow, QueueRecord, SummaryRow } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { KeptSummaries } from "./kept-summaries.ts";
 
 const MICROSECONDS_PER_MS = 1000;
@@ -31,7 +32,7 @@ const HOLE_BITS = 32;
 const ERROR_CHARACTERS_MAX = 4_000_000;
 const SHORT_ERROR_CHARACTERS = 100;
 
-export class FinishedRows {
+export class FinishedRows implements StateTable {
   readonly summaries = new KeptSummaries();
   /** The first row may be partly appended. */
   #rows: FinishedRow[] = [];
@@ -65,7 +66,7 @@ export class FinishedRows {
   }
 
   get hasChanges(): boolean {
-    return this.#otherChanges !== null || this.#changedRows.length > 0;
+    return this.#otherChanges !== null || this.#changedRows.length > 0 || this.summaries.hasChanges;
   }
 
   get progress(): FinishedProgress {
@@ -175,13 +176,13 @@ export class FinishedRows {
     return this.neededRuns(streamId).reduce((lowest, { from }) => Math.min(lowest, from), Number.POSITIVE_INFINITY);
   }
 
-  /** Returns what has changed since the last call, as members of the queue's next record. */
-  takeChange(): QueueRecord {
-    const change = { ...(this.#changedRows.length > 0 && { finished: this.#changedRows }), ...this.#otherChanges };
+  takeChanges(into: RecordPart<"finished" | "finishedProgress" | "finishedStops" | "summaries">): void {
+    if (this.#changedRows.length > 0) into.finished = this.#changedRows;
+    Object.assign(into, this.#otherChanges);
     this.#changedRows = [];
     this.#otherChanges = null;
     this.#growingRow = null;
-    return change;
+    if (this.summaries.hasChanges) into.summaries = this.summaries.takeAdded();
   }
 
   /** Returns what a snapshot needs besides the rows. That is nothing if the queue has never had the setting. */
@@ -192,7 +193,12 @@ export class FinishedRows {
     };
   }
 
-  /** Applies a stored record. Call `finishLoad` after the last one. */
+  /** Not a generator: a repair after a restore needs all rows that wait now, even those that are appended before their part is written. */
+  snapshot(): QueueRecord[] {
+    const summaryParts = this.summaries.snapshot();
+    return [...chunksOf(this.#rows).map((finished) => ({ finished })), ...summaryParts.map((summaries) => ({ summaries }))];
+  }
+
   apply({ finished = [], finishedProgress, finishedStops, summaries = [] }: QueueRecord): void {
     for (const row of summaries) this.#loadedSummaries.push(row);
     for (const row of finished) this.#loadedRows.push(row);

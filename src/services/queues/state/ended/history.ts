@@ -14,6 +14,7 @@
 import type { JobOrigin, JobOutcome } from "../../../../wire/jobs.ts";
 import type { EndedJob } from "../../queue-service.ts";
 import type { EndsRow, HistoryRow, QueueRecord, SpanRow } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { EndRing } from "./end-ring.ts";
 import { covers, cutRows, type EndedSpans, type Span } from "./spans.ts";
 
@@ -35,7 +36,7 @@ export interface HistoryPage {
   readonly next: number | null;
 }
 
-export class History {
+export class History implements StateTable {
   readonly #ringOf: Readonly<Record<End["outcome"], EndRing>>;
   readonly #rings: readonly EndRing[];
   #nextNumber = 0;
@@ -50,6 +51,10 @@ export class History {
   constructor(private readonly limit: () => number) {
     this.#ringOf = { succeeded: new EndRing(limit), duplicate: new EndRing(limit), cancelled: new EndRing(limit) };
     this.#rings = Object.values(this.#ringOf);
+  }
+
+  get hasChanges(): boolean {
+    return this.#changedEnds.length > 0 || this.#changedPurges.length > 0;
   }
 
   get changedCount(): number {
@@ -121,29 +126,27 @@ export class History {
     this.#changedPurges = this.#changedPurges.concat(cutRows(this.#purges, span));
   }
 
-  takeChangedEnds(): EndsRow[] {
-    const rows = this.#changedEnds;
-    this.#changedEnds = [];
-    if (rows.length > 0) this.#dropOldEnds();
-    return rows;
-  }
-
-  takeChangedPurges(): SpanRow[] {
-    return this.#changedPurges.splice(0);
+  takeChanges(into: RecordPart<"ends" | "purged">): void {
+    if (this.#changedEnds.length > 0) {
+      into.ends = this.#changedEnds;
+      this.#changedEnds = [];
+      this.#dropOldEnds();
+    }
+    if (this.#changedPurges.length > 0) into.purged = this.#changedPurges.splice(0);
   }
 
   #dropOldEnds(): void {
     for (const ring of this.#rings) ring.dropOld();
   }
 
-  /** Yields the rows that exist at the first call. Later ones are in the records that are written meanwhile. */
-  *allEnds(): Generator<EndsRow> {
-    this.#dropOldEnds();
-    yield* this.#rings.flatMap((ring) => ring.rows());
+  snapshotHead(): QueueRecord {
+    return this.#purges.length > 0 ? { purged: [...this.#purges] } : {};
   }
 
-  allPurges(): SpanRow[] {
-    return [...this.#purges];
+  /** Yields the rows that exist when its first record is taken. Later ones are in the records that are written meanwhile. */
+  *snapshot(): Generator<QueueRecord> {
+    this.#dropOldEnds();
+    for (const ends of chunksOf(this.#rings.flatMap((ring) => ring.rows()))) yield { ends };
   }
 
   apply({ ends = [], purged = [] }: QueueRecord): void {

@@ -5,10 +5,11 @@
  * its jobs' timestamps, only their bounds. So ask here last, about a job that is neither in the queue nor in its `History`.
  */
 import type { JobOrigin } from "../../../../wire/jobs.ts";
-import type { SpanRow } from "../format/record.ts";
+import type { QueueRecord, SpanRow } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { covers, type EndedSpans } from "./spans.ts";
 
-export class Losses {
+export class Losses implements StateTable {
   /** Oldest first. */
   #rows: SpanRow[] = [];
   /** How many of the latest rows have not been stored. */
@@ -39,18 +40,22 @@ export class Losses {
     if (this.#rows.length > 2 * this.limit()) this.#rows = this.all();
   }
 
-  takeChanged(): SpanRow[] {
+  takeChanges(into: RecordPart<"losses">): void {
     const rows = this.#rows.slice(Math.max(this.#firstIndex, this.#rows.length - this.#unstoredCount));
     this.#unstoredCount = 0;
-    return rows;
+    if (rows.length > 0) into.losses = rows;
   }
 
   all(): SpanRow[] {
     return this.#rows.slice(this.#firstIndex);
   }
 
-  put(row: SpanRow): void {
-    this.#loaded.set(row.number, row);
+  *snapshot(): Generator<QueueRecord> {
+    for (const losses of chunksOf(this.all())) yield { losses };
+  }
+
+  apply({ losses = [] }: QueueRecord): void {
+    for (const row of losses) this.#loaded.set(row.number, row);
   }
 
   finishLoad(): void {

@@ -3,12 +3,13 @@
  * when it runs again, which may be days later. By then the child's record, which names the parent, has been trimmed. Pure.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
-import type { RedrivenChildRow } from "../format/record.ts";
+import type { QueueRecord, RedrivenChildRow } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
 /** Beyond this many rows, the oldest tenth is forgotten. */
 export const REDRIVEN_CHILDREN_MAX = 50_000;
 
-export class RedrivenChildren {
+export class RedrivenChildren implements StateTable {
   /** Oldest first. */
   readonly #rows = new Map<string, RedrivenChildRow>();
   readonly #added: RedrivenChildRow[] = [];
@@ -38,8 +39,16 @@ export class RedrivenChildren {
     this.#rows.delete(formatRef("", child));
   }
 
-  takeAdded(): RedrivenChildRow[] {
-    return this.#added.splice(0);
+  takeChanges(into: RecordPart<"redrivenChildren">): void {
+    into.redrivenChildren = this.#added.splice(0);
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const redrivenChildren of chunksOf(this.all())) yield { redrivenChildren };
+  }
+
+  apply({ redrivenChildren = [] }: QueueRecord): void {
+    for (const row of redrivenChildren) this.put(row);
   }
 
   all(): IteratorObject<RedrivenChildRow> {

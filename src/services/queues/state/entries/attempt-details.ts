@@ -4,7 +4,8 @@
  * record. Pure.
  */
 
-import type { DetailsRow } from "../format/record.ts";
+import type { DetailsRow, QueueRecord } from "../format/record.ts";
+import type { RecordPart, StateTable } from "../format/state-table.ts";
 import type { Entry } from "./entry.ts";
 
 /** Once the distinct errors have this many characters, new ones are shortened. At twice as many, neither they nor their steps are kept. */
@@ -21,11 +22,13 @@ interface Shared {
   users: number;
 }
 
-export class AttemptDetails {
+export class AttemptDetails implements StateTable {
   readonly #byEntry = new Map<Entry, Shared>();
   readonly #byKey = new Map<string, Shared>();
   readonly #changed = new Set<Entry>();
   #characters = 0;
+  /** The stored details by stream and offset, until their entries exist. */
+  readonly #loaded = new Map<string, Values>();
 
   get hasChanges(): boolean {
     return this.#changed.size > 0;
@@ -77,10 +80,37 @@ export class AttemptDetails {
     this.#characters -= shared.key.length;
   }
 
-  takeChanged(): DetailsRow[] {
-    const rows = this.hasChanges ? this.rowsOf(this.#changed) : [];
-    if (rows.length > 0) this.#changed.clear();
-    return rows;
+  takeChanges(into: RecordPart<"details">): void {
+    into.details = this.rowsOf(this.#changed);
+    this.#changed.clear();
+  }
+
+  /** A snapshot has the details in the same records as their entries, which `StoredEntries` writes. */
+  snapshot(): QueueRecord[] {
+    return [];
+  }
+
+  apply({ settled = [], details = [] }: QueueRecord): void {
+    for (const { streamId, offset, count } of settled) {
+      for (let at = 0; at < count && this.#loaded.size > 0; at++) this.#loaded.delete(`${streamId}-${offset + at}`);
+    }
+    for (const row of details) {
+      for (const { streamId, offset } of row.entries) this.#loaded.set(`${streamId}-${offset}`, row);
+    }
+  }
+
+  /** Gives a loaded entry its stored details, if it has any. */
+  attachLoaded(entry: Entry): void {
+    if (this.#loaded.size === 0) return;
+    const key = `${entry.streamId}-${entry.offset}`;
+    const values = this.#loaded.get(key);
+    if (values !== undefined) this.set(entry, values);
+    this.#loaded.delete(key);
+  }
+
+  finishLoad(): void {
+    this.#loaded.clear();
+    this.#changed.clear();
   }
 
   rowsOf(entries: Iterable<Entry>): DetailsRow[] {

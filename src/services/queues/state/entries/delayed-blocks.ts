@@ -3,7 +3,8 @@
  * times. The records are read again when that time comes, so a message costs a few bytes however long it waits. Pure.
  */
 import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
-import type { BlockRow } from "../format/record.ts";
+import type { BlockRow, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 import { OffsetIndex } from "./offset-index.ts";
 
 const BLOCK_OFFSETS = 32;
@@ -25,7 +26,7 @@ export interface Block {
   heapIndex: number;
 }
 
-export class DelayedBlocks {
+export class DelayedBlocks implements StateTable {
   readonly index = new OffsetIndex();
   readonly #byStream = new Map<number, Map<number, Block>>();
   readonly #byDueTime = new IndexedHeap<Block>((block) => block.dueAtMs);
@@ -59,10 +60,25 @@ export class DelayedBlocks {
     for (const blocks of this.#byStream.values()) yield* blocks.values();
   }
 
-  takeChanged(): BlockRow[] {
-    const changed = [...this.#changed];
+  get hasChanges(): boolean {
+    return this.#changed.size > 0;
+  }
+
+  takeChanges(into: RecordPart<"blocks">): void {
+    into.blocks = [...this.#changed];
     this.#changed.clear();
-    return changed;
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const blocks of chunksOf(this.all())) yield { blocks };
+  }
+
+  apply({ blocks = [] }: QueueRecord): void {
+    for (const row of blocks) this.put(row);
+  }
+
+  finishLoad(): void {
+    this.#changed.clear();
   }
 
   add(streamId: number, offset: number, dueAtMs: number): void {

@@ -55,6 +55,7 @@ export class EntryTable {
   #allowance = (): number => Number.POSITIVE_INFINITY;
   #isWithheld = (_entry: Entry): boolean => false;
   #needsSnapshot = false;
+  #isInNeededSnapshot = false;
   readonly slots = new KeySlots<Entry>((entry) => this.#order.rankOf(entry));
   readonly keyLocks = new KeyLocks();
   readonly #dead = new Set<Entry>();
@@ -109,6 +110,11 @@ export class EntryTable {
     return this.#needsSnapshot;
   }
 
+  /** Like `needsSnapshot`, but stays true until that snapshot has taken all entries. */
+  get awaitsSnapshot(): boolean {
+    return this.#needsSnapshot || this.#isInNeededSnapshot;
+  }
+
   /** The entries whose dead letters have not been appended yet, in the order in which they died. */
   get dead(): ReadonlySet<Entry> {
     return this.#dead;
@@ -141,7 +147,12 @@ export class EntryTable {
   }
 
   noteSnapshotStarted(): void {
+    this.#isInNeededSnapshot = this.awaitsSnapshot;
     this.#needsSnapshot = false;
+  }
+
+  noteSnapshotFinished(): void {
+    this.#isInNeededSnapshot = false;
   }
 
   /** Whether a receive of `max` messages should first look for more in the source. */
@@ -456,7 +467,6 @@ export class EntryTable {
   /** Call it after the stored key locks and entries have been added. */
   finishLoad(): void {
     for (const { slotKey } of this.keyLocks.all()) if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
-    this.keyLocks.takeChanged();
     // The head of a chain was added before the leased entries that follow it, so it may wrongly have become ready.
     if (this.#chainTails.size === 0) return;
     for (const entry of this.all()) {

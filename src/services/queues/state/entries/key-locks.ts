@@ -7,9 +7,10 @@
  */
 import { assert } from "../../../../lib/assert.ts";
 import { type HeapItem, IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
-import type { DeliveryId, KeyLock, KeyLockRow } from "../format/record.ts";
+import type { DeliveryId, KeyLock, KeyLockRow, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
-export class KeyLocks {
+export class KeyLocks implements StateTable {
   readonly #byDelivery = new Map<string, KeyLock & HeapItem>();
   readonly #byTime = new IndexedHeap<KeyLock & HeapItem>((lock) => lock.untilMs);
   /** The number of locks by `keyHash`. An ordered key has several if one SQS receive has leased several of its jobs. */
@@ -60,10 +61,25 @@ export class KeyLocks {
     return lock;
   }
 
-  takeChanged(): KeyLockRow[] {
-    const rows = [...this.#changed.values()];
+  takeChanges(into: RecordPart<"keyHolds" | "atMs">, nowMs: number): void {
+    into.atMs = nowMs;
+    into.keyHolds = [...this.#changed.values()];
     this.#changed.clear();
-    return rows;
+  }
+
+  *snapshot(nowMs: () => number): Generator<QueueRecord> {
+    for (const keyHolds of chunksOf(this.all())) yield { atMs: nowMs(), keyHolds };
+  }
+
+  apply({ keyHolds = [] }: QueueRecord): void {
+    for (const row of keyHolds) {
+      if ("isReleased" in row) this.remove(row);
+      else this.put(row);
+    }
+  }
+
+  finishLoad(): void {
+    this.#changed.clear();
   }
 
   #count({ keyHash }: KeyLock, change: 1 | -1): void {

@@ -5,12 +5,13 @@
  * override is dropped when the cursor passes its offset.
  */
 import { PicoError } from "../../../../lib/errors.ts";
-import type { Override, OverrideRow } from "../format/record.ts";
+import type { Override, OverrideRow, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
 /** The most overrides in one stream. */
 export const OVERRIDES_MAX = 100_000;
 
-export class OffsetOverrides {
+export class OffsetOverrides implements StateTable {
   readonly #byStream = new Map<number, Map<number, Override>>();
   readonly #changed: OverrideRow[] = [];
 
@@ -63,8 +64,24 @@ export class OffsetOverrides {
     return runs;
   }
 
-  takeChanged(): OverrideRow[] {
-    return this.#changed.splice(0);
+  get hasChanges(): boolean {
+    return this.#changed.length > 0;
+  }
+
+  takeChanges(into: RecordPart<"marks">): void {
+    into.marks = this.#changed.splice(0);
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const marks of chunksOf(this.all())) yield { marks };
+  }
+
+  apply({ marks = [] }: QueueRecord): void {
+    for (const row of marks) this.put(row);
+  }
+
+  finishLoad(): void {
+    this.#changed.length = 0;
   }
 
   *all(): Generator<OverrideRow> {

@@ -369,7 +369,7 @@ export interface PackRow extends PackBlock {
 }
 
 /**
- * The members are applied in this order. Their names are stored, so `marks`, `keyHolds` and `finishedStops` differ from those in memory.
+ * Each member belongs to a `StateTable`. The names are stored, so `marks`, `keyHolds` and `finishedStops` differ from those in memory.
  */
 export interface QueueRecord {
   /**

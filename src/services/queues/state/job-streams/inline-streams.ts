@@ -4,7 +4,8 @@
  */
 import { formatRegistration } from "../../../../domain/identity/registration.ts";
 import { MIB } from "../../../../lib/units.ts";
-import type { CommandPosition, InlineRecordsRow, InlineRow } from "../format/record.ts";
+import type { CommandPosition, InlineRecordsRow, InlineRow, QueueRecord } from "../format/record.ts";
+import type { RecordPart, StateTable } from "../format/state-table.ts";
 
 /** The memory that a stream and each of its records take besides their texts. */
 const STREAM_OVERHEAD_BYTES = 250;
@@ -32,7 +33,7 @@ export function sizeOfTexts(texts: readonly string[]): number {
   return sizeBytes;
 }
 
-export class InlineStreams {
+export class InlineStreams implements StateTable {
   /** Oldest first. */
   readonly #streams = new Map<string, MutableStream>();
   #sizeBytes = 0;
@@ -54,7 +55,7 @@ export class InlineStreams {
     return this.#changedRows.length > 0 || this.#hasBeenRepaired;
   }
 
-  /** The size of the texts that `takeChange` would return. */
+  /** The size of the texts that `takeChanges` would take. */
   get changedBytes(): number {
     return this.#changedBytes;
   }
@@ -85,18 +86,17 @@ export class InlineStreams {
     this.#hasBeenRepaired = true;
   }
 
-  takeChange(): { readonly inline: InlineRow[]; readonly isRepairOfJobStreams?: true } {
-    const change = { inline: this.#changedRows, ...(this.#hasBeenRepaired && { isRepairOfJobStreams: true as const }) };
+  takeChanges(into: RecordPart<"inline" | "isRepairOfJobStreams">): void {
+    into.inline = this.#changedRows;
+    if (this.#hasBeenRepaired) into.isRepairOfJobStreams = true;
     this.#changedRows = [];
     this.#changedBytes = 0;
     this.#hasBeenRepaired = false;
-    return change;
   }
 
-  /** Applies the rows of a stored record. */
-  apply(rows: readonly InlineRow[], isRepair: boolean): void {
-    if (isRepair) this.#loadedSpills.clear();
-    for (const row of rows) {
+  apply({ inline = [], isRepairOfJobStreams }: QueueRecord): void {
+    if (isRepairOfJobStreams === true) this.#loadedSpills.clear();
+    for (const row of inline) {
       if (row.kind === "spilled") this.#loadedSpills.set(formatRegistration(row.createdBy), row.createdBy);
       this.#put(row);
     }
@@ -145,7 +145,7 @@ export class InlineStreams {
   }
 
   /** Each part has the streams as they are at that moment. A stream that begins meanwhile has all its rows after the snapshot's start. */
-  *snapshot(): Generator<InlineRow[]> {
+  *snapshot(): Generator<QueueRecord> {
     let rows: InlineRow[] = [];
     let partBytes = 0;
     for (const name of [...this.#streams.keys()]) {
@@ -154,11 +154,11 @@ export class InlineStreams {
       rows.push(toRow(stream));
       partBytes += stream.sizeBytes;
       if (partBytes < SNAPSHOT_PART_BYTES) continue;
-      yield rows;
+      yield { inline: rows };
       rows = [];
       partBytes = 0;
     }
-    if (rows.length > 0) yield rows;
+    if (rows.length > 0) yield { inline: rows };
   }
 }
 

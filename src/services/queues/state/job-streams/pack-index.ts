@@ -1,11 +1,12 @@
 /** The offset of the newest pack of each block of jobs. Only `storage/` uses this table, and `storage/pack-format.ts` explains it. Pure. */
 import { SortedMap } from "../../../../lib/collections/sorted-map.ts";
-import type { PackBlock, PackRow } from "../format/record.ts";
+import type { PackBlock, PackRow, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
 
 /** By the number of the block. A day of results has tens of thousands, which a B+ tree holds as plain arrays of numbers. */
 type Offsets = SortedMap<number, number>;
 
-export class PackIndex {
+export class PackIndex implements StateTable {
   /** By TTL, and then by segment. No map is empty. */
   readonly #offsets = new Map<number, Map<number, Offsets>>();
   #changedRows: PackRow[] = [];
@@ -39,8 +40,16 @@ export class PackIndex {
     this.#changedRows.push(row);
   }
 
-  takeChanged(): PackRow[] {
-    return this.#changedRows.splice(0);
+  takeChanges(into: RecordPart<"packs">): void {
+    into.packs = this.#changedRows.splice(0);
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const packs of chunksOf(this.all())) yield { packs };
+  }
+
+  apply({ packs = [] }: QueueRecord): void {
+    for (const row of packs) this.put(row);
   }
 
   put({ ttlSeconds, segmentId, block, offset }: PackRow): void {

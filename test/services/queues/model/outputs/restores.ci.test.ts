@@ -48,9 +48,9 @@ function trustSpills() {
     InlineStreams.prototype,
     "apply",
     (apply) =>
-      function (this: InlineStreams, rows, isRepair) {
-        const early = rows.map((row) => (row.kind === "spilled" ? { ...row, createdBy: { ...row.createdBy, batch: 0 } } : row));
-        apply.call(this, early, isRepair);
+      function (this: InlineStreams, record) {
+        const early = record.inline?.map((row) => (row.kind === "spilled" ? { ...row, createdBy: { ...row.createdBy, batch: 0 } } : row));
+        apply.call(this, { ...record, inline: early });
       },
   );
 }

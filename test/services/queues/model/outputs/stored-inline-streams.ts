@@ -31,7 +31,7 @@ export class StoredInlineStreams {
       const page = await cluster.readRange(streamId, replay.next, tail);
       for (const { body } of page.records) {
         const { inline = [] } = QUEUE_RECORD.decode(decodeStateRecord(QUEUE_RECORD_VERSION, body, name));
-        replay.streams.apply(inline, false);
+        replay.streams.apply({ inline });
       }
       replay.next = page.next;
     }
