@@ -261,6 +261,7 @@ const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[]
   { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
   { call: /(?<!this)\.(inlineStreams|packIndex)\b/, owner: "storage/" },
+  { call: /\bMutableEntry\b/, owner: "state/entries/" },
 ];
 
 /** Source text by path below `src/`. */
@@ -420,6 +421,7 @@ describe("the checks detect", () => {
     "state.entries.remove(entry);",
     "ids.freeOne(digest, origin);",
     "state.addEndEvent(event);",
+    "const writable: MutableEntry = entry;",
     "state.setTotals({ lost: 1 });",
     "state.setTotals({ lastBatch, dead: 0 });",
   ])("a change of a queue outside its owner: %s", (text) => {

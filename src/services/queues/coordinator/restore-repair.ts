@@ -51,10 +51,10 @@ export async function repairAfterRestore(
   const { lost } = state.totals;
   // The jobs of the lost letters become dead entries again. So they get new letters, unless the source has lost their records too.
   for (const entry of missing) {
-    // The entry leaves its lost batch of letters, so that the appender puts it into a new one.
-    entry.batchNumber = 0;
-    if (state.recordsFinishedJobs) entry.traits = { ...entry.traits, isDeathRecorded: true };
     state.entries.add(entry, "dead", 0);
+    // The entry leaves its lost batch of letters, so that the appender puts it into a new one.
+    state.entries.assignBatch(entry, 0);
+    if (state.recordsFinishedJobs) state.entries.changeTraits(entry, { isDeathRecorded: true });
     const origin = originOfEntry(state, entry);
     if (origin !== null) state.history.forget({ ...origin, count: 1 });
   }

@@ -47,7 +47,7 @@ function locateOutputs(state: QueueState, streamId: number, write: () => void): 
   for (const entry of entries) {
     const sentTo = { segmentId, offset: entry.offset };
     if (withOutput.has(formatRef("", { ...sentTo, timestampMs: entry.sentAtMs }))) state.entries.changeTraits(entry, { sentTo });
-    else entry.result = "none";
+    else entry.noteResult("none");
     if (state.entries.changedCount >= SLEEPERS_PER_RECORD_MAX) write();
   }
 }

@@ -1,5 +1,4 @@
 /** The rules for settling messages, and for leases that expire. Pure. */
-import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/queue-settings.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -89,10 +88,8 @@ export function applySettlement(
   for (const { receipt, delayMs } of snooze) {
     plan(receipt, isLeased, (entry) => {
       const waitMs = entry.traits?.isWoken === true ? 0 : snoozeMsOf(state, entry, nowMs, delayMs);
-      // The worker has chosen this wait, so it does not count towards the age of the backlog.
-      if (waitMs > 0) entry.sinceMs = nowMs + waitMs;
       releaseLease(state, entry, nowMs, waitMs);
-      entry.isSnoozed = entry.state === "delayed";
+      if (waitMs > 0) state.entries.snooze(entry, nowMs + waitMs);
     });
   }
   const isExtendable = (entry: Entry, leaseId: number) =>
@@ -156,8 +153,7 @@ function snoozeMsOf(state: QueueState, entry: Entry, nowMs: number, delayMs: num
 
 /** Ends a lease without counting its attempt. */
 export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
-  assert(entry.state === "leased", "only a leased job gets its attempt back");
-  entry.attempts -= 1;
+  state.entries.refundAttempt(entry);
   const call = entry.traits?.call;
   const wait = entry.traits?.wait ?? (call === undefined ? undefined : { type: "call", name: call });
   const reason = wait === undefined ? "the job was snoozed" : `the job reached its ${wait.type} ${quoteInput(wait.name)}`;
@@ -171,10 +167,9 @@ export function attemptLimitOf({ details, config }: QueueState, entry: Entry): n
 
 /** Counts a failed attempt. The job becomes a dead letter if that was its last, and otherwise waits `delayMs` for the next. */
 function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number, failedStep?: string): void {
-  assert(entry.state === "leased", "only a leased job fails");
   const { entries, details } = state;
   const attemptsMax = attemptLimitOf(state, entry);
-  entry.isCrashSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
+  entries.noteFailure(entry, { mayHaveCrashed: error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax });
   state.countAttempt("failed");
   if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, error, nowMs, failedStep);
   else if (putBack(state, entry, nowMs, delayMs, error, failedStep)) details.noteError(entry, cut(error), failedStep);

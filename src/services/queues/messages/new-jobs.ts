@@ -83,10 +83,10 @@ export function addEntry(context: QueueContext, streamId: number, record: Stored
   // A lost part of the WAL may have had the move of the cursor past this record, while a later change of its entry has survived.
   const existing = state.entries.find(streamId, record.offset);
   if (existing !== undefined) return existing;
-  const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), chainOf(context, record));
-  if (state.needs(needsSlotKeys)) entry.slotKey = keyHashOf(record.key);
+  const sinceMs = Math.max(record.timestampMs, dueAtMs);
+  const slotKey = state.needs(needsSlotKeys) ? keyHashOf(record.key) : 0;
+  const entry = new Entry(streamId, record.offset, sinceMs, chainOf(context, record), slotKey, dueAtMs > nowMs ? dueAtMs : 0);
   noteOrigin(context, entry, record);
-  if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
   state.entries.add(entry, "waiting", nowMs);
   if (entry.state === "ready") records.remember(entry, record);
   return entry;

@@ -41,7 +41,7 @@ export async function learnResults(context: QueueContext, entries: Iterable<Entr
     if (origin === null) return;
     const name = outputName(state.config.settings.source, queueId, origin);
     await outputLocks.run(name, async () => {
-      if (entry.result === "unknown") entry.result = (await endsWithResult(context, name)) ? "stored" : "none";
+      if (entry.result === "unknown") entry.noteResult((await endsWithResult(context, name)) ? "stored" : "none");
     });
   });
 }

@@ -19,7 +19,7 @@ import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 import type { ReceiveRequest } from "../../queue-service.ts";
 import type { DeliveryId, JobTraits } from "../format/record.ts";
-import { type Entry, type EntryState, priorityOf, SHOWN_STATES } from "./entry.ts";
+import { type Entry, type EntryState, type MutableEntry, priorityOf, SHOWN_STATES } from "./entry.ts";
 import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
 import { KeyLocks } from "./key-locks.ts";
 import { KeySlots } from "./key-slots.ts";
@@ -86,8 +86,8 @@ export class EntryTable {
   #isOthersTurn = false;
   /** The delayed and the leased entries, by the time at which the delay or the lease ends. */
   readonly #timers = new IndexedHeap<Entry>((entry) => entry.dueAtMs);
-  readonly #chainTails = new Map<number, Entry>();
-  #changed: Entry[] = [];
+  readonly #chainTails = new Map<number, MutableEntry>();
+  #changed: MutableEntry[] = [];
   #nextRank = 0;
   #size = 0;
 
@@ -209,7 +209,7 @@ export class EntryTable {
   }
 
   /** Adds the entry after all others of its key. A waiting entry is delayed until its `dueAtMs`. */
-  add(entry: Entry, kind: "waiting" | "leased" | "dead", nowMs: number): void {
+  add(entry: MutableEntry, kind: "waiting" | "leased" | "dead", nowMs: number): void {
     assert(entry.state === "settled", "a new entry is in no table");
     const entries = this.#byStream.get(entry.streamId) ?? new Map<number, Entry>();
     assert(!entries.has(entry.offset), "a record has at most one entry");
@@ -243,8 +243,11 @@ export class EntryTable {
     }
   }
 
-  hasRoomForSuspect({ attempts }: Entry): boolean {
-    return this.#suspects.size < (attempts === 1 ? SUSPECTS_MAX.afterOneAttempt : SUSPECTS_MAX.afterSeveral);
+  /** Call it before a failed lease ends. The entry becomes a suspect if it `mayHaveCrashed` its worker, unless too many are waiting. */
+  noteFailure(entry: MutableEntry, { mayHaveCrashed }: { readonly mayHaveCrashed: boolean }): void {
+    assert(entry.state === "leased", "only a leased job fails");
+    const suspectsMax = entry.attempts === 1 ? SUSPECTS_MAX.afterOneAttempt : SUSPECTS_MAX.afterSeveral;
+    entry.isCrashSuspect = mayHaveCrashed && this.#suspects.size < suspectsMax;
   }
 
   /** Reserves the next suspect. Returns null if there is none, or if it must wait for another suspect, other messages or a limit. */
@@ -276,7 +279,7 @@ export class EntryTable {
     return reserved;
   }
 
-  lease(entry: Entry, leaseId: number, nowMs: number, leaseMs: number): void {
+  lease(entry: MutableEntry, leaseId: number, nowMs: number, leaseMs: number): void {
     assert(entry.state === "reserved", "an entry is reserved before it is leased");
     assert(entry.previous === null || entry.previous.state === "leased", "the messages of a key are leased in order");
     entry.attempts += 1;
@@ -296,7 +299,7 @@ export class EntryTable {
    * Keeps these leases from expiring until the returned function is called, which adds the length of the pause to each. The new ends are
    * not marked as changes, because that would cost every receive a second write.
    */
-  pauseLeases(entries: readonly Entry[]): (pausedMs: number) => void {
+  pauseLeases(entries: readonly MutableEntry[]): (pausedMs: number) => void {
     const paused = entries.filter(({ state }) => state === "leased");
     for (const entry of paused) {
       entry.pauseCount += 1;
@@ -326,7 +329,8 @@ export class EntryTable {
   shiftTimers(byMs: number): void {
     const fitsOneRecord = this.#counts.delayed <= SLEEPERS_PER_RECORD_MAX;
     for (const lock of [...this.keyLocks.all()]) this.keyLocks.put({ ...lock, untilMs: lock.untilMs + byMs });
-    for (const entry of this.all()) {
+    const entries: Iterable<MutableEntry> = this.all();
+    for (const entry of entries) {
       if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
       if (entry.isSnoozed) entry.sinceMs += byMs;
       this.#move(entry, entry.state, entry.dueAtMs + byMs);
@@ -344,8 +348,21 @@ export class EntryTable {
     this.#unblock(headOf(entry));
   }
 
+  /** Call it before ending a lease that does not count as an attempt. */
+  refundAttempt(entry: MutableEntry): void {
+    assert(entry.state === "leased", "only a leased job gets its attempt back");
+    entry.attempts -= 1;
+  }
+
+  /** Call it after a lease has ended with a delay that the worker has chosen. That wait does not count towards the age of the backlog. */
+  snooze(entry: MutableEntry, untilMs: number): void {
+    entry.sinceMs = untilMs;
+    entry.isSnoozed = entry.state === "delayed";
+    this.#noteChange(entry);
+  }
+
   /** Changes the delay of an entry that is not with a worker. */
-  reschedule(entry: Entry, sentAtMs: number, dueAtMs: number, nowMs: number): void {
+  reschedule(entry: MutableEntry, sentAtMs: number, dueAtMs: number, nowMs: number): void {
     if (entry.state !== "delayed" && dueAtMs <= nowMs) return;
     assert(!isOut(entry) && entry.state !== "settled", "only a waiting entry is rescheduled");
     entry.sinceMs = Math.max(sentAtMs, dueAtMs);
@@ -359,7 +376,7 @@ export class EntryTable {
   }
 
   /** Makes the latest attempt count as the first. A job that has stored a step has made progress, so its earlier failures do not count. */
-  countAsFirstAttempt(entry: Entry): void {
+  countAsFirstAttempt(entry: MutableEntry): void {
     entry.attempts = Math.min(entry.attempts, 1);
     // A suspect that waits may be in the heap `#suspects`, where only this flag finds it. So it stays a suspect until its next failure.
     if (entry.state === "leased") entry.isCrashSuspect = false;
@@ -373,7 +390,7 @@ export class EntryTable {
   }
 
   /** The priority must not change while the queue is fair. */
-  setTraits(entry: Entry, traits: JobTraits | null): void {
+  setTraits(entry: MutableEntry, traits: JobTraits | null): void {
     entry.traits = traits;
     this.#indexIfCopy(entry);
     this.#noteChange(entry);
@@ -398,13 +415,13 @@ export class EntryTable {
     this.#fillSlot(lock.slotKey);
   }
 
-  kill(entry: Entry, error: string): void {
+  kill(entry: MutableEntry, error: string): void {
     assert(entry.state !== "settled", "a job that has ended does not become a dead letter");
     this.#leave(entry, "dead");
     entry.error = error;
   }
 
-  assignBatch(entry: Entry, batchNumber: number): void {
+  assignBatch(entry: MutableEntry, batchNumber: number): void {
     assert(batchNumber === 0 || entry.state === "dead", "a batch of dead letters has only dead entries");
     entry.batchNumber = batchNumber;
     this.#noteChange(entry);
@@ -423,8 +440,10 @@ export class EntryTable {
   }
 
   /** Takes the entry out of the order of deliveries, and lets the next entry of its key go ahead. */
-  #leave(entry: Entry, state: "dead" | "settled"): void {
-    const { previous, next, keyHash } = entry;
+  #leave(entry: MutableEntry, state: "dead" | "settled"): void {
+    const { keyHash } = entry;
+    const previous: MutableEntry | null = entry.previous;
+    const next: MutableEntry | null = entry.next;
     const isChained = keyHash !== 0 && entry.state !== "dead";
     const wasOut = isOut(entry);
     if (entry === this.#isolated) this.#isOthersTurn = this.#counts.leased === 1;
@@ -441,7 +460,7 @@ export class EntryTable {
     else if (wasOut) this.#unblock(headOf(previous));
   }
 
-  #link(entry: Entry): void {
+  #link(entry: MutableEntry): void {
     const tail = this.#chainTails.get(entry.keyHash) ?? null;
     this.#chainTails.set(entry.keyHash, entry);
     entry.previous = tail;
@@ -481,7 +500,8 @@ export class EntryTable {
     if (isFair === wasFair) return;
     this.#order = isFair ? new KeyTurns() : new ArrivalOrder();
     this.slots.reorder();
-    for (const entry of this.all()) {
+    const entries: Iterable<MutableEntry> = this.all();
+    for (const entry of entries) {
       if (isOut(entry)) this.#order.noteStart(entry);
       else if (entry.state === "ready" && !entry.isCrashSuspect) {
         entry.heapIndex = -1;
@@ -506,7 +526,7 @@ export class EntryTable {
   }
 
   /** Gives its key to an entry that the queue ingested before it needed keys. */
-  assignSlotKey(entry: Entry, slotKey: number): void {
+  assignSlotKey(entry: MutableEntry, slotKey: number): void {
     if (slotKey === 0 || entry.slotKey !== 0 || entry.state === "settled") return;
     const { state, dueAtMs } = entry;
     entry.slotKey = slotKey;
@@ -543,7 +563,7 @@ export class EntryTable {
   }
 
   /** Moves the entry between the heaps, counts and indexes. It becomes `blocked` instead of `ready` if its key has no free slot. */
-  #setState(entry: Entry, wanted: EntryState, dueAtMs: number): void {
+  #setState(entry: MutableEntry, wanted: EntryState, dueAtMs: number): void {
     assert(entry.state !== "dead" || wanted === "dead" || wanted === "settled", "a dead entry can only be removed");
     if (entry.slotKey !== 0) this.slots.leave(entry);
     if (entry.state === "dead") this.#dead.delete(entry);
@@ -579,7 +599,7 @@ export class EntryTable {
     } else if (entry === this.#isolated && (state !== "leased" || dueAtMs > this.#isolatedUntilMs)) this.#isolated = null;
   }
 
-  #noteChange(entry: Entry): void {
+  #noteChange(entry: MutableEntry): void {
     if (!entry.isChanged) this.#changed.push(entry);
     entry.isChanged = true;
   }

@@ -1,7 +1,7 @@
 /** Converts between entries and the rows that describe them in a record. Pure. */
 
 import type { EntriesRow, RangeRow } from "../format/record.ts";
-import { Entry, type Position } from "./entry.ts";
+import { Entry, type MutableEntry, type Position } from "./entry.ts";
 import { toShared } from "./shared-traits.ts";
 
 export interface LoadedEntry {
@@ -71,13 +71,11 @@ function canShareRow(previous: Entry, entry: Entry): boolean {
 
 /** Returns the row's entry at `offset`. It is not in a table yet. */
 export function fromEntryRow(row: EntriesRow, offset: number): LoadedEntry {
-  const entry = new Entry(row.streamId, offset, row.sinceMs, row.keyHash);
+  const entry: MutableEntry = new Entry(row.streamId, offset, row.sinceMs, row.keyHash, row.slotKey, row.dueAtMs);
   entry.attempts = row.attempts;
   entry.leaseId = row.leaseId;
-  entry.dueAtMs = row.dueAtMs;
   entry.batchNumber = row.batchNumber;
   entry.firstReceivedAtMs = row.firstReceivedAtMs;
-  entry.slotKey = row.slotKey;
   entry.error = row.error;
   entry.isCrashSuspect = row.isCrashSuspect;
   entry.isSnoozed = row.isSnoozed;

@@ -27,48 +27,64 @@ export interface Position {
   readonly offset: number;
 }
 
+/** `unknown` means that another coordinator, or a write that has not returned, may have stored the job's result. */
+export type ResultStatus = "none" | "unknown" | "stored";
+
+/** Only this folder may use this type, because the table's heaps, indexes and list of changes depend on the fields. */
+export type MutableEntry = { -readonly [Field in keyof Entry]: Entry[Field] };
+
 export class Entry {
-  state: EntryState = "settled";
-  attempts = 0;
+  readonly state: EntryState = "settled";
+  readonly attempts: number = 0;
   /** Identifies the latest delivery, and is part of its receipt. It is 0 if the message has never been delivered. */
-  leaseId = 0;
-  /** The end of the delay or of the lease. */
-  dueAtMs = 0;
+  readonly leaseId: number = 0;
   /** The batch of dead letters that a dead entry belongs to, or 0 if it has none yet. */
-  batchNumber = 0;
-  firstReceivedAtMs = 0;
+  readonly batchNumber: number = 0;
+  readonly firstReceivedAtMs: number = 0;
   /** The timestamp in the job's reference. It is 0, and the traits are unknown, if an older release has stored the entry. */
-  sentAtMs = 0;
-  traits: JobTraits | null = null;
-  /** Whether the job's result is stored. That is `unknown` if another coordinator, or a write that has not returned, may have stored it. */
-  result: "none" | "unknown" | "stored" = "none";
+  readonly sentAtMs: number = 0;
+  readonly traits: JobTraits | null = null;
+  readonly result: ResultStatus = "none";
   /** Why a dead entry has died. */
-  error: string | null = null;
+  readonly error: string | null = null;
   /** The message may have crashed its worker, so its last attempt runs alone. `entries.ts` says when. */
-  isCrashSuspect = false;
+  readonly isCrashSuspect: boolean = false;
   /** The entry is delayed because its worker asked for that, and not by a backoff or by its sender. */
-  isSnoozed = false;
+  readonly isSnoozed: boolean = false;
   /** How many responses that grant or extend this lease are waiting for a write. The lease cannot expire meanwhile. */
-  pauseCount = 0;
+  readonly pauseCount: number = 0;
   /** The order in which the entries were added. */
-  rank = 0;
-  heapIndex = -1;
+  readonly rank: number = 0;
+  readonly heapIndex: number = -1;
   /** Whether the entry is already listed for the queue's next record. */
-  isChanged = false;
+  readonly isChanged: boolean = false;
   /** This and `next` link the entries of one key in an ordered queue, oldest first. */
-  previous: Entry | null = null;
-  next: Entry | null = null;
-  /** The hash of the message's key for `KeySlots` and `KeyTurns`. It is 0 if the message has no key, or the queue does not need it. */
-  slotKey = 0;
+  readonly previous: Entry | null = null;
+  readonly next: Entry | null = null;
 
   constructor(
     readonly streamId: number,
     readonly offset: number,
     /** The message's age counts from here: when it first became due, was redriven, or reaches the end of its latest snooze. */
-    public sinceMs: number,
+    readonly sinceMs: number,
     /** The hash of the message's key for its chain. It is 0 if the message has no key, or the queue is not ordered. */
     readonly keyHash: number,
+    /** The hash of the message's key for `KeySlots` and `KeyTurns`. It is 0 if the message has no key, or the queue does not need it. */
+    readonly slotKey: number = 0,
+    /** The end of the delay or of the lease. */
+    readonly dueAtMs: number = 0,
   ) {}
+
+  /** This is not stored. A load makes it `unknown` for each job that may have a result. */
+  noteResult(this: MutableEntry, result: ResultStatus): void {
+    this.result = result;
+  }
+
+  /** Notes what the job's record says. That needs no write of its own, because the record can be read again. */
+  noteSend(this: MutableEntry, sentAtMs: number, traits: JobTraits | null): void {
+    this.sentAtMs = sentAtMs;
+    this.traits = traits;
+  }
 }
 
 export function priorityOf({ traits }: Entry): number {
