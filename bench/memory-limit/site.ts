@@ -50,11 +50,7 @@ export class Site {
 
   constructor(readonly options: SiteOptions) {
     this.#group = makeControlGroup(options.limitBytes);
-    // A file's pages count against the group that first reads or writes them. As in a container, that must be this one.
-    const copy = Bun.spawnSync(
-      this.#group.wrap(["sh", "-c", 'cat "$0" > "$1" && chmod +x "$1" && sync "$1"', options.executable, this.#ownExecutable]),
-    );
-    if (!copy.success) throw new Error(`cannot copy ${options.executable}: ${copy.stderr}`);
+    this.#group.copyExecutable(options.executable, this.#ownExecutable);
   }
 
   /** Returns the flags that name the stores of a cluster. A restore needs a second one. */

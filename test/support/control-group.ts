@@ -8,6 +8,8 @@ const VERSION_2_ROOT = "/sys/fs/cgroup";
 export interface ControlGroup {
   /** Returns a command that runs the given one in the group, under the same process id. */
   wrap(command: readonly string[]): string[];
+  /** A file's pages count against the group that first reads or writes them. As in a container, those of the copy count against this one. */
+  copyExecutable(from: string, to: string): void;
   /** Its processes must have exited. */
   [Symbol.dispose](): void;
 }
@@ -27,8 +29,19 @@ export function makeControlGroup(memoryBytes: number): ControlGroup {
     rmdirSync(limited);
     throw error;
   }
+  const wrap = (command: readonly string[]): string[] => [
+    "sh",
+    "-c",
+    'echo $$ > "$0" && exec "$@"',
+    join(joined, "cgroup.procs"),
+    ...command,
+  ];
   return {
-    wrap: (command) => ["sh", "-c", 'echo $$ > "$0" && exec "$@"', join(joined, "cgroup.procs"), ...command],
+    wrap,
+    copyExecutable(from, to) {
+      const copy = Bun.spawnSync(wrap(["sh", "-c", 'cat "$0" > "$1" && chmod +x "$1" && sync "$1"', from, to]));
+      if (!copy.success) throw new Error(`cannot copy ${from}: ${copy.stderr}`);
+    },
     [Symbol.dispose]() {
       rmdirSync(joined);
       rmdirSync(limited);

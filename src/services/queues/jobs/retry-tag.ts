@@ -16,7 +16,7 @@ export function shownRetryTagOf(job: Job): string | null {
  * Returns a tag that identifies the job's current delay or dead letter, and survives a failover. A job is delivered between any two of its
  * delays, so its latest receipt tells them apart. Returns null if a retry would do nothing, or if the dead letter is not stored yet.
  */
-export function retryTagOf({ state, receipt = "", deadAtMs }: Job): string | null {
+export function retryTagOf({ state, receipt = "", deadAtMs }: Pick<Job, "state" | "receipt" | "deadAtMs">): string | null {
   if (state === "dead") return deadAtMs === undefined ? null : `dead-${deadAtMs.toString(36)}`;
   if (state !== "delayed") return null;
   const hasBeenDelivered = (parseReceipt(receipt)?.leaseId ?? 0) !== 0;
