@@ -50,8 +50,8 @@ test("a coordinator with a leased message does not end as idle", async () => {
   await receive();
   using upkeeps = spyOn(Upkeep.prototype, "run").mockImplementation(() => {});
   await nodes.clock.advance(61_000);
-  const [{ parts }] = upkeeps.mock.contexts;
-  expect(() => parts.endIfIdle(false)).toThrow("broken invariant: a coordinator stays in memory");
+  const [{ deps }] = upkeeps.mock.contexts;
+  expect(() => deps.endIfIdle(false)).toThrow("broken invariant: a coordinator stays in memory");
 });
 
 test.each<[string, (table: EntryTable, leased: Entry) => void]>([

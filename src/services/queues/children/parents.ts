@@ -71,7 +71,6 @@ export class Parents implements CallKeeper {
       track: (stream) => this.#resume(stream),
     });
     this.#workerPriority = new WorkerPriority(context.clock);
-    context.mustRunFlag.addReason(() => this.isBusy);
   }
 
   /** Whether the queue must run even without workers. A child's output expires after its end, so its result cannot wait for one. */

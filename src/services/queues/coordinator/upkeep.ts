@@ -1,39 +1,21 @@
-/** The periodic work of a queue: it frees memory, trims the source, logs a stall, and lets an idle coordinator end. */
+/** The periodic work of a queue: it keeps its tasks up, forgets old ids, logs its troubles, and lets an idle coordinator end. */
 
-import type { Parents } from "../children/parents.ts";
-import type { Watchers } from "../children/watchers.ts";
-import type { FairReading } from "../fair/fair-reading.ts";
-import type { FinishedAppender } from "../finished/appender.ts";
-import type { DeadLetters } from "../letters/dead-letters.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import { adviceForMoreRoom, isNearSleepersMax } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
-import type { Intake } from "../messages/intake.ts";
-import type { TickAppender } from "../schedules/tick-appender.ts";
-import type { StepCleaner } from "../steps/step-cleaner.ts";
-import { mayNeedTrim, type Trimmer, type TrimmerDeps } from "../trimming/trimmer.ts";
-import type { Receivers } from "./receivers.ts";
+import { anyTaskNeeds, QUEUE_TASKS, type QueueParts, stallOf } from "./tasks.ts";
 
 /** The interval between two runs, while there is anything to do. */
 export const UPKEEP_MS = 10_000;
 /** A queue can stay near its limit of sleepers for weeks, so the warning is repeated. */
 const SLEEPERS_WARNING_INTERVAL_MS = 3_600_000;
 
-interface UpkeepParts {
-  readonly intake: Intake;
-  readonly fairReading: FairReading;
-  readonly receivers: Receivers;
-  readonly deadLetters: DeadLetters;
-  readonly ticks: TickAppender;
-  readonly finished: FinishedAppender;
-  readonly stepCleaner: StepCleaner;
-  readonly parents: Parents;
-  readonly watchers: Watchers;
-  readonly trimmer: Trimmer;
+interface UpkeepDeps {
+  readonly log: Logger;
   readonly endIfIdle: (isBusy: boolean) => void;
 }
 
 export class Upkeep {
-  #isTrimming = false;
   #lastStall: string | null = null;
   #hasLoggedForgottenIds = false;
   /** A monotonic time. */
@@ -41,67 +23,22 @@ export class Upkeep {
 
   constructor(
     private readonly context: QueueContext,
-    private readonly deps: TrimmerDeps,
-    private readonly parts: UpkeepParts,
+    private readonly deps: UpkeepDeps,
+    private readonly parts: QueueParts,
   ) {}
 
-  /**
-   * Whether `run` should be called at its interval. Delayed jobs and schedules need that too, although a timer is set for their times. The
-   * timer is monotonic, so the queue notices a step of the cluster's clock only when it wakes.
-   */
-  get isNeeded(): boolean {
-    const { state } = this.context;
-    return (
-      !state.isEmpty ||
-      state.stepEnds.isTracking ||
-      this.context.jobStreams.isBusy ||
-      !this.context.mustRunFlag.isUnused ||
-      mayNeedTrim(this.context) ||
-      this.parts.trimmer.mustStayLoaded
-    );
-  }
-
-  /** Why the queue cannot ingest jobs, send ticks, track children, or store dead letters or finished jobs, or null if it can. */
-  get stall(): string | null {
-    const { intake, fairReading, deadLetters, ticks, finished, parents } = this.parts;
-    const stall = intake.stall ?? deadLetters.appender.failure ?? ticks.failure ?? parents.stall ?? fairReading.stall;
-    // Finished jobs that wait may be the cause of the other stall, by filling the memory or the disk.
-    return stall !== null && finished.stall !== null ? `${finished.stall}. Also, ${stall}` : (stall ?? finished.stall);
-  }
-
-  /** Whether the queue has work that keeps its coordinator in memory, even without requests. */
-  get #isBusy(): boolean {
-    if (this.parts.finished.mustRun || this.parts.fairReading.mustRun || this.context.jobStreams.isBusy) return true;
-    const { entries, schedules } = this.context.state;
-    const { receivers, deadLetters, stepCleaner, trimmer } = this.parts;
-    const { leased, reserved, dead } = entries.counts;
-    const hasWorkInProgress = this.#isTrimming || trimmer.mustStayLoaded || deadLetters.taker.isBusy || stepCleaner.isBusy;
-    return (
-      hasWorkInProgress || this.parts.parents.isBusy || leased + reserved + dead > 0 || receivers.size > 0 || schedules.byName.size > 0
-    );
-  }
-
   run(): void {
-    const { records, ended, inBackground } = this.context;
-    const { intake, deadLetters, stepCleaner, endIfIdle } = this.parts;
-    const wasBusy = this.#isBusy;
-    intake.followView();
-    // Following the view may have ended jobs as lost.
-    endIfIdle(wasBusy || this.parts.finished.mustRun);
-    if (ended.aborted) return;
-    records.clear();
-    intake.duplicates.index.prune();
-    inBackground(this.context.mustRunFlag.keepUp());
-    inBackground(stepCleaner.keepUp());
-    this.context.jobStreams.keepUp();
-    this.parts.parents.keepUp();
-    this.parts.watchers.keepUp();
-    deadLetters.streamOptions.setInBackground();
+    const { parts } = this;
+    const wasBusy = anyTaskNeeds(parts, "memory") || QUEUE_TASKS.some((task) => task.isRunning?.(parts));
+    parts.intake.followView();
+    // Following the view may have ended jobs as lost, which gives the tasks new work.
+    this.deps.endIfIdle(wasBusy || anyTaskNeeds(parts, "memory"));
+    if (this.context.ended.aborted) return;
+    for (const task of QUEUE_TASKS) task.keepUp?.(parts);
     this.#logForgottenIds();
     this.#forgetOldIds();
     this.#logManySleepers();
     this.#logNewStall();
-    this.#startTrim();
   }
 
   /** Ids and unique names expire by how far the queue has read, and not by the time, because the backlog may still hold their duplicates. */
@@ -134,17 +71,8 @@ export class Upkeep {
   }
 
   #logNewStall(): void {
-    const reason = this.stall;
+    const reason = stallOf(this.parts);
     if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue: this.context.queue, reason });
     this.#lastStall = reason;
-  }
-
-  #startTrim(): void {
-    if (this.#isTrimming) return;
-    this.#isTrimming = true;
-    const trimmed = this.parts.trimmer.trim().finally(() => {
-      this.#isTrimming = false;
-    });
-    this.context.inBackground(trimmed);
   }
 }

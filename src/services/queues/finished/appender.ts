@@ -49,7 +49,6 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
   constructor(context: QueueContext, deps: RunSummariesDeps) {
     super(context, { producerId: finishedProducerId(context.queueId), retryMs: RETRY_MS });
     this.summaries = new RunSummaries(context, deps, () => this.stall !== null);
-    context.mustRunFlag.addReason(() => this.mustRun);
   }
 
   /** Whether endings wait, or may soon. The queue must then stay in memory, and be loaded after a crash even if it has no workers. */

@@ -14,12 +14,13 @@ interface MustRunFlagDeps {
   readonly metadata: Metadata;
   readonly queue: string;
   readonly queueId: number;
+  /** The queue keeps its flag for as long as this returns true. */
+  hasReason(): boolean;
   /** Resolves when the queue's state is durable. */
   store(): Promise<void>;
 }
 
 export class MustRunFlag {
-  readonly #reasons: (() => boolean)[] = [];
   /** The number of `setFor` calls whose work has not ended. */
   #pendingCount = 0;
   /**
@@ -30,11 +31,6 @@ export class MustRunFlag {
   #isRemoving = false;
 
   constructor(private readonly deps: MustRunFlagDeps) {}
-
-  /** The queue keeps its flag for as long as `applies` returns true. */
-  addReason(applies: () => boolean): void {
-    this.#reasons.push(applies);
-  }
 
   /** Sets the flag, and then runs the work that gives the queue a reason for it. Only the first of many calls costs a command. */
   async setFor<Result>(work: () => Result | Promise<Result>): Promise<Result> {
@@ -59,13 +55,13 @@ export class MustRunFlag {
     else await this.#remove();
   }
 
-  /** Whether the queue has neither a reason nor the flag. */
-  get isUnused(): boolean {
-    return !this.#isNeeded && !this.#isShown;
+  /** Whether the queue has the flag, or is setting it. */
+  get isInUse(): boolean {
+    return this.#pendingCount > 0 || this.#isShown;
   }
 
   get #isNeeded(): boolean {
-    return this.#pendingCount > 0 || this.#reasons.some((applies) => applies());
+    return this.#pendingCount > 0 || this.deps.hasReason();
   }
 
   get #isShown(): boolean {

@@ -34,9 +34,7 @@ export class Scheduler {
   constructor(
     private readonly context: QueueContext,
     private readonly limits: ScheduleLimits,
-  ) {
-    context.mustRunFlag.addReason(() => context.state.schedules.byName.size > 0);
-  }
+  ) {}
 
   /** `payers` are the accounts of the caller's token. */
   async put(input: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {

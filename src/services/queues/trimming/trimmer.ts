@@ -36,6 +36,7 @@ export class Trimmer {
   #unreachableIds: ReadonlySet<number> = new Set();
   #lagsBeforeDelete: readonly ReaderLag[] = [];
   #mustStayLoaded = false;
+  #isTrimming = false;
   readonly #gracePeriod: GracePeriod;
   readonly #thinning: ThinningRequests;
 
@@ -58,6 +59,20 @@ export class Trimmer {
   /** Whether a lag is not stored yet, so that nothing would load the queue again, or is in its grace period, or thinning is pending. */
   get mustStayLoaded(): boolean {
     return this.#mustStayLoaded || (this.#thinning.isPending && !this.deps.metadata.isRetentionPaused);
+  }
+
+  get isTrimming(): boolean {
+    return this.#isTrimming;
+  }
+
+  /** Trims in the background, unless that is in progress. */
+  start(): void {
+    if (this.#isTrimming) return;
+    this.#isTrimming = true;
+    const trimmed = this.trim().finally(() => {
+      this.#isTrimming = false;
+    });
+    this.context.inBackground(trimmed);
   }
 
   /**

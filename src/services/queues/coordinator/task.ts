@@ -1,0 +1,30 @@
+/** The interface of a queue's background work. `tasks.ts` lists that work, and the driver and the upkeep only loop over the list. */
+
+/**
+ * What a task needs from its coordinator. Each level includes the earlier ones.
+ *
+ * - `upkeep`: `keepUp` is called at the regular interval.
+ * - `memory`: the coordinator does not end for being idle.
+ * - `loadAtStart`: the queue has its must-run flag, so that a node loads it without a request.
+ */
+export type Need = "nothing" | "upkeep" | "memory" | "loadAtStart";
+
+const RANKS: Readonly<Record<Need, number>> = { nothing: 0, upkeep: 1, memory: 2, loadAtStart: 3 };
+
+/** Each function takes the parts of one queue, so that all queues share one list of tasks. */
+export interface QueueTask<Parts> {
+  needs?(parts: Parts): Need;
+  /** Whether work has begun and not ended. That keeps an idle coordinator too, but calls for no further upkeep. */
+  isRunning?(parts: Parts): boolean;
+  /** Why the task cannot go on, or null if it can. */
+  stall?(parts: Parts): string | null;
+  /** Whether its stall may be the cause of another task's, so that both must be shown. */
+  readonly mayStallOthers?: true;
+  /** Starts the work that the state calls for. It is called after each change, and returns the time until it is due without one. */
+  react?(parts: Parts, nowMs: number): number;
+  keepUp?(parts: Parts): void;
+}
+
+export function includesNeed(need: Need, other: Need): boolean {
+  return RANKS[need] >= RANKS[other];
+}

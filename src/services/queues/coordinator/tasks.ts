@@ -1,0 +1,173 @@
+/** Lists all work of a queue that no request asks for. The tasks run in this order, and the first stall among them is the queue's. */
+
+import type { Parents } from "../children/parents.ts";
+import type { Watchers } from "../children/watchers.ts";
+import { advance } from "../endings/settlement.ts";
+import type { FairReading } from "../fair/fair-reading.ts";
+import type { FinishedAppender } from "../finished/appender.ts";
+import type { Outputs } from "../jobs/outputs.ts";
+import type { DeadLetters } from "../letters/dead-letters.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { Intake } from "../messages/intake.ts";
+import type { TickAppender } from "../schedules/tick-appender.ts";
+import type { StepCleaner } from "../steps/step-cleaner.ts";
+import { mayNeedTrim, type Trimmer } from "../trimming/trimmer.ts";
+import type { Limiter } from "./limiter.ts";
+import type { Receivers } from "./receivers.ts";
+import type { SourceFollower } from "./source-follower.ts";
+import { includesNeed, type Need, type QueueTask } from "./task.ts";
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+export interface QueueParts {
+  readonly context: QueueContext;
+  readonly intake: Intake;
+  readonly follower: SourceFollower;
+  readonly fairReading: FairReading;
+  readonly limiter: Limiter;
+  readonly receivers: Receivers;
+  readonly deadLetters: DeadLetters;
+  readonly outputs: Outputs;
+  /** Null if the schedules must send nothing. */
+  readonly ticks: TickAppender | null;
+  readonly finished: FinishedAppender;
+  readonly stepCleaner: StepCleaner;
+  readonly parents: Parents;
+  readonly watchers: Watchers;
+  readonly trimmer: Trimmer;
+}
+
+type Task = QueueTask<QueueParts>;
+
+/** Expires leases, ends delays, and gives the ready jobs to the receives that wait. */
+const deliverJobs: Task = {
+  needs({ context: { state } }) {
+    if (state.entries.counts.leased + state.entries.counts.reserved > 0) return "memory";
+    // Delayed jobs have a timer. But that is monotonic, so the queue notices a step of the cluster's clock only in its upkeep.
+    return state.isEmpty ? "nothing" : "upkeep";
+  },
+  isRunning: ({ receivers }) => receivers.size > 0,
+  stall: ({ intake }) => intake.stall,
+  react({ context: { state }, limiter, receivers }, nowMs) {
+    advance(state, nowMs);
+    const rateDueAtMs = limiter.nextDueAtMs;
+    receivers.distribute();
+    return Math.min(state.entries.nextDueAtMs, receivers.size > 0 ? rateDueAtMs : NEVER) - nowMs;
+  },
+  keepUp({ context, intake }) {
+    context.records.clear();
+    intake.duplicates.index.prune();
+  },
+};
+
+const maintainFlag: Task = {
+  needs: ({ context }) => (context.mustRunFlag.isInUse ? "upkeep" : "nothing"),
+  keepUp: ({ context }) => context.inBackground(context.mustRunFlag.keepUp()),
+};
+
+const appendDeadLetters: Task = {
+  needs: ({ context }) => (context.state.entries.counts.dead > 0 ? "memory" : "nothing"),
+  isRunning: ({ deadLetters }) => deadLetters.taker.isBusy,
+  stall: ({ deadLetters }) => deadLetters.appender.failure,
+  react: withoutTimer(({ deadLetters }) => deadLetters.appender.start()),
+  keepUp: ({ deadLetters }) => deadLetters.streamOptions.setInBackground(),
+};
+
+const publishEndEvents: Task = {
+  react: withoutTimer(({ outputs }) => outputs.publishEndEvents()),
+};
+
+const notifyParents: Task = {
+  react: withoutTimer(({ watchers }) => watchers.react()),
+  keepUp: ({ watchers }) => watchers.keepUp(),
+};
+
+const deleteSteps: Task = {
+  needs: ({ context }) => (context.state.stepEnds.isTracking ? "upkeep" : "nothing"),
+  isRunning: ({ stepCleaner }) => stepCleaner.isBusy,
+  react: withoutTimer(({ stepCleaner }) => stepCleaner.react()),
+  keepUp: ({ context, stepCleaner }) => context.inBackground(stepCleaner.keepUp()),
+};
+
+const moveInlineRecords: Task = {
+  needs({ context: { jobStreams } }) {
+    if (jobStreams.mustRun) return "loadAtStart";
+    return jobStreams.isBusy ? "memory" : "nothing";
+  },
+  react: withoutTimer(({ context }) => context.jobStreams.react()),
+  keepUp: ({ context }) => context.jobStreams.keepUp(),
+};
+
+const sendTicks: Task = {
+  needs: ({ context }) => (context.state.schedules.byName.size > 0 ? "loadAtStart" : "nothing"),
+  stall: ({ ticks }) => ticks?.failure ?? null,
+  react: ({ ticks }, nowMs) => (ticks?.poll() ?? NEVER) - nowMs,
+};
+
+const trackChildren: Task = {
+  needs: ({ parents }) => (parents.isBusy ? "loadAtStart" : "nothing"),
+  stall: ({ parents }) => parents.stall,
+  keepUp: ({ parents }) => parents.keepUp(),
+};
+
+const appendFinishedJobs: Task = {
+  needs: ({ finished }) => (finished.mustRun ? "loadAtStart" : "nothing"),
+  stall: ({ finished }) => finished.stall,
+  // Finished jobs that wait can fill the memory or the disk.
+  mayStallOthers: true,
+  react: ({ finished }) => finished.poll(),
+};
+
+const followSource: Task = {
+  needs: ({ fairReading }) => (fairReading.mustRun ? "loadAtStart" : "nothing"),
+  stall: ({ fairReading }) => fairReading.stall,
+  react({ fairReading, follower }, nowMs) {
+    fairReading.noteUse();
+    return follower.react(nowMs);
+  },
+};
+
+const trimSource: Task = {
+  needs({ context, trimmer }) {
+    if (trimmer.mustStayLoaded) return "memory";
+    return mayNeedTrim(context) ? "upkeep" : "nothing";
+  },
+  isRunning: ({ trimmer }) => trimmer.isTrimming,
+  keepUp: ({ trimmer }) => trimmer.start(),
+};
+
+export const QUEUE_TASKS: readonly Task[] = [
+  deliverJobs,
+  maintainFlag,
+  appendDeadLetters,
+  publishEndEvents,
+  notifyParents,
+  deleteSteps,
+  moveInlineRecords,
+  sendTicks,
+  trackChildren,
+  appendFinishedJobs,
+  followSource,
+  trimSource,
+];
+
+export function anyTaskNeeds(parts: QueueParts, need: Need): boolean {
+  return QUEUE_TASKS.some((task) => includesNeed(task.needs?.(parts) ?? "nothing", need));
+}
+
+/** Returns why the queue cannot ingest jobs, send ticks, track children, or store dead letters or finished jobs, or null if it can. */
+export function stallOf(parts: QueueParts): string | null {
+  let shown: string | null = null;
+  for (const task of QUEUE_TASKS) if (task.mayStallOthers !== true) shown ??= task.stall?.(parts) ?? null;
+  const causes = QUEUE_TASKS.filter((task) => task.mayStallOthers).map((task) => task.stall?.(parts) ?? null);
+  const stalls = [...causes, shown].filter((stall) => stall !== null);
+  return stalls.length === 0 ? null : stalls.join(". Also, ");
+}
+
+/** For a task that only a change of the state makes due. */
+function withoutTimer(react: (parts: QueueParts) => void): (parts: QueueParts) => number {
+  return (parts) => {
+    react(parts);
+    return NEVER;
+  };
+}
