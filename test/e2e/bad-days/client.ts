@@ -68,6 +68,6 @@ export class Client {
 
 /** A slow node may also report that it does not know the outcome yet. */
 function isRetriable({ status, headers, text }: Reply): boolean {
-  if (status === 500) return JSON.parse(text).error === "unknown_outcome";
+  if (status === 500) return /"error":"(unknown_outcome|durability)"/.test(text);
   return (status === 503 || status === 429) && headers.has("Retry-After");
 }

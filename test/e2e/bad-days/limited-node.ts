@@ -1,5 +1,5 @@
 /** A node in a control group of its own, which keeps its ports across restarts. */
-import { mkdirSync, rmSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { memoryBytesOf } from "../../../bench/lib/process-stats.ts";
 import { freePort } from "../../../scripts/free-port.ts";
@@ -13,6 +13,11 @@ const START_MS_MAX = 300_000;
 export interface NodeOptions {
   readonly program: string;
   readonly memoryBytes: number;
+  /**
+   * Whether the pages of the executable count against the limit. A node near its limit then reads them from the disk again and again,
+   * for minutes before it is killed.
+   */
+  readonly countsExecutable: boolean;
   /** Gets the data directory `data` and the file `log`. */
   readonly directory: string;
   readonly flags?: readonly string[];
@@ -47,7 +52,8 @@ export class LimitedNode implements AsyncDisposable {
     mkdirSync(options.directory, { recursive: true });
     this.#group = makeControlGroup(options.memoryBytes);
     try {
-      this.#group.copyExecutable(options.program, this.#executable);
+      if (options.countsExecutable) this.#group.copyExecutable(options.program, this.#executable);
+      else writeFileSync(this.#executable, readFileSync(options.program), { mode: 0o755 });
     } catch (error) {
       this.#group[Symbol.dispose]();
       throw error;
@@ -75,9 +81,12 @@ export class LimitedNode implements AsyncDisposable {
     const child = new ChildServer(command, { environment: { ...cleanEnvironment(), ...environment }, logPath: join(directory, "log") });
     this.#child = child;
 
+    const killAtExit = (): void => child.signal("SIGKILL");
+    process.once("exit", killAtExit);
     const sampler = setInterval(() => this.#sample(), SAMPLE_MS);
     void child.exited.then(({ exitCode, signal }) => {
       clearInterval(sampler);
+      process.off("exit", killAtExit);
       if (this.#child !== child) return;
       this.#isReady = false;
       if (signal === "SIGKILL") onDeath(new Error("the kernel killed the node"));
@@ -97,7 +106,7 @@ export class LimitedNode implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.crash();
-    rmSync(this.#executable);
+    rmSync(this.#executable, { force: true });
     this.#group[Symbol.dispose]();
   }
 

@@ -2,10 +2,10 @@
  * Generated bad days, against the executable under a memory limit that the kernel enforces. It needs Linux and root.
  *
  *   bun test/e2e/bad-days/run.ts [--seed N]... [--seeds COUNT] [--from 1] [--minutes N] [--memory 256,512] [--program dist/pico]
- *     [--keep] [--plan]
+ *     [--count-executable] [--keep] [--plan]
  *
  * `--minutes` starts no further day after that time. Each day runs with each limit of `--memory`, in MiB. `--keep` keeps the data and
- * the log of a failed day, and `--plan` only prints what would happen.
+ * the log of a failed day, and `--plan` only prints what would happen. With `--count-executable`, its pages count against the limit.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,12 +26,16 @@ const { values } = parseArgs({
     minutes: { type: "string" },
     memory: { type: "string", default: "256" },
     program: { type: "string", default: DEFAULT_PROGRAM },
+    "count-executable": { type: "boolean", default: false },
     keep: { type: "boolean", default: false },
     plan: { type: "boolean", default: false },
   },
 });
 const limitsMib = values.memory.split(",").map((text) => positiveInteger("memory", text));
 const minutes = values.minutes === undefined ? Number.POSITIVE_INFINITY : positiveInteger("minutes", values.minutes);
+
+// Unlike a fatal signal, an exit also ends the node.
+process.once("SIGTERM", () => process.exit(1));
 
 const verdicts = new SuiteVerdicts();
 for (const seed of chosenSeeds()) {
@@ -58,7 +62,12 @@ async function problemsOf(seed: number, mib: number): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), "pico-bad-day-"));
   const problems: string[] = [];
   try {
-    await runDay(planOf(seed), { program: resolve(values.program), memoryBytes: mib * MIB, directory });
+    await runDay(planOf(seed), {
+      program: resolve(values.program),
+      memoryBytes: mib * MIB,
+      countsExecutable: values["count-executable"],
+      directory,
+    });
   } catch (error) {
     problems.push(messageOf(error));
   }

@@ -100,11 +100,13 @@ export class Queues implements Load {
     for (const ledger of this.#ledgers) ledger.acknowledge(ledger.allocate(this.plan.recordsEach));
   }
 
-  async describe(): Promise<Description[]> {
+  /** A description reads ahead only for a limited time, so it gets furthest if it runs alone. */
+  async describe(concurrency?: number): Promise<Description[]> {
     const descriptions: Description[] = [];
-    await workThrough(this.client, this.#ledgers, async ({ name }) => {
+    const describeOne = async ({ name }: Ledger): Promise<void> => {
       descriptions.push(await this.client.json("GET", `/_sys/queues/${name}`));
-    });
+    };
+    await workThrough(this.client, this.#ledgers, describeOne, concurrency);
     return descriptions;
   }
 
