@@ -4,8 +4,10 @@ import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { Upkeep } from "../../../src/services/queues/coordinator/upkeep.ts";
 import { BatchAppender } from "../../../src/services/queues/messages/batch-appender.ts";
+import { CursorTable } from "../../../src/services/queues/state/cursor-table.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries/entries.ts";
 import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
+import { StoredEntries } from "../../../src/services/queues/state/entries/stored-entries.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, NodeGroup } from "../ownership/node-group.ts";
@@ -34,6 +36,11 @@ test("a message is not delivered before its lease is durable", async () => {
 
 test("a record that leaves out a change is not written", async () => {
   using _forgetful = spyOn(EntryTable.prototype, "takeChanged").mockReturnValue([]);
+  await expect(receive()).rejects.toThrow("broken invariant: a record holds everything");
+});
+
+test("a record that leaves out a cursor is not written", async () => {
+  using _forgetful = spyOn(CursorTable.prototype, "takeChanges").mockImplementation(() => {});
   await expect(receive()).rejects.toThrow("broken invariant: a record holds everything");
 });
 
@@ -75,4 +82,16 @@ test("the model's full check notices a cursor that has not passed an entry", asy
   });
   await receive();
   expect(() => invariants.throwIfBroken()).toThrow("the cursor will not make a second job of an entry");
+});
+
+test.each([
+  ["snapshot", "a load from a snapshot equals a load from the changes"],
+  ["apply", "a load brings back the state"],
+])("the model's full check notices a table whose %s loses rows", async (method, law) => {
+  using invariants = new InvariantChecker();
+  await settled(node.queues.create("checked", {}));
+  await append(node, "/checked", "a");
+  await settled(node.queues.receive("checked", { max: 1, waitMs: 0, leaseMs: 3_600_000 }, new AbortController().signal));
+  using _forgetful = spyOn(StoredEntries.prototype, method).mockReturnValue([]);
+  expect(() => invariants.throwIfBroken()).toThrow(law);
 });

@@ -7,22 +7,27 @@ import { isOut } from "../../../../src/services/queues/state/entries/key-chains.
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { fail } from "./difference.ts";
+import { ReloadChecker } from "./reloads.ts";
 
 /** Checks the state of every queue whenever it is about to be written, until it is disposed of. */
 export class InvariantChecker {
   /** It is kept instead of thrown, because the node would turn it into an error of some request. */
   #failure = null;
+  readonly #reloads = new ReloadChecker();
   readonly #uninstall: () => void;
 
   constructor() {
     const check = (state: QueueState): void => this.#check(state);
+    const reloads = this.#reloads;
     this.#uninstall = patchMethod(
       QueueState.prototype,
       "takeChange",
       (takeChange) =>
         function (this: QueueState, nowMs) {
           check(this);
-          return takeChange.call(this, nowMs);
+          const record = takeChange.call(this, nowMs);
+          if (record !== null) reloads.noteWrite(this, record, nowMs);
+          return record;
         },
     );
   }
@@ -43,10 +48,12 @@ export class InvariantChecker {
 
   throwIfBroken(): void {
     if (this.#failure !== null) throw this.#failure;
+    this.#reloads.check();
   }
 
   [Symbol.dispose](): void {
     this.#uninstall();
+    this.#reloads[Symbol.dispose]();
   }
 }
 
