@@ -1,4 +1,5 @@
 /** Waits for conditions on the metadata view. Each is checked after every applied row, so it must be cheap. */
+import { Wakeup } from "../../lib/async/wakeup.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 
@@ -15,21 +16,20 @@ export class ViewWatch {
   }
 
   /** Resolves with true once the condition holds, and with false after `timeoutMs` or when `signal` aborts. */
-  until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
-    if (condition() || signal.aborted) return Promise.resolve(condition());
-    return new Promise((resolve) => {
-      const finish = () => {
-        timer.cancel();
-        this.#checks.delete(check);
-        signal.removeEventListener("abort", finish);
-        resolve(condition());
-      };
-      const check = () => {
-        if (condition()) finish();
-      };
-      const timer = this.clock.schedule(timeoutMs, finish);
-      signal.addEventListener("abort", finish, { once: true });
-      this.#checks.add(check);
-    });
+  async until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+    if (condition() || signal.aborted) return condition();
+    using wakeup = new Wakeup<true>(signal);
+    using _watch = this.wakeWhen(condition, wakeup);
+    return (await wakeup.wait(this.clock, timeoutMs)) ?? condition();
+  }
+
+  /** Ends the wait with true once the condition holds, which it may already. The checks go on until the result is disposed of. */
+  wakeWhen(condition: () => boolean, wakeup: Wakeup<true>): Disposable {
+    const check = (): void => {
+      if (condition()) wakeup.wakeWith(true);
+    };
+    check();
+    this.#checks.add(check);
+    return { [Symbol.dispose]: () => this.#checks.delete(check) };
   }
 }

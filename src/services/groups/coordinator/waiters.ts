@@ -1,4 +1,5 @@
 /** The requests that wait for a change in a group. Most members have one, so each is woken only when its own condition holds. */
+import { Wakeup } from "../../../lib/async/wakeup.ts";
 import type { Clock } from "../../../lib/clock.ts";
 
 interface Waiter {
@@ -14,15 +15,11 @@ export class Waiters {
   /** Also resolves when `signal` aborts, and after `timeoutMs`, which may be infinite. */
   async until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<void> {
     if (condition() || signal.aborted || timeoutMs < 1) return;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const waiter: Waiter = { condition, wake: () => resolve() };
-    const timer = Number.isFinite(timeoutMs) ? this.clock.schedule(timeoutMs, waiter.wake) : null;
-    signal.addEventListener("abort", waiter.wake);
+    using wakeup = new Wakeup(signal);
+    const waiter: Waiter = { condition, wake: wakeup.wake };
     this.#waiting.add(waiter);
-    await promise;
+    await wakeup.wait(this.clock, timeoutMs);
     this.#waiting.delete(waiter);
-    signal.removeEventListener("abort", waiter.wake);
-    timer?.cancel();
   }
 
   /** Call it after each change that may make a condition hold. */

@@ -1,7 +1,5 @@
-/**
- * The long polls that wait for a change in a job's output. They use no `AbortController`, because each abort builds a costly stack trace.
- */
-import type { Clock, Timer } from "../../../lib/clock.ts";
+/** The long polls that wait for a change in a job's output. */
+import { Wakeup } from "../../../lib/async/wakeup.ts";
 import type { EventText } from "../output-streams.ts";
 
 /**
@@ -10,6 +8,8 @@ import type { EventText } from "../output-streams.ts";
  */
 export type WholeOutput = readonly EventText[] | null;
 
+type OutputWaiter = Wakeup<WholeOutput>;
+
 export class OutputWaiters {
   /** By the name of their stream. */
   readonly #waiters = new Map<string, Set<OutputWaiter>>();
@@ -17,44 +17,19 @@ export class OutputWaiters {
   /** Add a waiter before reading, so that it notices a change during the read. It is also woken when `signal` aborts. */
   add(name: string, signal: AbortSignal): OutputWaiter {
     const waiters = this.#waiters.get(name) ?? new Set<OutputWaiter>();
-    const wake = (): void => waiter.wake(null);
-    const waiter: OutputWaiter = new OutputWaiter(() => {
-      signal.removeEventListener("abort", wake);
+    const waiter: OutputWaiter = new Wakeup(signal, () => {
       if (waiters.delete(waiter) && waiters.size === 0) this.#waiters.delete(name);
     });
     this.#waiters.set(name, waiters.add(waiter));
-    signal.addEventListener("abort", wake);
     return waiter;
   }
 
   /** Wakes the readers of this output stream, because the stream or its job may have changed. */
   wake(name: string, whole: WholeOutput = null): void {
-    for (const waiter of this.#waiters.get(name) ?? []) waiter.wake(whole);
+    for (const waiter of this.#waiters.get(name) ?? []) waiter.wakeWith(whole);
   }
 
   wakeAll(): void {
     for (const name of this.#waiters.keys()) this.wake(name);
-  }
-}
-
-class OutputWaiter implements Disposable {
-  readonly #woken = Promise.withResolvers<WholeOutput>();
-  #timer: Timer | null = null;
-
-  constructor(private readonly remove: () => void) {}
-
-  wake(whole: WholeOutput): void {
-    this.#woken.resolve(whole);
-  }
-
-  /** Resolves immediately if the waiter has been woken already, and with null after the timeout. */
-  wait(clock: Clock, timeoutMs: number): Promise<WholeOutput> {
-    this.#timer = clock.schedule(timeoutMs, () => this.wake(null));
-    return this.#woken.promise;
-  }
-
-  [Symbol.dispose](): void {
-    this.#timer?.cancel();
-    this.remove();
   }
 }

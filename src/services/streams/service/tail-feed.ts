@@ -5,7 +5,8 @@
  * A change is reported until the reader acknowledges it, so a lost reply loses nothing. If changes are dropped, the reader's `feedId`
  * changes, and it must look up the tails itself.
  */
-import type { Clock, Timer } from "../../../lib/clock.ts";
+import { Wakeup } from "../../../lib/async/wakeup.ts";
+import type { Clock } from "../../../lib/clock.ts";
 
 const STREAMS_PER_READER_MAX = 100_000;
 const READER_IDLE_MS = 60_000;
@@ -86,17 +87,10 @@ export class TailFeed {
     this.#readerList = [...this.#readers.values()];
   }
 
-  #whenChanged({ waiters }: Reader, waitMs: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        timer.cancel();
-        waiters.delete(wake);
-        signal.removeEventListener("abort", wake);
-        resolve();
-      };
-      const timer: Timer = this.clock.schedule(waitMs, wake);
-      waiters.add(wake);
-      signal.addEventListener("abort", wake, { once: true });
-    });
+  async #whenChanged({ waiters }: Reader, waitMs: number, signal: AbortSignal): Promise<void> {
+    using wakeup = new Wakeup(signal);
+    waiters.add(wakeup.wake);
+    await wakeup.wait(this.clock, waitMs);
+    waiters.delete(wakeup.wake);
   }
 }

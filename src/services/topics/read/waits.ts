@@ -3,6 +3,7 @@
  * when its readers leave or another owner wakes them: they will usually be back, and cancelling would close a connection.
  * The exception is in `waitForAny`.
  */
+import { Wakeup } from "../../../lib/async/wakeup.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
@@ -45,15 +46,12 @@ export class TopicWaits {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<void> {
-    const { view, watch } = this.deps;
-    const woken = new AbortController();
-    const wake = () => woken.abort();
-    const joined = this.#waitsFor(tails, listener).map(({ readers }) => readers.add(wake));
-    signal.addEventListener("abort", wake, { once: true });
-    if (signal.aborted) wake();
-    await watch.until(() => view.topics.byId(topic.topicId) !== topic, timeoutMs, woken.signal);
-    signal.removeEventListener("abort", wake);
-    for (const readers of joined) readers.delete(wake);
+    const { clock, view, watch } = this.deps;
+    using wakeup = new Wakeup<true>(signal);
+    using _watch = watch.wakeWhen(() => view.topics.byId(topic.topicId) !== topic, wakeup);
+    const joined = this.#waitsFor(tails, listener).map(({ readers }) => readers.add(wakeup.wake));
+    await wakeup.wait(clock, timeoutMs);
+    for (const readers of joined) readers.delete(wakeup.wake);
   }
 
   /**
@@ -61,18 +59,13 @@ export class TopicWaits {
    * readers are cancelled. They would otherwise pile up during rebalances.
    */
   async waitForAny(tails: readonly ReadPart[], listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void> {
-    const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
-    const giveUp = (): void => wake();
+    using wakeup = new Wakeup(signal);
     const waits = this.#waitsFor(tails, listener);
-    for (const { readers } of waits) readers.add(wake);
-    const timer = this.deps.clock.schedule(timeoutMs, giveUp);
-    signal.addEventListener("abort", giveUp, { once: true });
-    if (!signal.aborted) await woken;
-    timer.cancel();
-    signal.removeEventListener("abort", giveUp);
+    for (const { readers } of waits) readers.add(wakeup.wake);
+    if (!signal.aborted) await wakeup.wait(this.deps.clock, timeoutMs);
     const hasGivenUp = waits.every(({ isOver }) => !isOver);
     for (const { readers, cancel } of waits) {
-      readers.delete(wake);
+      readers.delete(wakeup.wake);
       if (hasGivenUp && readers.size === 0) cancel?.();
     }
   }
