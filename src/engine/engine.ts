@@ -17,8 +17,10 @@
 
 import type { RegistrationName } from "../domain/identity/registration.ts";
 import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS } from "../domain/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../domain/memory/memory-budgets.ts";
+import { shrinkUnderPressure } from "../domain/memory/cache-pressure.ts";
+import { AMPLE_BUDGETS, LEAST_BUDGETS, type MemoryBudgets } from "../domain/memory/memory-budgets.ts";
 import type { GarbageMeter, TrafficMeter } from "../domain/memory/memory-governor.ts";
+import type { MemoryPressure } from "../domain/memory/memory-level.ts";
 import type { DiskSpace } from "../io/disk/disk-space.ts";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -98,6 +100,7 @@ export interface EngineDeps {
   readonly uploader: Uploader;
   readonly deleteGuard: DeleteGuard;
   readonly memory?: (TrafficMeter & GarbageMeter) | undefined;
+  readonly memoryPressure?: MemoryPressure | undefined;
   /** Whether this node cleans up after other nodes' ended registrations. */
   readonly isCleaner: () => boolean;
   readonly settings: EngineSettings;
@@ -155,12 +158,30 @@ export class Engine {
     this.#scanReader = this.#readerOf(deps.readers.withCache(scanCache, SCAN_SLICE_BYTES));
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
-    this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
-    this.sizes = new StreamSizes(metadata, this.cache, sizeReaders);
+    const sizeReader = new StreamReader(this.cache, metadata, sizeReaders, undefined, budgets);
+    this.#sizeSearch = new SizeSearch(sizeReader, sizeReaders, clock, budgets.sizeCacheBytes);
+    this.sizes = new StreamSizes(metadata, this.cache, sizeReaders, budgets.objectRanges);
     this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes, budgets.producersBytesMax);
     // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));
     this.trimmer = new WalTrimmer({ clock, log, metadata, wal, guard: deleteGuard, isCleaner, onFatal });
+    this.#shrinkCachesUnderPressure(budgets, scanCache);
+  }
+
+  #shrinkCachesUnderPressure(budgets: MemoryBudgets, scanCache: BlockCache): void {
+    const { memoryPressure, readers, settings } = this.#deps;
+    const resizeLogCache = (bytesMax: number): void => {
+      this.cache.sizeBytesMax = bytesMax;
+      this.#evictInSlices();
+    };
+    shrinkUnderPressure({ resize: resizeLogCache }, { memoryPressure, capacity: settings.logCacheBytes });
+    shrinkUnderPressure(this.pageCache, { memoryPressure, capacity: budgets.pageCacheBytes });
+    // With less than the smallest node has, a reader would fetch or decompress the same block again for each of its pages.
+    shrinkUnderPressure(readers.cache, { memoryPressure, capacity: readers.cache.bytesMax, capacityMin: LEAST_BUDGETS.blockCacheBytes });
+    shrinkUnderPressure(scanCache, { memoryPressure, capacity: scanCache.bytesMax, capacityMin: LEAST_BUDGETS.scanCacheBytes });
+    for (const { unwrapCache } of [this.#reader, this.#scanReader]) {
+      shrinkUnderPressure(unwrapCache, { memoryPressure, capacity: budgets.unwrapCacheBytes, capacityMin: LEAST_BUDGETS.unwrapCacheBytes });
+    }
   }
 
   /** The WAL segment number up to which all of this registration's entries are in data objects. */
@@ -361,10 +382,11 @@ export class Engine {
   /** Call periodically. Evicts uploaded records that nobody has read during the last few calls, a slice at a time. */
   sweepCache(): void {
     this.cache.expireUnused();
-    const evict = () => {
-      if (this.cache.evictSome()) this.#deps.clock.soon(evict);
-    };
-    evict();
+    this.#evictInSlices();
+  }
+
+  #evictInSlices(): void {
+    if (this.cache.evictSome()) this.#deps.clock.soon(() => this.#evictInSlices());
   }
 
   /** Returns the WAL segment number of the stream's last cached entry in this registration, or 0 if there is none. */
@@ -423,7 +445,7 @@ export class Engine {
   #readerOf(objects: EngineDeps["readers"]): StreamReader {
     const { metadata, clock, settings } = this.#deps;
     const nextTurn = (): Promise<void> => new Promise((resolve) => clock.soon(resolve));
-    return new StreamReader(this.cache, metadata, objects, nextTurn, settings.budgets?.unwrapCacheBytes);
+    return new StreamReader(this.cache, metadata, objects, nextTurn, settings.budgets);
   }
 
   /**

@@ -294,7 +294,14 @@ class Node implements RunningNode {
     );
     this.#core = core;
     if (this.#settings.auth?.isRequired === true) {
-      const authenticator = new Authenticator({ clock: deps.clock, metadata: core.metadata, secret: () => secret.value });
+      const authenticator = new Authenticator({
+        clock: deps.clock,
+        metadata: core.metadata,
+        secret: () => secret.value,
+        budgets: core.budgets,
+        memoryPressure: core.memoryPressure,
+        stopping: this.#stopping.signal,
+      });
       this.#access = new RequestAuthenticator(authenticator, deps.clock);
     }
     this.#assertNotStopping();
@@ -413,7 +420,7 @@ class Node implements RunningNode {
       redirectSigner:
         this.#access ??
         new RequestAuthenticator(
-          new Authenticator({ clock: systemClock, metadata: core.metadata, secret: () => secret.value }),
+          new Authenticator({ clock: systemClock, metadata: core.metadata, secret: () => secret.value, stopping: this.#stopping.signal }),
           systemClock,
         ),
       gate: core.gate,

@@ -10,15 +10,13 @@ import { LruMap } from "../lib/collections/lru-map.ts";
 import { NO_AUDITOR } from "../services/audit/acts.ts";
 import type { NodeCore } from "./core/node-core.ts";
 
-/** The queues whose settings are cached. Each may have 64 KiB of labels, though most have a few dozen bytes. */
-const CACHED_QUEUES_MAX = 1000;
 /** A duplicate of one of this many latest FIFO messages gets the id of its original. */
 const CACHED_SENDS_MAX = 10_000;
 
 /** `http` is what the stream listeners share. */
 export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestBytesMax: number, stats: SqsStats): HttpListener {
   const { clock, random, log, stopping, bodies, startGate, onInvariantBroken } = http;
-  const { queues, topics, metadata } = core;
+  const { queues, topics, metadata, budgets } = core;
   const context: SqsContext = {
     clock,
     log,
@@ -28,7 +26,7 @@ export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestB
     queues,
     topics,
     metadata,
-    recentSettings: new LruMap(CACHED_QUEUES_MAX),
+    recentSettings: new LruMap(budgets.sqsSettingsCacheBytes),
     recentSends: new LruMap(CACHED_SENDS_MAX),
   };
   const authenticator = http.access === "auth_off" ? null : http.access.authenticator;

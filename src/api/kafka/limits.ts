@@ -26,8 +26,6 @@ export const PRODUCE_DECOMPRESSED_BYTES_MAX = 1024 * MIB;
 export const FETCH_WAIT_MS_MAX = 60_000;
 /** A fetch that has read nothing after this long responds without records. Clients time out after 30 s. */
 export const FETCH_READ_MS_MAX = 10_000;
-/** The partitions in all fetch sessions of a node, at several hundred bytes each. */
-export const FETCH_SESSION_PARTITIONS_MAX = 500_000;
 
 /** What a list of all topics may have. `cluster/topic-choice.ts` decides which topics a longer one keeps. */
 export const LISTED_TOPICS_MAX = 10_000;

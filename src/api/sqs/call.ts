@@ -155,7 +155,8 @@ export class Call {
     const { clock, queues, recentSettings } = this.context;
     try {
       const info = await queues.info(storedName);
-      recentSettings.set(storedName, { info, readAtMs: clock.monotonicMs() });
+      // A queue may have 64 KiB of labels, though most have a few dozen bytes. A character takes up to two bytes.
+      recentSettings.set(storedName, { info, readAtMs: clock.monotonicMs() }, 2 * JSON.stringify(info).length);
       return info;
     } catch (error) {
       if (!isPicoError(error, "not_found")) throw error;

@@ -64,6 +64,14 @@ const SIZES = {
   unwrapCacheBytes: mebibytes(2, 4, 16),
   /** Blocks for searches of records, which must evict nothing of readers. */
   scanCacheBytes: mebibytes(2, 4, 16),
+  /** The pairs of a data object and a stream for which reads remember the offsets, and separately the size. */
+  objectRanges: count(16_384, 32_768, 65_536),
+  /** The sequential readers that get read-ahead, and separately the pages that are planned for readers of many streams. */
+  readPositions: count(8192, 12_288, 16_384),
+  /** The aborted offsets of streams that are read but not written. */
+  abortedCacheBytes: mebibytes(2, 4, 16),
+  /** What retention by size has measured, so that it reads only new records. */
+  sizeCacheBytes: mebibytes(4, 12, 128),
   /** Large reads from the store that are in flight. A read of any size may run alone. */
   largeReadsBytes: mebibytes(8, 24, 128),
   /** The approximate total of the pages that one listener is sending. Pages shrink as requests are added. */
@@ -79,6 +87,23 @@ const SIZES = {
   kafkaWaitingBytes: mebibytes(4, 12, 64),
   /** Batches that are encoded ahead for consumers that catch up. */
   kafkaPreparedBytes: mebibytes(2, 8, 32),
+  /** The partitions of all fetch sessions. Further consumers send full requests. */
+  kafkaSessionPartitions: count(50_000, 150_000, 500_000),
+  /** The topics that the patterns of consumers match. */
+  kafkaPatternCacheBytes: mebibytes(4, 12, 128),
+
+  /** The grants of verified tokens. */
+  tokenCacheBytes: mebibytes(4, 10, 40),
+  /** The signed tokens whose usage is counted. One that is evicted starts afresh, but still counts against its signer. */
+  signedAccounts: count(10_000, 20_000, 50_000),
+  /** The sources of the registry's schemas. */
+  schemaCacheBytes: mebibytes(2, 4, 8),
+  /** The settings of queues that the SQS listener has read. */
+  sqsSettingsCacheBytes: mebibytes(2, 4, 16),
+  /** The most recently written elastic segments have a load sample, of up to 16 KiB each. */
+  loadSamples: count(256, 512, 1024),
+  /** The groups whose last hour the dashboard can show, and as many queues and streams. */
+  historySeries: count(75, 150, 300),
 
   /** The read windows of a merge. As much again is prefetched. */
   mergeReadBytes: mebibytes(2, 6, 16),
@@ -101,6 +126,8 @@ const SIZES = {
   queueSleepers: count(100_000, 400_000, 2_000_000),
   /** The outputs and steps that all queues keep in their state. Beyond half of it, the oldest get streams of their own. */
   inlineBytes: mebibytes(12, 32, 128),
+  /** The jobs, waits and calls in the cached summaries of steps, in all queues. */
+  stepSummaries: count(20_000, 40_000, 200_000),
   /** Uploads and downloads of payloads that pass through the node together. */
   payloadTransfers: count(64, PAYLOAD_TRANSFERS_MAX, PAYLOAD_TRANSFERS_MAX),
   /** One read of such a download. A slow client holds about two. */
@@ -135,6 +162,8 @@ export function budgetsFor(memoryBytes: number): MemoryBudgets {
 
 /** The budgets of a process with 2 GiB or more. */
 export const AMPLE_BUDGETS: MemoryBudgets = budgetsFor(AMPLE_MEMORY_BYTES);
+/** The budgets of a process with `MEMORY_BYTES_MIN`. */
+export const LEAST_BUDGETS: MemoryBudgets = budgetsFor(MEMORY_BYTES_MIN);
 
 function sizeAt({ least, small, ample, unit }: Sizes, memoryBytes: number): number {
   const between = (fromBytes: number, toBytes: number, from: number, to: number): number => {

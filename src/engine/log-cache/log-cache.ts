@@ -66,7 +66,8 @@ export class LogCache {
   missCount = 0;
   evictionCount = 0;
 
-  constructor(readonly sizeBytesMax: number) {}
+  /** A lower `sizeBytesMax` takes effect with the next eviction. */
+  constructor(public sizeBytesMax: number) {}
 
   get sizeBytes(): number {
     return this.#sizeBytes;

@@ -13,7 +13,9 @@ import type { TailState } from "../records/tail-state.ts";
 import { NO_TRANSACTIONS, stableOffsetOf } from "../records/transactions.ts";
 import { type AbortedSpan, abortedPageName, abortedPagesPrefixOf, decodeAbortedPage } from "./aborted-pages.ts";
 
-const STORED_SPANS_MAX = 1024;
+/** A span counts as at least this much, so that those of deleted streams do not pile up. */
+const SPAN_BYTES_MIN = 2048;
+const OFFSET_BYTES = 8;
 const PAGES_MAX = 32;
 
 export interface AbortedOffsetsDeps {
@@ -25,11 +27,16 @@ export interface AbortedOffsetsDeps {
 
 export class AbortedOffsets {
   /** By stream id, from the uploaded tail states of streams that have no cached log. */
-  readonly #stored = new LruMap<number, AbortedSpan>(STORED_SPANS_MAX);
+  readonly #stored: LruMap<number, AbortedSpan>;
   /** By the id of the page's stream. */
   readonly #pages = new LruMap<number, AbortedSpan>(PAGES_MAX);
 
-  constructor(private readonly deps: AbortedOffsetsDeps) {}
+  constructor(
+    private readonly deps: AbortedOffsetsDeps,
+    cacheBytes: number,
+  ) {
+    this.#stored = new LruMap(cacheBytes);
+  }
 
   /** Returns a span that contains `offset`, or null if that needs `load`. */
   find(streamId: number, offset: number): AbortedSpan | null {
@@ -49,7 +56,8 @@ export class AbortedOffsets {
     if (known !== null) return known;
     const { transactions = NO_TRANSACTIONS, nextOffset = 0 } = (await this.deps.readTailState(streamId)) ?? {};
     const span = { from: transactions.pagedOffset, end: stableOffsetOf(transactions, nextOffset), ranges: transactions.aborted };
-    this.#stored.set(streamId, span);
+    // Even the largest span is cached, or it would be read again for each page.
+    this.#stored.set(streamId, span, Math.min(Math.max(SPAN_BYTES_MIN, span.ranges.length * OFFSET_BYTES), this.#stored.capacity));
     if (offset < span.end) return span;
     if (offset >= Math.max(nextOffset, this.deps.cache.log(streamId)?.durableOffset ?? 0)) return null;
     throw unavailable(`offset ${offset} of stream ${streamId} waits for the end of a transaction`);

@@ -8,6 +8,7 @@
  *   block never retains a large buffer that is not counted.
  * - Unread prefetched bytes, including those in flight, never exceed `prefetchBytesMax`. They are less than half of the cache,
  *   so they are rarely evicted before they are used. Those that `expirePrefetched` has given up on count as ordinary entries.
+ *   The exception is a cache that has just shrunk. It starts no prefetch until they are within the new limit.
  */
 
 import type { GarbageMeter } from "../../domain/memory/memory-governor.ts";
@@ -95,6 +96,10 @@ export class BlockCache {
   /** The number of keys being fetched. */
   get fetchCount(): number {
     return this.#fetches.size;
+  }
+
+  resize(bytesMax: number): void {
+    this.#groups.resize(bytesMax);
   }
 
   /** Returns the cached bytes, or null if they are missing or still being fetched. */

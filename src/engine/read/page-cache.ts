@@ -50,6 +50,10 @@ export class PageCache {
     return this.#entries.weight;
   }
 
+  resize(bytesMax: number): void {
+    this.#entries.resize(bytesMax);
+  }
+
   /**
    * Notes that `holder` has replaced its page with one made of `slices`, whose encoded form takes `encodedBytes`. Evicts the
    * oldest pages if the cache is then over its limit.

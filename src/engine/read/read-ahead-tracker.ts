@@ -53,7 +53,7 @@ export class ReadAheadTracker {
 
   constructor(
     countMax: number,
-    private readonly budgetBytes: number,
+    private readonly budgetBytes: () => number,
     isLive: IsLiveObject,
   ) {
     this.#reads = new PrunedMap(countMax, (_key, { objects }) => objects.some(({ objectId }) => isLive(objectId)));
@@ -75,12 +75,12 @@ export class ReadAheadTracker {
   note(streamId: number, offset: number, read: SequentialRead, pageBytes: number): void {
     const isFirst = read.readBytes === 0;
     read.otherBytes = isFirst ? 0 : this.#totalBytes - read.totalBytes;
-    const weight = Math.exp((-2 * pageBytes) / Math.max(1, this.budgetBytes));
+    const weight = Math.exp((-2 * pageBytes) / Math.max(1, this.budgetBytes()));
     read.recentBytes = isFirst ? 0 : read.recentBytes * weight + pageBytes;
     read.recentOtherBytes = read.recentOtherBytes * weight + read.otherBytes;
     read.readBytes += pageBytes;
     const share = read.recentBytes / Math.max(1, read.recentBytes + read.recentOtherBytes);
-    read.windowBytes = Math.min(read.readBytes * WINDOW_GROWTH, this.budgetBytes * share);
+    read.windowBytes = Math.min(read.readBytes * WINDOW_GROWTH, this.budgetBytes() * share);
     this.#totalBytes += pageBytes;
     read.totalBytes = this.#totalBytes;
     const key = keyOf(streamId, offset);

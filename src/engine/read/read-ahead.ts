@@ -15,7 +15,6 @@ import { ReadAheadTracker, SequentialRead } from "./read-ahead-tracker.ts";
 
 /** Limits on the prefetches being planned concurrently, and on the sequential readers tracked (about 300 bytes each). */
 const PLANS_MAX = 64;
-const SEQUENTIAL_READS_MAX = 16_384;
 /** How many objects one reader prefetches from at a time. */
 const OBJECTS_AHEAD_MAX = 16;
 
@@ -43,8 +42,9 @@ export class ReadAhead {
   constructor(
     private readonly metadata: Pick<Metadata, "view">,
     private readonly objects: ObjectReader,
+    readersMax: number,
   ) {
-    this.#reads = new ReadAheadTracker(SEQUENTIAL_READS_MAX, objects.cache.prefetchBytesMax, liveObjectCheck(metadata));
+    this.#reads = new ReadAheadTracker(readersMax, () => objects.cache.prefetchBytesMax, liveObjectCheck(metadata));
   }
 
   /** Returns the reader whose last page ended at `offset`, or null. It is forgotten until `notePage`. */

@@ -15,7 +15,6 @@ import type { ReadAhead } from "./read-ahead.ts";
 /** Streams are looked up in groups that grow, because a few may already fill the plan. */
 const GROUP_STREAMS_MIN = 4;
 const GROUP_STREAMS_MAX = 64;
-const PLANNED_PAGES_MAX = 16_384;
 
 /** About `bytes` of a stream's offsets `[from, end)`. */
 export interface PlannedRead {
@@ -39,11 +38,14 @@ export interface ReadPlannerDeps {
 
 export class ReadPlanner {
   /** The objects of each planned page, in order. A search for them would read blocks that the plan has left out. */
-  readonly #pages = new PrunedMap<string, ObjectEntry[]>(PLANNED_PAGES_MAX, (_key, objects) =>
-    objects.some(({ objectId }) => this.deps.isLive(objectId)),
-  );
+  readonly #pages: PrunedMap<string, ObjectEntry[]>;
 
-  constructor(private readonly deps: ReadPlannerDeps) {}
+  constructor(
+    private readonly deps: ReadPlannerDeps,
+    pagesMax: number,
+  ) {
+    this.#pages = new PrunedMap(pagesMax, (_key, objects) => objects.some(({ objectId }) => deps.isLive(objectId)));
+  }
 
   /** Returns and forgets the objects of the page that starts at the offset, if it was planned. */
   takeObjects(streamId: number, offset: number): ObjectEntry[] | undefined {

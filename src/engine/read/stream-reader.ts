@@ -11,6 +11,7 @@
  * For a sequential reader, `read-ahead.ts` prefetches blocks and suggests the objects to try first.
  */
 
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -35,9 +36,6 @@ import { BatchLocator, PageBuilder } from "./page-builder.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { ReadPlanner } from "./read-planner.ts";
 import { UnwrapCache } from "./unwrap-cache.ts";
-
-/** The size of the object range cache, at about 200 bytes per entry. */
-const OBJECT_RANGES_MAX = 65_536;
 
 /** How many times to search the view's objects before a record counts as lost. */
 const SEARCHES_MAX = 3;
@@ -95,7 +93,7 @@ export class StreamReader {
   readonly planner: ReadPlanner;
   readonly #ranges: ObjectRangeCache;
   readonly #readAhead: ReadAhead;
-  readonly #unwrapped: UnwrapCache;
+  readonly unwrapCache: UnwrapCache;
   readonly #aborted: AbortedOffsets;
 
   constructor(
@@ -104,19 +102,22 @@ export class StreamReader {
     private readonly objects: ObjectReader,
     /** Resolves in a later turn of the event loop. */
     private readonly nextTurn: () => Promise<void> = async () => {},
-    unwrapCacheBytes?: number,
+    budgets: MemoryBudgets = AMPLE_BUDGETS,
   ) {
     const isLive = liveObjectCheck(metadata);
-    this.#ranges = new ObjectRangeCache(OBJECT_RANGES_MAX, isLive);
-    this.#unwrapped = new UnwrapCache(unwrapCacheBytes);
-    this.#readAhead = new ReadAhead(metadata, objects);
+    this.#ranges = new ObjectRangeCache(budgets.objectRanges, isLive);
+    this.unwrapCache = new UnwrapCache(budgets.unwrapCacheBytes);
+    this.#readAhead = new ReadAhead(metadata, objects, budgets.readPositions);
     const originOf = (streamId: number, offset: number): Origin | null => {
       const entry = metadata.view.streamById(streamId);
       return entry === null || offset < entry.startOffset ? null : this.#originOf(entry, offset);
     };
-    this.planner = new ReadPlanner({ objects, readAhead: this.#readAhead, originOf, isLive, nextTurn });
+    this.planner = new ReadPlanner({ objects, readAhead: this.#readAhead, originOf, isLive, nextTurn }, budgets.readPositions);
     const readFirstBody = async (entry: StreamEntry) => (await this.locate(entry, 0)).batch.record(0).body ?? new Uint8Array(0);
-    this.#aborted = new AbortedOffsets({ cache, metadata, readTailState: (streamId) => this.readTailState(streamId), readFirstBody });
+    this.#aborted = new AbortedOffsets(
+      { cache, metadata, readTailState: (streamId) => this.readTailState(streamId), readFirstBody },
+      budgets.abortedCacheBytes,
+    );
   }
 
   async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
@@ -173,7 +174,7 @@ export class StreamReader {
   async locateUnwrapped(entry: StreamEntry, offset: number): Promise<LocatedBatch> {
     const located = await this.locate(entry, offset);
     if (located.batch.wrapped === null) return located;
-    const batches = this.#unwrapped.find(located.streamId, located.batch) ?? this.#unwrapped.add(located.streamId, located.batch);
+    const batches = this.unwrapCache.find(located.streamId, located.batch) ?? this.unwrapCache.add(located.streamId, located.batch);
     const batch = batches.find(({ endOffset }) => endOffset > offset);
     assert(batch !== undefined, "unwrapping keeps every record");
     return { ...located, batch, end: Math.min(located.end, batch.endOffset) };
@@ -240,9 +241,9 @@ export class StreamReader {
       return;
     }
     if (page.takeWrapped(stored, end)) return;
-    const cached = this.#unwrapped.find(streamId, stored);
+    const cached = this.unwrapCache.find(streamId, stored);
     if (cached === undefined) page.unwrappedBytes += UNWRAP_OVERHEAD_BYTES + stored.wrapped.decompressedBytes;
-    for (const batch of cached ?? this.#unwrapped.add(streamId, stored)) {
+    for (const batch of cached ?? this.unwrapCache.add(streamId, stored)) {
       if (page.isFull || page.next >= end) return;
       if (batch.endOffset > page.next) page.take(batch, end);
     }

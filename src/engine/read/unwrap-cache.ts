@@ -22,6 +22,10 @@ export class UnwrapCache {
     return this.#entries.weight;
   }
 
+  resize(bytesMax: number): void {
+    this.#entries.resize(bytesMax);
+  }
+
   find(streamId: number, batch: RecordBatchView): readonly RecordBatchView[] | undefined {
     return this.#entries.touch(keyOf(streamId, batch));
   }

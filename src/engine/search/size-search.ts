@@ -12,6 +12,8 @@
  * Sizes do not change when records are uploaded or merged, so the search remembers what it measured, until the
  * stream is compacted again. The next search measures only the new records and those around its result.
  */
+
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
@@ -26,8 +28,12 @@ const EXACT_BYTES_MAX = 64 * MIB;
 /** Allows for longer timestamp deltas and lengths than in the block that was read. The smaller of the two margins applies. */
 const MARGIN_BYTES_PER_RECORD = 4;
 const MARGIN_SHARE = 1 / 32;
-/** What was measured is remembered for this many streams, each in about `SPANS_TARGET` spans at most. */
+/** The memory that the cache takes for a span, and for a stream. */
+const SPAN_COST_BYTES = 64;
+const STREAM_COST_BYTES = 192;
+/** However large the cache is, deleted streams must not pile up in it. */
 const STREAMS_MAX = 16_384;
+/** What was measured of a stream is remembered in about this many spans at most. */
 const SPANS_TARGET = 256;
 const SPAN_BYTES_MIN = 64 * KIB;
 
@@ -74,14 +80,17 @@ class Tally {
 }
 
 export class SizeSearch {
-  readonly #measured = new LruMap<number, readonly Span[]>(STREAMS_MAX);
+  readonly #measured: LruMap<number, readonly Span[]>;
 
   constructor(
     private readonly reader: Pick<StreamReader, "locate">,
     private readonly objects: Pick<ObjectReader, "listBlocks">,
     private readonly clock: Clock,
+    cacheBytes: number = AMPLE_BUDGETS.sizeCacheBytes,
     private readonly exactBytesMax = EXACT_BYTES_MAX,
-  ) {}
+  ) {
+    this.#measured = new LruMap(cacheBytes);
+  }
 
   /** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws. */
   async find(entry: StreamEntry, end: number, bytes: number): Promise<SizePosition> {
@@ -106,7 +115,8 @@ export class SizeSearch {
       if (mayEstimate && tally.offset > floor && tally.missingBytes > 0) await this.#countBlocks(tally, located, floor);
       await slices.step(batch.byteLength);
     }
-    this.#measured.set(generation, tally.spans);
+    const costBytes = STREAM_COST_BYTES + tally.spans.length * SPAN_COST_BYTES;
+    this.#measured.set(generation, tally.spans, Math.max(costBytes, Math.floor(this.#measured.capacity / STREAMS_MAX)));
     return { offset: tally.offset, keptBytes: tally.keptBytes };
   }
 

@@ -6,6 +6,8 @@
  * The cost does not grow with the stream: a dedicated object is measured from the view, and a shared one from its index and at most
  * two blocks, once. A block or dedicated object that counts only in part is divided evenly, so the result is an estimate.
  */
+
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PrunedMap } from "../../lib/collections/pruned-map.ts";
 import { unavailable } from "../../lib/errors.ts";
@@ -17,8 +19,6 @@ import { orMissing } from "../read/block-loader.ts";
 import { liveObjectCheck } from "../read/live-objects.ts";
 import { type BlockSize, type ObjectReader, shareFrom } from "../read/object-reader.ts";
 
-/** Pairs of an object and a stream whose size is remembered. */
-const MEASURED_MAX = 65_536;
 const CONCURRENT_OBJECTS_MAX = 8;
 /** How many times to measure if objects are replaced meanwhile. */
 const ATTEMPTS_MAX = 3;
@@ -31,9 +31,10 @@ export class StreamSizes {
     private readonly metadata: Pick<Metadata, "view" | "catchUp">,
     private readonly cache: Pick<LogCache, "pendingBytes">,
     private readonly objects: Pick<ObjectReader, "measure" | "listBlocks" | "findBlocks">,
+    measuredMax: number = AMPLE_BUDGETS.objectRanges,
   ) {
     const isLive = liveObjectCheck(metadata);
-    this.#measured = new PrunedMap(MEASURED_MAX, (key) => isLive(Number.parseInt(key, 10)));
+    this.#measured = new PrunedMap(measuredMax, (key) => isLive(Number.parseInt(key, 10)));
   }
 
   /** Throws `unavailable` if objects are replaced faster than they can be read, and otherwise what a read throws. */

@@ -67,7 +67,18 @@ export function createComponents(
   const uploader = new Uploader({ ...common, store: countedStore, space, codec, dedicatedBytesMin, budgets });
   const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec, largeReadsBytesMax: budgets.largeReadsBytes });
   const isCleaner = () => metadata.isLeaseHeld;
-  const engine = new Engine({ ...common, wal, space, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
+  const engine = new Engine({
+    ...common,
+    wal,
+    space,
+    readers,
+    uploader,
+    deleteGuard,
+    isCleaner,
+    settings,
+    memory: deps.memory,
+    memoryPressure,
+  });
   const ids = new StreamIdAllocator(metadata);
   return {
     settings,

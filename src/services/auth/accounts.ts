@@ -4,13 +4,12 @@
  */
 import type { LimitedIssuer } from "../../domain/auth/scope.ts";
 import { LIMIT_NAMES, type LimitName, type TokenLimits } from "../../domain/auth/token-limits.ts";
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { Account, type AccountDeps, type Usage } from "./account.ts";
 
-/** A signed token whose account is evicted starts afresh, but still counts against its signer. */
-const SIGNED_ACCOUNTS_MAX = 50_000;
 /** The accounts of revoked tokens are dropped once this many have been added since the last time. */
 const SWEEP_GROWTH_MIN = 1000;
 
@@ -22,17 +21,23 @@ export class Accounts {
   readonly limitedCounts = Object.fromEntries(LIMIT_NAMES.map((name) => [name, 0])) as Record<LimitName, number>;
   readonly #deps: AccountDeps;
   readonly #stored = new Map<string, Account>();
-  readonly #signed = new LruMap<string, Account>(SIGNED_ACCOUNTS_MAX);
+  readonly #signed: LruMap<string, Account>;
   #sweepAtSize = SWEEP_GROWTH_MIN;
 
   constructor(
     clock: AccountDeps["clock"],
     private readonly tokens: View["tokens"],
+    signedMax: number = AMPLE_BUDGETS.signedAccounts,
   ) {
+    this.#signed = new LruMap(signedMax);
     const onLimited = (limit: LimitName): void => {
       this.limitedCounts[limit] += 1;
     };
     this.#deps = { clock, onLimited };
+  }
+
+  get signedCount(): number {
+    return this.#signed.size;
   }
 
   /** Returns an account that nothing else shares, for a grant without a token. */
@@ -49,11 +54,16 @@ export class Accounts {
   ofSigned(signer: TokenEntry, identity: string, limits: TokenLimits | undefined): Account {
     const parent = this.ofStored(signer);
     const key = JSON.stringify([signer.id, identity, limits]);
-    const known = this.#signed.get(key);
+    const known = this.#signed.touch(key);
     if (known?.parent === parent) return known;
     const account = new Account(this.#deps, null, limits, parent, JSON.stringify([signer.id, identity]));
     this.#signed.set(key, account);
     return account;
+  }
+
+  /** Keeps those that `cached` grants refer to, or a second token of the same subject would get an allowance of its own. */
+  dropIdleSigned(cached: ReadonlySet<Account>): void {
+    for (const [key, account] of this.#signed.entries()) if (!cached.has(account) && account.isIdle) this.#signed.delete(key);
   }
 
   /** Returns null if neither the token, nor one that counts against it, has been used on this node. */

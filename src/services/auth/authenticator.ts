@@ -4,28 +4,26 @@
  */
 import { type Audience, ROOT_SCOPE, type Scope } from "../../domain/auth/scope.ts";
 import { parseToken } from "../../domain/auth/token-format.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
-import { LruMap } from "../../lib/collections/lru-map.ts";
+import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { hasPeers } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import { Accounts } from "./accounts.ts";
 import { Grant, type GrantSource } from "./grant.ts";
+import { GrantCache, type GrantCacheDeps } from "./grant-cache.ts";
 import { GrantWatch } from "./grant-watch.ts";
 import { ANONYMOUS_ID } from "./scope-input.ts";
 import { claimedSignerOf, isSignedToken, type ScopeClaims, verifyToken } from "./signed-token.ts";
 import { isSecretOf } from "./verifier.ts";
 
-const CACHED_GRANTS_MAX = 20_000;
 /** How long a token that this node does not know waits for the next read of the command log, and how often it looks. */
 const VIEW_WAIT_MS = 1000;
 const VIEW_CHECK_MS = 10;
 
 const NO_FLAGS = { read: false, write: false };
 
-export interface AuthenticatorDeps {
-  readonly clock: Clock;
+export interface AuthenticatorDeps extends GrantCacheDeps {
   readonly metadata: Pick<Metadata, "view" | "viewAgeMs" | "registration" | "onApplied" | "catchUp" | "propose">;
   /** Returns the cluster secret, or null until it is loaded. */
   readonly secret: () => string | null;
@@ -33,15 +31,15 @@ export interface AuthenticatorDeps {
 
 export class Authenticator {
   readonly accounts: Accounts;
+  readonly grants: GrantCache;
   readonly #source: GrantSource;
-  /** By credential. */
-  readonly #grants = new LruMap<string, Grant>(CACHED_GRANTS_MAX);
   readonly #grantsByToken = new WeakMap<TokenEntry, Grant>();
   #anonymous: Grant | null = null;
 
   constructor(private readonly deps: AuthenticatorDeps) {
     const { clock, metadata } = deps;
-    this.accounts = new Accounts(clock, () => metadata.view.tokens());
+    this.accounts = new Accounts(clock, () => metadata.view.tokens(), deps.budgets?.signedAccounts);
+    this.grants = new GrantCache(deps, this.accounts);
     const watch = new GrantWatch(clock);
     this.#source = { nowMs: () => clock.nowMs(), token: (id) => metadata.view.token(id), watch: (grant, end) => watch.add(grant, end) };
     metadata.onApplied((commands) => {
@@ -66,8 +64,8 @@ export class Authenticator {
 
   /** Fails with `unauthenticated`. `requestHash` identifies the request, for the token of a redirect. */
   authenticate(credential: string, audience: Audience, requestHash?: () => string): Grant | Promise<Grant> {
-    const known = this.#grants.get(credential);
-    if (known?.isValid === true) return checkAudience(known, audience);
+    const known = this.grants.findValid(credential);
+    if (known !== null) return checkAudience(known, audience);
     return this.#verify(credential, requestHash).then((grant) => {
       grant.checkValid();
       return checkAudience(grant, audience);
@@ -141,7 +139,7 @@ export class Authenticator {
   }
 
   #remember(credential: string, grant: Grant): Grant {
-    this.#grants.set(credential, grant);
+    this.grants.add(credential, grant);
     return grant;
   }
 

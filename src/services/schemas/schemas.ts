@@ -8,13 +8,14 @@
  * Any writer can append records with made-up ids. Only the registry can tell them from real ones, so every new id is looked up. But each
  * stream has few lookups at a time, and one that finds nothing lasts as long as its retries, which bounds the rate of requests.
  */
+
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { RegistryConnection } from "../../io/registry-connection.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { nodeStopping, PicoError, unavailable } from "../../lib/errors.ts";
-import { MIB } from "../../lib/units.ts";
 import { subcode } from "../../wire/error-subcodes.ts";
 import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
 import { normalizeContext } from "./context-names.ts";
@@ -23,7 +24,6 @@ import { type FoundSchema, type LookUpSchemas, lengthOf, type RecordPart, type S
 
 /** A shorter schema counts as this many characters, because it is also held in its compiled form. */
 const SCHEMA_CHARACTERS_MIN = 4000;
-const CACHED_CHARACTERS_MAX = 8 * MIB;
 const REMEMBERED_MAX = 10_000;
 const CONCURRENT_REQUESTS_MAX = 8;
 const RETRY_DELAYS_MS = [500, 2500];
@@ -42,6 +42,8 @@ export interface SchemasDeps {
   readonly schemaRegistry?: RegistryConnection | undefined;
   /** Returns null if it no longer exists. */
   readonly scopeOf: (scopeId: number) => SchemaScope | null;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   readonly stopping: AbortSignal;
 }
 
@@ -61,7 +63,7 @@ interface Allowance {
 
 export class Schemas {
   /** By the hash of the source, so that the topics that share a schema hold and compile it once. */
-  readonly #sources = new LruMap<string, FoundSchema>(CACHED_CHARACTERS_MAX);
+  readonly #sources: LruMap<string, FoundSchema>;
   /** By a query's key. */
   readonly #hashes = new LruMap<string, string>(REMEMBERED_MAX);
   readonly #unknownKeys = new LruMap<string, true>(REMEMBERED_MAX);
@@ -69,7 +71,9 @@ export class Schemas {
   readonly #lookups = new Map<string, Promise<FoundSchema | null>>();
   readonly #requests = new Semaphore(CONCURRENT_REQUESTS_MAX);
 
-  constructor(private readonly deps: SchemasDeps) {}
+  constructor(private readonly deps: SchemasDeps) {
+    this.#sources = new LruMap((deps.budgets ?? AMPLE_BUDGETS).schemaCacheBytes);
+  }
 
   /** For the records of one stream or topic. It rejects with `unavailable` while the registry is down, and `conflict` if there is none. */
   lookUpFor(scopeId: number): LookUpSchemas {
@@ -141,7 +145,8 @@ export class Schemas {
     const source = this.#sources.get(hash) ?? fetched;
     this.#unknownKeys.delete(key);
     this.#hashes.set(key, hash);
-    this.#sources.set(hash, source, Math.max(SCHEMA_CHARACTERS_MIN, lengthOf(source)));
+    // Even the largest schema is cached, or it would be fetched again for each page of records.
+    this.#sources.set(hash, source, Math.min(Math.max(SCHEMA_CHARACTERS_MIN, lengthOf(source)), this.#sources.capacity));
     return source;
   }
 }

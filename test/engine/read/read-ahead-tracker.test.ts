@@ -5,7 +5,11 @@ import { ReadAheadTracker, SequentialRead } from "../../../src/engine/read/read-
 const BUDGET_BYTES = 10_000;
 
 test("a reader is recognized only at the offset where its last page ended", () => {
-  const reads = new ReadAheadTracker(10, BUDGET_BYTES, () => true);
+  const reads = new ReadAheadTracker(
+    10,
+    () => BUDGET_BYTES,
+    () => true,
+  );
   const read = new SequentialRead();
   reads.note(1, 7, read, 100);
   for (const [streamId, offset] of [
@@ -21,7 +25,11 @@ test("a reader is recognized only at the offset where its last page ended", () =
 });
 
 test("keeps the reader that has read the most at each offset, and evicts the oldest when full", () => {
-  const reads = new ReadAheadTracker(3, BUDGET_BYTES, () => true);
+  const reads = new ReadAheadTracker(
+    3,
+    () => BUDGET_BYTES,
+    () => true,
+  );
   for (const sizes of [
     [1, 2],
     [2, 1],
@@ -36,7 +44,11 @@ test("keeps the reader that has read the most at each offset, and evicts the old
 });
 
 test("a window grows with the bytes read, up to the reader's share of the traffic", () => {
-  const reads = new ReadAheadTracker(10, BUDGET_BYTES, () => true);
+  const reads = new ReadAheadTracker(
+    10,
+    () => BUDGET_BYTES,
+    () => true,
+  );
   const [fast, slow] = [new SequentialRead(), new SequentialRead()];
   for (let page = 0; page < 2; page++) reads.note(1, 0, fast, 100);
   expect(fast.windowBytes).toBe(1600);

@@ -70,7 +70,7 @@ export class SearchFixture {
     return {
       reader,
       blockCache: cache, // Estimates from 1 MiB on, so that tests need little data.
-      sizes: new SizeSearch(reader, readers, this.clock, 1024 * 1024),
+      sizes: new SizeSearch(reader, readers, this.clock, undefined, 1024 * 1024),
       streamSizes: new StreamSizes(this.metadata, logCache, readers),
       defaultSizes: new SizeSearch(reader, readers, this.clock),
     };

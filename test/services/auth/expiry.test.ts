@@ -1,20 +1,28 @@
 /** What depends on time, on a manual clock. */
 import { expect, spyOn, test } from "bun:test";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
+import { LEAST_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
+import type { Grant } from "../../../src/services/auth/grant.ts";
+import { GRANT_SWEEP_MS } from "../../../src/services/auth/grant-cache.ts";
 import { EXPIRY_CHECK_MS } from "../../../src/services/auth/grant-watch.ts";
 import { Signer } from "../../../src/services/auth/signer.ts";
 import { TOKEN_SWEEP_MS, Tokens } from "../../../src/services/auth/tokens.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { ManualMemory } from "../../support/manual-memory.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
 import { noted } from "../../support/noted-log.ts";
+
+const CACHE_BYTES = 64_000;
 
 async function start(expiresInMs: number | null) {
   const clock = new ManualClock();
   const backends = memoryBackends(clock);
   const core = await startMemoryCore(clock, backends);
-  const authenticator = new Authenticator({ clock, metadata: core.metadata, secret: () => "cluster secret" });
+  const memoryPressure = new ManualMemory();
+  const budgets = { ...LEAST_BUDGETS, tokenCacheBytes: CACHE_BYTES, signedAccounts: 50 };
+  const authenticator = new Authenticator({ clock, budgets, memoryPressure, metadata: core.metadata, secret: () => "cluster secret" });
   const expiresAtMs = expiresInMs === null ? null : clock.nowMs() + expiresInMs;
   const scope = { streams: [{ prefix: "/" }], ops: ["read"], audiences: ["pico"], expiresAtMs } as const;
   const { token } = await settled(core.tokens.issue(null, "a", scope));
@@ -26,6 +34,8 @@ async function start(expiresInMs: number | null) {
     scope,
     token,
     authenticate,
+    authenticator,
+    memoryPressure,
     signer: new Signer(authenticator, clock),
     [Symbol.dispose]: () => core.abandon(),
   };
@@ -99,4 +109,46 @@ test("a revocation is acknowledged once the mirror has it, or after a bounded wa
   expect([core.metadata.view.tokenCount, mirrored, isAcknowledged]).toEqual([0, [core.metadata.view.appliedIndex], false]);
   await clock.advance(5000);
   expect([isAcknowledged, lines.at(-1)?.text]).toEqual([true, expect.stringContaining("the mirror does not have")]);
+});
+
+async function useSignedToken(node: Awaited<ReturnType<typeof start>>, subject: string, ttlMs: number): Promise<Grant> {
+  const claims = { streams: [{ exact: "/s" }], ops: null, subject, limits: { readBytesPerSec: 1000 } };
+  const { token } = await node.signer.sign(await node.authenticate(node.token), { ...claims, ttlMs, audience: "pico" });
+  return node.authenticate(token);
+}
+
+test("expired and revoked tokens leave the cache without any further request", async () => {
+  using node = await start(null);
+  const { grants, accounts } = node.authenticator;
+  await useSignedToken(node, "lasting", 3_600_000);
+  const lastingBytes = grants.sizeBytes;
+  await useSignedToken(node, "brief", 5000);
+  expect(accounts.signedCount).toBe(2);
+  await node.clock.advance(GRANT_SWEEP_MS);
+  expect([grants.sizeBytes, accounts.signedCount]).toEqual([lastingBytes, 1]);
+  await settled(node.core.tokens.revoke(null, "a"));
+  await node.clock.advance(GRANT_SWEEP_MS);
+  expect([grants.sizeBytes, accounts.signedCount]).toEqual([0, 0]);
+});
+
+test("a subject's debt and connections outlast its token", async () => {
+  using node = await start(null);
+  const indebted = (await useSignedToken(node, "indebted", 5000)).account;
+  const connected = (await useSignedToken(node, "connected", 5000)).account;
+  indebted.charge("read", 1_000_000);
+  connected.open();
+  await node.clock.advance(GRANT_SWEEP_MS);
+  expect((await useSignedToken(node, "indebted", 5000)).account).toBe(indebted);
+  expect((await useSignedToken(node, "connected", 5000)).account).toBe(connected);
+});
+
+test("valid tokens stay within their budget, and within a quarter of it while memory is short", async () => {
+  using node = await start(null);
+  const { grants, accounts } = node.authenticator;
+  for (let user = 0; user < 100; user++) await useSignedToken(node, `user ${user}`, 60_000);
+  expect(grants.sizeBytes).toBeWithin(CACHE_BYTES / 2, CACHE_BYTES + 1);
+  node.memoryPressure.measure("short");
+  expect((await useSignedToken(node, "user 0", 60_000)).isValid).toBe(true);
+  expect(grants.sizeBytes).toBeLessThanOrEqual(CACHE_BYTES / 4);
+  expect(accounts.signedCount).toBe(50);
 });

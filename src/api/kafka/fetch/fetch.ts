@@ -27,7 +27,10 @@ const ROOM_SHARE_MIN = 1 / 4;
 const PREPARED_PARTITIONS_MAX = 32;
 const NOTE_USE_INTERVAL_MS = 60_000;
 
-export function fetchHandlers(context: KafkaContext, sessions = new SessionCache(context)): Handlers {
+export function fetchHandlers(
+  context: KafkaContext,
+  sessions = new SessionCache(context, context.settings.budgets.kafkaSessionPartitions),
+): Handlers {
   const prepared = new PreparedBatches<PreparedPage>(context.clock, context.settings.budgets.kafkaPreparedBytes);
   const turns = new TurnQueue(context.clock);
   return {

@@ -8,7 +8,6 @@ import type { Timer } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { checkPartitionCount } from "../data/request-size.ts";
 import type { Call, KafkaContext } from "../handler.ts";
-import { FETCH_SESSION_PARTITIONS_MAX } from "../limits.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import { FetchSession, type SessionPartition } from "./session.ts";
@@ -42,7 +41,7 @@ export class SessionCache {
 
   constructor(
     private readonly context: Pick<KafkaContext, "clock" | "streams" | "notices" | "fetchStats">,
-    private readonly partitionsMax = FETCH_SESSION_PARTITIONS_MAX,
+    private readonly partitionsMax: number,
   ) {
     this.#watches = new TailWatches(context.streams);
   }

@@ -46,7 +46,7 @@ export class ConsumerGroupRequests {
 
   constructor(private readonly context: KafkaContext) {
     this.#ids = new TopicIds(context.settings.clusterId);
-    this.#patterns = new TopicPatterns(context);
+    this.#patterns = new TopicPatterns(context, context.settings.budgets.kafkaPatternCacheBytes);
   }
 
   async heartbeat(request: KafkaRequest<"ConsumerGroupHeartbeat">, call: GroupCall): Promise<ResponseBody<"ConsumerGroupHeartbeat">> {

@@ -1,6 +1,7 @@
 /** Finds the topics that match a consumer's pattern. The syntax is RE2's, as in Kafka, and a match takes linear time. */
 import type { RE2JS } from "re2js";
 import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
@@ -20,6 +21,8 @@ const TURN_TOPICS = 32;
 /** A scan that has started may hold 8 MiB of the engine's states. */
 const INTERLEAVED_SCANS_MAX = 8;
 const CACHED_PATTERNS_MAX = 1000;
+/** The names themselves are shared with the view. */
+const BYTES_PER_MATCH = 8;
 /** While streams come and go, a pattern's matches are brought up to date at most this often. */
 const REFRESH_MS = 2000;
 
@@ -33,11 +36,15 @@ interface Matches {
 
 export class TopicPatterns {
   /** By the token's scope and the pattern. */
-  readonly #matches = new LruMap<string, Promise<Matches>>(CACHED_PATTERNS_MAX);
+  readonly #matches: LruMap<string, Promise<Matches>>;
   readonly #outputs: OutputPatterns;
   #scanCount = 0;
 
-  constructor(private readonly context: Pick<KafkaContext, "clock" | "metadata" | "work" | "topicList"> & OutputPatternsDeps) {
+  constructor(
+    private readonly context: Pick<KafkaContext, "clock" | "metadata" | "work" | "topicList"> & OutputPatternsDeps,
+    cacheBytes: number = AMPLE_BUDGETS.kafkaPatternCacheBytes,
+  ) {
+    this.#matches = new LruMap(cacheBytes);
     this.#outputs = new OutputPatterns(context);
   }
 
@@ -56,8 +63,11 @@ export class TopicPatterns {
       return work.run("topicScan", this.#find(engine, pattern, grant, earlier));
     };
     const matches = (this.#matches.get(key) ?? Promise.resolve(null)).then(refresh);
-    this.#matches.set(key, matches);
+    const bytesMin = Math.floor(this.#matches.capacity / CACHED_PATTERNS_MAX);
+    this.#matches.set(key, matches, bytesMin);
     const { names } = await matches;
+    if (this.#matches.get(key) === matches)
+      this.#matches.set(key, matches, Math.max(bytesMin, key.length + names.length * BYTES_PER_MATCH));
     this.#outputs.follow(key, () => compile(engine, pattern), grant);
     return names;
   }

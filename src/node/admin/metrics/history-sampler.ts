@@ -28,7 +28,7 @@ type Part = {
 type Whole = Omit<Part, "jobs"> & { readonly jobs?: JobTotals & { readonly queueCount: number }; readonly complete: boolean };
 
 export class HistorySampler {
-  readonly #histories = { group: new History(), queue: new History(), stream: new History() };
+  readonly #histories: Readonly<Record<Query["kind"], History>>;
   readonly #ask: PeerSender<Query, Part>;
   /** Records and bytes per second in the open sample, by stream or topic. */
   readonly #rates = new Map<string, readonly [number, number]>();
@@ -42,6 +42,8 @@ export class HistorySampler {
     private readonly queues: QueueSampler,
   ) {
     const { view } = core.metadata;
+    const { historySeries } = core.budgets;
+    this.#histories = { group: new History(historySeries), queue: new History(historySeries), stream: new History(historySeries) };
     this.#ask = core.peers.define("history", async (query: Query) => this.#readHere(query));
     this.#timer = this.#schedule();
     core.streams.stats.traffic.onCounted = (stream, { records, bytes }) => {

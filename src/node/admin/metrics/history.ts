@@ -2,7 +2,6 @@
 import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 
 const KEPT_MS = 3_600_000;
-export const SERIES_MAX = 300;
 const TREND_MS = 300_000;
 /** The place of a queue's age among its values. An age rises even if nothing happens, so that does not count as a change. */
 const AGE_INDEX = 3;
@@ -13,6 +12,8 @@ export type HistoryRow = [atMs: number, first: number, ...others: number[]];
 export class History {
   /** The series that changed longest ago comes first. */
   readonly #series = new Map<string, { readonly rows: HistoryRow[]; readonly changedAtMs: number }>();
+
+  constructor(private readonly seriesMax: number) {}
 
   names(): string[] {
     return [...this.#series.keys()];
@@ -32,7 +33,7 @@ export class History {
     const [, ...previous] = rows.at(-1) ?? [];
     rows.push(row);
     if (values.every((value, at) => at === AGE_INDEX || value === (previous[at] ?? 0))) return;
-    if (!this.#series.delete(name) && this.#series.size === SERIES_MAX) {
+    if (!this.#series.delete(name) && this.#series.size === this.seriesMax) {
       const [oldest] = this.#series;
       if (oldest === undefined || atMs - oldest[1].changedAtMs < TREND_MS) return;
       this.#series.delete(oldest[0]);

@@ -17,9 +17,10 @@ interface ReadSteps {
 }
 
 export class StepReader {
-  protected readonly summaries = new StepSummaries();
-
-  constructor(private readonly source: JobStreamSource) {}
+  constructor(
+    private readonly source: JobStreamSource,
+    protected readonly summaries: StepSummaries = new StepSummaries(),
+  ) {}
 
   async tailOf(name: string): Promise<number> {
     return (await this.source.open(name))?.tail ?? 0;

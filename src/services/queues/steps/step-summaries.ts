@@ -29,8 +29,18 @@ export class StepSummary {
   }
 }
 
+/** Bounds the summaries of all queues on a node together. Each has the function that removes it from its queue's cache. */
+export class SharedStepSummaries extends LruMap<StepSummary, () => void> {
+  constructor(weightMax: number) {
+    super(weightMax, (_summary, forget) => forget());
+  }
+}
+
 export class StepSummaries {
-  readonly #byStream = new LruMap<string, StepSummary>(WEIGHT_MAX);
+  readonly #byStream = new LruMap<string, StepSummary>(WEIGHT_MAX, (_stream, summary) => this.shared?.delete(summary));
+
+  /** A cache that lasts only for one task needs no `shared`. */
+  constructor(private shared: SharedStepSummaries | null = null) {}
 
   /** Returns an empty summary if the stream has none. Call `keep` after extending it. */
   of(stream: string): StepSummary {
@@ -38,11 +48,21 @@ export class StepSummaries {
   }
 
   keep(stream: string, summary: StepSummary): void {
+    this.forget(stream);
     const weight = Math.min(1 + summary.waits.size + summary.calls.weight, WEIGHT_MAX);
     this.#byStream.set(stream, summary, weight);
+    this.shared?.set(summary, () => this.#byStream.delete(stream), weight);
   }
 
   forget(stream: string): void {
+    const summary = this.#byStream.get(stream);
+    if (summary !== undefined) this.shared?.delete(summary);
     this.#byStream.delete(stream);
+  }
+
+  /** Call it when the queue leaves memory, so that the node no longer refers to its summaries. */
+  release(): void {
+    for (const summary of this.#byStream.values()) this.shared?.delete(summary);
+    this.shared = null;
   }
 }

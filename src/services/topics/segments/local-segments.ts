@@ -1,6 +1,7 @@
 /** Carries out requests for the segments that this node owns, or can acquire. */
 
 import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../../domain/import-producer.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
@@ -30,14 +31,14 @@ import {
 
 /** Segments that one request opens, reads or searches at a time. Each may read from the store. */
 const CONCURRENT_READS_MAX = 32;
-/** The most recently written segments have a load sample, of up to 16 KiB each. */
-const SAMPLES_MAX = 1024;
 /** Each segment is read for this many times its share of a page, because a strict merge drops the end of most runs. */
 const SHARE_MARGIN = 1.25;
 
 export interface LocalSegmentsDeps {
   readonly clock: Clock;
   readonly random: Random;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   readonly view: View;
   readonly streams: Pick<
     Streams,
@@ -63,9 +64,11 @@ export type SegmentHandlers = {
 };
 
 export class LocalSegments implements SegmentHandlers {
-  readonly #samples = new LruMap<number, LoadSample>(SAMPLES_MAX);
+  readonly #samples: LruMap<number, LoadSample>;
 
-  constructor(private readonly deps: LocalSegmentsDeps) {}
+  constructor(private readonly deps: LocalSegmentsDeps) {
+    this.#samples = new LruMap((deps.budgets ?? AMPLE_BUDGETS).loadSamples);
+  }
 
   /** Chooses where to split an elastic segment. */
   cut({ streamId, segment }: SegmentEntry): Cut {

@@ -1,6 +1,7 @@
 /** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
 
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -43,6 +44,8 @@ export interface TopicsDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly streams: Streams;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   readonly ids: StreamIdAllocator;
   readonly router: Router;
   readonly holds: Pick<RequestHolds, "begin">;

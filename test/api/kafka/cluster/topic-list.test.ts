@@ -78,7 +78,7 @@ function brokerWith(names: readonly string[]) {
     work: new WorkQueue({ monotonicMs: () => clock.monotonicMs(), soon: (run) => void setImmediate(run) }),
   } as unknown as TopicListDeps;
   const topicList = new TopicList(deps);
-  return { clock, view, state, change, topicList, patterns: new TopicPatterns({ ...deps, topicList }) };
+  return { clock, view, state, change, deps, topicList, patterns: new TopicPatterns({ ...deps, topicList }) };
 }
 
 test("a list that is cut keeps a topic with a mark, and logs how much it leaves out", async () => {
@@ -109,4 +109,17 @@ test("a pattern sees every name, and then follows the changes without another sc
   change("/chat/9999", false);
   await clock.advance(5000);
   expect([await patterns.match("chat\\.9999|orders.*", null), state.listedCount]).toEqual([["/orders", "/orders/eu"], 0]);
+});
+
+test("patterns with many matches evict each other from a small cache", async () => {
+  const { deps, topicList, state } = brokerWith(numbered("/chat/", 1000));
+  const patterns = new TopicPatterns({ ...deps, topicList }, 12_000);
+  const isScannedFor = async (pattern: string): Promise<boolean> => {
+    state.listedCount = 0;
+    expect(await patterns.match(pattern, null)).toHaveLength(1000);
+    return state.listedCount > 0;
+  };
+  const scans: boolean[] = [];
+  for (const pattern of ["chat.*", "chat.*", "c.*", "chat.*"]) scans.push(await isScannedFor(pattern));
+  expect(scans).toEqual([true, false, true, true]);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { SAMPLE_INTERVAL_MS, SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
 import { GroupSampler } from "../../../../src/node/admin/metrics/group-sampler.ts";
-import { History, SERIES_MAX } from "../../../../src/node/admin/metrics/history.ts";
+import { History } from "../../../../src/node/admin/metrics/history.ts";
 import { HistorySampler } from "../../../../src/node/admin/metrics/history-sampler.ts";
 import { OutcomeRates } from "../../../../src/node/admin/metrics/outcome-rates.ts";
 import { QueueSampler } from "../../../../src/node/admin/metrics/queue-sampler.ts";
@@ -10,10 +10,12 @@ import { startMemoryCore } from "../../../support/memory-core.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { record } from "../../../support/test-node.ts";
 
+const SERIES_MAX = 75;
+
 const MINUTE_MS = 60_000;
 
 test("a series keeps an hour, and ends an hour after its last activity", () => {
-  const history = new History();
+  const history = new History(SERIES_MAX);
   for (let minute = 0; minute <= 100; minute++) {
     for (const [name, value] of Object.entries({ busy: 1, idle: 0, once: Number(minute === 9) }))
       history.add(name, [minute * MINUTE_MS, value]);
@@ -23,7 +25,7 @@ test("a series keeps an hour, and ends an hour after its last activity", () => {
 });
 
 test("a new series displaces only one that has stood still", () => {
-  const history = new History();
+  const history = new History(SERIES_MAX);
   for (let index = 0; index <= SERIES_MAX; index++) history.add(`s${index}`, [0, 1]);
   for (const name of history.names()) history.add(name, [10 * MINUTE_MS, name === "s0" ? 2 : 1]);
   history.add("new", [10 * MINUTE_MS, 1]);
@@ -31,7 +33,7 @@ test("a new series displaces only one that has stood still", () => {
 });
 
 test("only a backlog that keeps rising is growing", () => {
-  const history = new History();
+  const history = new History(SERIES_MAX);
   const series = {
     rising: [10, 30, 25, 40, 70, 60],
     level: [9, 9, 9, 9, 9, 9],
