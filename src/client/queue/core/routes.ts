@@ -105,12 +105,18 @@ export interface QueueStatus extends QueueSettings {
   readonly lastReceiveAtMs?: number | null;
   /** When the queue was last loaded, as it is after a restart, a move or a time without use. Absent likewise. */
   readonly coordinatedSinceMs?: number;
+  /** Until this time, a worker of many queues may be too busy to ask this one for jobs. Absent if there is no such worker. */
+  readonly workerBusyUntilMs?: number;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
   /** What the references of its jobs begin with. */
   readonly refPrefix?: string;
   /** The number of partitions of its source, if that has several. */
   readonly partitions?: number;
+  /** When the queue was created, in milliseconds since 1970. */
+  readonly createdAtMs?: number;
+  /** When its settings last changed, in milliseconds since 1970. */
+  readonly updatedAtMs?: number;
 }
 
 /**
