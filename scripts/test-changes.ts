@@ -1,6 +1,6 @@
-/** Chooses the first-tier tests of the folders that have changed. */
+/** Chooses the tests of the folders that have changed. */
 import { posix } from "node:path";
-import { isWithin, ROOT, tierOf } from "./test-files.ts";
+import { isWithin, ROOT, type Tier, tierOf } from "./test-files.ts";
 
 /** The remote one comes first, so that commits on the local one count as changes too. */
 const MAIN_BRANCHES = ["origin/main", "main"];
@@ -16,19 +16,19 @@ export function findChangedFiles(): string[] {
   return `${changed}${untracked}`.split("\0").filter((file) => file !== "");
 }
 
-/** Returns the first-tier files among `testFiles` that lie in the test folder of any changed file. */
-export function selectTests(changedFiles: readonly string[], testFiles: readonly string[]): string[] {
-  const candidates = testFiles.filter((file) => tierOf(file) === "first");
+/** Returns the files of these tiers among `testFiles` that lie in the test folder of any changed file. */
+export function selectTests(changedFiles: readonly string[], testFiles: readonly string[], tiers: readonly Tier[]): string[] {
+  const candidates = testFiles.filter((file) => tiers.includes(tierOf(file)));
   const selected = new Set(changedFiles.flatMap((file) => nearestTests(testFolderOf(file), candidates)));
   for (const file of changedFiles) selected.add(isWithin(file, "src") ? SOURCE_RULES : file);
   return candidates.filter((file) => selected.has(file));
 }
 
-/** Returns the changed files for which `selectTests` finds no test, such as shared helpers and the tests of later tiers. */
-export function findUntested(changedFiles: readonly string[], testFiles: readonly string[]): string[] {
+/** Returns the changed files for which `selectTests` finds no test, such as shared helpers and the tests of other tiers. */
+export function findUntested(changedFiles: readonly string[], testFiles: readonly string[], tiers: readonly Tier[]): string[] {
   return changedFiles.filter((file) => {
-    if (testFiles.includes(file)) return tierOf(file) !== "first";
-    return selectTests([file], testFiles).every((selected) => selected === SOURCE_RULES);
+    if (testFiles.includes(file)) return !tiers.includes(tierOf(file));
+    return selectTests([file], testFiles, tiers).every((selected) => selected === SOURCE_RULES);
   });
 }
 
@@ -38,11 +38,12 @@ function testFolderOf(file: string): string {
   return posix.join("test", posix.dirname(file.replace(/^(src|test)\//, "")));
 }
 
-/** A folder that has no tests of its own is tested by those in the folder above it. */
+/** A folder that has no first-tier tests of its own is also tested by those in the folder above it. So a further tier only adds tests. */
 function nearestTests(folder: string, candidates: readonly string[]): string[] {
   if (folder === "test") return [];
   const own = candidates.filter((file) => posix.dirname(file) === folder);
-  return own.length > 0 ? own : nearestTests(posix.dirname(folder), candidates);
+  const hasFirstTier = own.some((file) => tierOf(file) === "first");
+  return hasFirstTier ? own : [...own, ...nearestTests(posix.dirname(folder), candidates)];
 }
 
 /** Returns null if the command fails. */

@@ -3,12 +3,13 @@
  * At the end it repeats the failures, and prints the totals.
  *
  *   bun scripts/test.ts [--tier=first|second|long] [--step=NAME]... [--no-build] [--slowest]
- *   bun scripts/test.ts --changed
+ *   bun scripts/test.ts --changed [--tier=second]
  *   bun scripts/test.ts BUN_TEST_ARGUMENT...
  *
  * `--step` runs only the steps whose names contain NAME, `--no-build` uses `dist/pico` as it is, and `--slowest` lists the slowest
- * files and steps. `--changed` runs the first-tier tests of the folders that have changed. Other arguments go to `bun test`, as in
- * `npm test -- test/cli -t precedence`. These two forms build nothing, and their tests run the sources.
+ * files and steps. `--changed` runs the first-tier tests of the folders that have changed, and with `--tier=second` those of both
+ * tiers. Other arguments go to `bun test`, as in `npm test -- test/cli -t precedence`. These two forms build nothing, and
+ * their tests run the sources.
  *
  * The steps of a stage run concurrently (see `test-lanes.ts`). Every step runs, even after a failure.
  *
@@ -30,7 +31,7 @@ const EXECUTABLE = join(ROOT, "dist/pico");
 const NAME_FLAG = /^(-t|--test-name-pattern)$/;
 const USAGE = `usage: npm test -- [--tier=first|second|long] [--step=NAME]... [--no-build] [--slowest]
        npm test -- PATH... [-t NAME] [FLAGS OF BUN TEST]
-       npm run test:changed`;
+       npm run test:changed -- [--tier=second]`;
 
 interface Options {
   tier: Tier;
@@ -75,8 +76,8 @@ function readOptions(words: readonly string[]): Options {
 
 /** Bun ignores a flag that it does not know, and a path that does not exist if another does. */
 function checkSelection({ tier, stepNames, isChangedOnly, bunTestArguments: words }: Options): void {
-  const isTierGiven = tier !== "first" || stepNames.length > 0;
-  const formCount = [isTierGiven, isChangedOnly, words.length > 0].filter(Boolean).length;
+  const isTierRun = stepNames.length > 0 || (isChangedOnly ? tier === "long" : tier !== "first");
+  const formCount = [isTierRun, isChangedOnly, words.length > 0].filter(Boolean).length;
   const isPath = (word: string, at: number): boolean => /^(\.\/)?test\//.test(word) && !NAME_FLAG.test(words[at - 1] ?? "");
   const selectsTests = words.some((word) => !word.startsWith("-") || NAME_FLAG.test(word.split("=")[0] ?? ""));
   const isMistyped = words.includes("--step") || words.includes("--tier") || (words.length > 0 && !selectsTests);
@@ -96,17 +97,18 @@ function exitWithUsageError(message: string): never {
   process.exit(2);
 }
 
-async function runSelection({ isChangedOnly, bunTestArguments }: Options): Promise<StepResult[]> {
-  const steps = isChangedOnly ? stepsOfChangedFolders() : [selection("selected tests", withoutLongTests(bunTestArguments))];
-  if (steps.length === 0) console.log("no folder with first-tier tests has changed");
+async function runSelection({ tier, isChangedOnly, bunTestArguments }: Options): Promise<StepResult[]> {
+  const steps = isChangedOnly ? stepsOfChangedFolders(tier) : [selection("selected tests", withoutLongTests(bunTestArguments))];
+  if (steps.length === 0) console.log(`no folder with ${tier}-tier tests has changed`);
   return runStage(steps, (step) => runAndPrint(step, null, true));
 }
 
-function stepsOfChangedFolders(): Step[] {
+function stepsOfChangedFolders(lastTier: Tier): Step[] {
+  const tiers: Tier[] = lastTier === "second" ? ["first", "second"] : ["first"];
   const [changedFiles, testFiles] = [findChangedFiles(), findTestFiles("test")];
-  const untested = findUntested(changedFiles, testFiles);
+  const untested = findUntested(changedFiles, testFiles, tiers);
   if (untested.length > 0) console.log(`this runs no test for the following; npm test or .ci/run does:\n  ${untested.join("\n  ")}`);
-  const filesByFolder = Map.groupBy(selectTests(changedFiles, testFiles), (file) => posix.dirname(file));
+  const filesByFolder = Map.groupBy(selectTests(changedFiles, testFiles, tiers), (file) => posix.dirname(file));
   return [...filesByFolder].map(([folder, files]) => tuned(selection(folder, files.map(asPath))));
 }
 

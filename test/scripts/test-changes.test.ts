@@ -17,11 +17,24 @@ test.each<[string, string[], string[]]>([
   ["a page selects the tests of the documentation", ["README.md", "docs/guides/queues.md"], [LINKS]],
   ["a file that no folder tests selects nothing", ["package.json", "bench/http.ts"], []],
 ])("a change of %s", (_, changed, selected) => {
-  expect(selectTests(changed, TEST_FILES)).toEqual(selected);
+  expect(selectTests(changed, TEST_FILES, ["first"])).toEqual(selected);
 });
 
 test("a changed file for which no test runs is named", () => {
   const testFiles = ["test/lib/a.test.ts", "test/lib/b.ci.test.ts", "test/source-rules.test.ts"];
   const untested = ["src/other/c.ts", "test/support/helper.ts", "package.json", "test/lib/b.ci.test.ts"];
-  expect(findUntested(["src/lib/a.ts", "test/lib/a.test.ts", ...untested], testFiles)).toEqual(untested);
+  expect(findUntested(["src/lib/a.ts", "test/lib/a.test.ts", ...untested], testFiles, ["first"])).toEqual(untested);
+});
+
+test("the second tier adds its tests of the changed folders, and none of the long tier", () => {
+  const selected = ["test/lib/a.test.ts", "test/lib/b.ci.test.ts"];
+  const long = "test/lib/c.long.test.ts";
+  const testFiles = [...selected, long, "test/other/d.ci.test.ts"];
+  expect(selectTests(["src/lib/a.ts"], testFiles, ["first", "second"])).toEqual(selected);
+  expect(findUntested([...selected, long], testFiles, ["first", "second"])).toEqual([long]);
+});
+
+test("a folder with only second-tier tests still selects the first-tier tests above it", () => {
+  const testFiles = ["test/lib/a.test.ts", "test/lib/async/b.ci.test.ts"];
+  expect(selectTests(["src/lib/async/b.ts"], testFiles, ["first", "second"])).toEqual(testFiles);
 });
