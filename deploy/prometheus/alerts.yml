@@ -107,6 +107,17 @@ groups:
           remedy: Appends are rejected when it is full. If uploads fail, check the bucket and the database; otherwise add a node.
           runbook: docs/operate/recovery/alerts.md#picobacklog
 
+      # Level 1 is a normal way to work through a backlog. A node that keeps returning to level 2 counts as full.
+      - alert: PicoMemoryFull
+        expr: max_over_time(pico_memory_level{job="picomq"}[2m]) == 2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The memory of {{ $labels.instance }} is full, so it refuses creates, and its large queues take in no new jobs."
+          remedy: The node's dashboard names what is large. Run workers, purge or delete what you do not need, or give the node more memory.
+          runbook: docs/operate/recovery/alerts.md#picomemoryfull
+
       - alert: PicoManyProducers
         expr: pico_producers_bytes{job="picomq"} / pico_producers_limit_bytes{job="picomq"} >= 0.8
         for: 5m

@@ -236,6 +236,18 @@ tests:
         eval_time: 6m
         exp_samples: [{ labels: '{instance="small"}', value: 1 }]
 
+  - name: the alert on memory names a node that stays full or keeps filling up, but not one that is short or was full once
+    interval: 1m
+    input_series:
+      - { series: 'pico_memory_level{job="picomq", instance="full"}', values: 2x8 }
+      - { series: 'pico_memory_level{job="picomq", instance="returning"}', values: 2 1 2 1 2 1 2 1 2 }
+      - { series: 'pico_memory_level{job="picomq", instance="short"}', values: 1x8 }
+      - { series: 'pico_memory_level{job="picomq", instance="once"}', values: 1 1 1 1 1 1 2 1 1 }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicoMemoryFull", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{ labels: '{instance="full"}', value: 1 }, { labels: '{instance="returning"}', value: 1 }]
+
   - name: the alert on streams comes well before the capacity, and names only the node that is too small
     interval: 1m
     input_series:

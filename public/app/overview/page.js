@@ -12,6 +12,7 @@ import { makeErrors } from "./errors.js";
 import { makeJobTotals } from "./job-totals.js";
 import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
+import { makeMemoryNotice } from "./memory-notice.js";
 import { makeOutbox } from "./outbox.js";
 import { makeRecentActs } from "./recent-acts.js";
 import { makeSubscriptions } from "./subscriptions.js";
@@ -41,6 +42,7 @@ export function showOverview(root, _route, { feed, signal }) {
     thisNode: makeThisNode(),
     subscriptions: makeSubscriptions(),
     transactions: makeTransactions(signal),
+    memory: makeMemoryNotice(signal),
     outbox: makeOutbox(signal),
     acts: makeRecentActs(signal, allClear),
   };
@@ -66,7 +68,7 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];
   const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
-  root.append(head, denied, loops.alert, subscriptions.alert, outbox.alert, ...sections);
+  root.append(head, denied, tables.memory.alert, loops.alert, subscriptions.alert, outbox.alert, ...sections);
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);

@@ -68,6 +68,11 @@ export class Groups implements GroupService {
     return this.hosted.readers;
   }
 
+  /** Returns the number of members of each group in this node's memory. */
+  loadedMemberCounts(): number[] {
+    return this.lookup.loaded().map(({ memberCount }) => memberCount);
+  }
+
   /** The loop must run while the node is serving. See `kafka/classic-outputs.ts`. */
   createOutputLoop(outputs: JobOutputs, onFatal: (error: unknown) => void): BackgroundLoop {
     const { clock, log: logger } = this.deps;

@@ -517,3 +517,11 @@ export interface QueueService {
   /** Lists the cluster's queues in byte order. */
   list(prefix: string, after: string | null, limit: number): Promise<{ readonly queues: readonly string[]; readonly hasMore: boolean }>;
 }
+
+/** What a loaded queue holds in memory. */
+export interface QueueMemory {
+  readonly name: string;
+  readonly source: string;
+  readonly jobs: number;
+  readonly ids: number;
+}

@@ -218,6 +218,7 @@ function generate(random: SeededRandom): RawRequest {
             "/admin/cluster",
             "/admin/activity",
             "/admin/history?kind=group",
+            "/admin/memory",
             "/admin/nodes",
             "/admin/scrub",
             "/admin/space",

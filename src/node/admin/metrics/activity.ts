@@ -52,7 +52,7 @@ export function describeActivity(stats: NodeStats, { nowMs, samples, errors }: R
     streams: { count: core?.streamCount ?? 0, open: core?.openCount ?? 0 },
     caches: core?.caches ?? { log: NO_CACHE, block: NO_CACHE },
     disks: [...(core?.disks ?? [])],
-    memory: { residentBytes: stats.residentBytes, limitBytes: stats.memoryLimitBytes },
+    memory: { residentBytes: stats.residentBytes, limitBytes: stats.memoryLimitBytes, level: core?.memory.level ?? "ok" },
   };
 }
 

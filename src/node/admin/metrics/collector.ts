@@ -4,6 +4,7 @@ import { version } from "../../../../package.json";
 import { RequestStats } from "../../../api/http/server/request-stats.ts";
 import { KafkaStats } from "../../../api/kafka/server/stats.ts";
 import { SqsStats } from "../../../api/sqs/server/stats.ts";
+import { systemHeap } from "../../../domain/memory/memory-governor.ts";
 import type { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../../engine/read/block-cache.ts";
 import { OutboxConnection } from "../../../io/sql/outbox/outbox-connection.ts";
@@ -132,6 +133,7 @@ export class MetricsCollector {
       streams: this.streams,
       eventLoopDelays: this.#sampler.eventLoopDelays,
       residentBytes: process.memoryUsage.rss(),
+      heapBytes: systemHeap.usedBytes(),
       memoryLimitBytes: this.#deps.memoryLimitBytes ?? null,
       cpuSeconds: (user + system) / 1e6,
       openFileDescriptors,
@@ -156,6 +158,7 @@ function coreStats(core: NodeCore): CoreStats {
   return {
     streamCount: metadata.view.streamCount,
     openCount: streams.sessionCount,
+    memory: core.memoryPressure,
     producers: streams.producerStats,
     waiterCount: streams.waiterCount,
     heldCount: core.holds.count,

@@ -5,6 +5,7 @@
  */
 
 import { ERROR_CODES, type RequestStats, STATUS_CLASSES } from "../../../api/http/server/request-stats.ts";
+import { MEMORY_LEVELS } from "../../../domain/memory/memory-level.ts";
 import { streamCapacityOf } from "../../../domain/memory/stream-capacity.ts";
 import { STORE_OPERATIONS, type StoreCallStats } from "../../../io/storage/metered-object-store.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
@@ -486,6 +487,21 @@ const PROCESS: readonly MetricDefinition[] = [
     "pico_memory_limit_bytes",
     "Memory that the node may use: --memory-limit, the limit of its container or service, or the memory of its machine",
     ({ memoryLimitBytes }) => memoryLimitBytes,
+  ),
+  gauge(
+    "pico_memory_heap_bytes",
+    "The JavaScript heap after its last collection, including the buffers that it refers to",
+    ({ heapBytes }) => heapBytes,
+  ),
+  coreGauge(
+    "pico_memory_used_bytes",
+    "The measured memory that decides the level. It leaves out the executable's pages, and includes garbage only at level 0",
+    ({ memory }) => memory.usedBytes,
+  ),
+  coreGauge(
+    "pico_memory_level",
+    "0 if memory is ok, 1 if it is short and the node slows down, 2 if it is full and the node refuses creates",
+    ({ memory }) => MEMORY_LEVELS.indexOf(memory.level),
   ),
   gauge(
     "process_open_fds",

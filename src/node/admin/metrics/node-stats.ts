@@ -3,6 +3,7 @@
 import type { RequestStats } from "../../../api/http/server/request-stats.ts";
 import type { KafkaStats } from "../../../api/kafka/server/stats.ts";
 import type { SqsStats } from "../../../api/sqs/server/stats.ts";
+import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import type { EngineStats } from "../../../engine/engine.ts";
 import type { GcStats } from "../../../engine/gc/collector.ts";
 import type { MergeStats } from "../../../engine/merging/merger.ts";
@@ -46,6 +47,7 @@ export interface CoreStats {
   readonly streamCount: number;
   /** Streams in use on this node. */
   readonly openCount: number;
+  readonly memory: Pick<MemoryPressure, "level" | "usedBytes">;
   readonly producers: ProducerStats;
   /** Live reads waiting for a record. */
   readonly waiterCount: number;
@@ -96,6 +98,7 @@ export interface NodeStats {
   /** How late timers fired. */
   readonly eventLoopDelays: DurationHistogram;
   readonly residentBytes: number;
+  readonly heapBytes: number;
   /** The memory that the node may use, or null if that is unknown. */
   readonly memoryLimitBytes: number | null;
   /** CPU time used by the process. */

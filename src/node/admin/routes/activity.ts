@@ -85,7 +85,7 @@ const ACTIVITY_EXAMPLE: Activity = {
       isRejectingAppends: false,
     },
   ],
-  memory: { residentBytes: 134_217_728, limitBytes: 536_870_912 },
+  memory: { residentBytes: 134_217_728, limitBytes: 536_870_912, level: "ok" },
 };
 
 const ActivityQuery = t.Object({

@@ -11,6 +11,7 @@ import { filesRoutes } from "./files.ts";
 import { gcRoutes } from "./gc.ts";
 import { healthRoutes } from "./health.ts";
 import { historyRoutes } from "./history.ts";
+import { memoryRoutes } from "./memory.ts";
 import { metricsRoutes } from "./metrics.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
@@ -42,6 +43,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(transactionRoutes(source))
     .use(outboxRoutes(source))
     .use(activityRoutes(source))
+    .use(memoryRoutes(source))
     .use(auditRoutes(source))
     .use(historyRoutes(source))
     .use(metricsRoutes(source))

@@ -1,6 +1,7 @@
 /** The response schema of `GET /admin/activity`. */
 import { Type as t } from "@sinclair/typebox";
 import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
+import { Level } from "./memory.ts";
 
 const Duration = (description: string) => Nullable(t.Number({ minimum: 0, description: `${description}, in ms` }), "if there was none");
 const LastTime = (description: string) => Nullable(Timestamp(description), "if it has not happened yet");
@@ -127,6 +128,7 @@ export const ActivityResponse = t.Object(
     memory: t.Object({
       residentBytes: Count("Resident memory of the process"),
       limitBytes: Nullable(Count("Memory that the node may use"), "if that is unknown"),
+      level: Level,
     }),
   },
   { $id: "Activity" },

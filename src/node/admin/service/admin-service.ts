@@ -9,6 +9,7 @@ import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { TokenEntry } from "../../../metadata/state/entries.ts";
 import type { ObjectStats, View } from "../../../metadata/state/view.ts";
 import type { Accounts } from "../../../services/auth/accounts.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
 import type { FailoverEvent, MoveEvent } from "../../../services/ownership/cluster-history.ts";
 import type { CatalogRequest } from "../../../services/streams/listing/catalog.ts";
 import type { Settings } from "../../config/settings.ts";
@@ -23,6 +24,7 @@ import type { SurveyDeps } from "../space/survey.ts";
 import { describeBusiestStreams } from "./busiest-streams.ts";
 import { describeCatalog } from "./catalog.ts";
 import type { ClusterActs } from "./cluster-audit.ts";
+import { describeMemory } from "./memory.ts";
 import { describeNodes, statusLookupOf } from "./nodes.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
@@ -63,6 +65,8 @@ export function createAdminService(deps: AdminServiceDeps) {
     ready: () => describeReadiness(deps),
     cluster: () => describeCluster(deps),
     activity: (sinceMs: number | null) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
+    memory: (grant: Grant | null) =>
+      takeTurn(deps.work, "admin").then(() => describeMemory(requireLoaded(core()), deps.collector.stats(), grant)),
     history: () => deps.collector.history,
     recentActs: deps.recentActs,
     metrics: () => deps.collector.metrics(),

@@ -54,7 +54,7 @@ describe("the metrics of a node", () => {
     const empty = [...metrics.values()].filter(({ series }) => series.length === 0).map(({ name }) => name);
     const full = await scrape();
     const independent =
-      /^(pico_(http|kafka_(connections|fetch|closed|server|received|sent)|append|shared_append|read|live|problems|event_loop|build|ready)|process_)/;
+      /^(pico_(http|kafka_(connections|fetch|closed|server|received|sent)|append|shared_append|read|live|problems|event_loop|memory_heap|build|ready)|process_)/;
     expect(empty.filter((name) => name !== "process_open_fds")).toEqual([...full.keys()].filter((name) => !independent.test(name)));
     expect(metrics.get("pico_ready")?.series).toEqual([{ name: "pico_ready", labels: {}, value: 0 }]);
   });
