@@ -110,6 +110,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/schedules",
   "services/queues/trimming",
   "services/queues/coordinator",
+  "services/queues/hosting",
   "services/queues/receiving",
   "services/queues/service",
   "services/transactions",

@@ -76,10 +76,6 @@ export const KAFKA_GROUP_BYTES_MAX = 8 * MIB;
 /** The protocols, such as assignors, that one member offers. */
 export const KAFKA_MEMBER_PROTOCOLS_MAX = 16;
 export const KAFKA_SESSION_MS_MAX = 1_800_000;
-/** Groups per node that have members, or had a request in the last minute. */
-export const GROUPS_IN_MEMORY_MAX = 100_000;
-/** Queues per node that have leased messages, or had a request in the last minute. */
-export const QUEUES_IN_MEMORY_MAX = 100_000;
 /** A queue keeps finished jobs for a group or subscription until that has been behind without progress for this long. */
 export const QUEUE_READER_WAIT_MS = 7 * 24 * 3_600_000;
 

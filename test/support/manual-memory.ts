@@ -16,6 +16,8 @@ export class ManualMemory implements MemoryPressure {
     for (const listener of [...this.#listeners]) listener();
   }
 
+  noteTraffic(): void {}
+
   onMeasured(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);

@@ -61,6 +61,7 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
       if (succeeded + failed > 0) lines.push(`succeeded=${succeeded} failed=${failed}`);
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : lines);
       if (blocked > 0) printNote(call.self, `blocked by an earlier message of the same key: ${blocked} of the ${ready} ready`);
+      if (status.estimated === true) printNote(call.self, "the counts are estimates, because the node is short of memory");
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
       const { deduplicationMs = 0, deduplicationKeptMs = deduplicationMs, forgottenIds = 0 } = status;
       if (deduplicationKeptMs < deduplicationMs) {

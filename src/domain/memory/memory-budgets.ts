@@ -118,6 +118,10 @@ const SIZES = {
   /** The part of a recovered WAL that is uploaded together, on top of the node's own backlog. */
   recoveryBatchBytes: mebibytes(4, 12, 32),
 
+  /** The records of jobs that all queues are reading, delivering or caching. A read of any size may run alone. */
+  queueRecordsBytes: mebibytes(12, 32, 256),
+  /** The queues that read their stored states at the same time. */
+  queueLoads: count(4, 16, 256),
   /** The ids that one queue remembers, and separately its unique names. It forgets the oldest first. */
   queueIds: count(50_000, 300_000, 1_000_000),
   /** The messages that one queue holds singly: those that are leased, or wait for a worker or for an earlier one of their key. */

@@ -25,6 +25,8 @@ export interface MemoryPressure {
    * of its own. Returns a function that ends the calls.
    */
   onMeasured(listener: () => void): () => void;
+  /** Reports memory that has just been allocated, so that a burst is measured before its turn of the event loop ends. */
+  noteTraffic(bytes: number): void;
 }
 
 /** For a node whose limit is unknown. */
@@ -33,6 +35,7 @@ export const NO_MEMORY_PRESSURE: MemoryPressure = {
   usedBytes: 0,
   limitBytes: Number.POSITIVE_INFINITY,
   onMeasured: () => () => {},
+  noteTraffic: () => {},
 };
 
 /** The kernel can drop the executable's pages, but a node that has fewer than this spends its time reading them again. */
@@ -48,9 +51,18 @@ export interface LevelBounds {
 }
 
 export function boundsOf(level: Exclude<MemoryLevel, "ok">, limitBytes: number): LevelBounds {
-  const usableBytes = Math.max(limitBytes, MEMORY_BYTES_MIN) - EXECUTABLE_BYTES;
+  const usableBytes = usableBytesOf(limitBytes);
   const share = THRESHOLD_SHARES[level];
   return { beginBytes: usableBytes * share, endBytes: usableBytes * (share - MARGIN_SHARE) };
+}
+
+/** From here on, work that would take much more memory is abandoned, even if it serves a request that is never refused otherwise. */
+export function criticalBytesOf(limitBytes: number): number {
+  return usableBytesOf(limitBytes) * (1 - MARGIN_SHARE);
+}
+
+function usableBytesOf(limitBytes: number): number {
+  return Math.max(limitBytes, MEMORY_BYTES_MIN) - EXECUTABLE_BYTES;
 }
 
 export function nextLevel(current: MemoryLevel, usedBytes: number, limitBytes: number): MemoryLevel {

@@ -92,7 +92,7 @@ export function defineTargetCall<Target, Request, Result>(
 function defineCall<Target, Request, Result>(
   { clock, metadata, router, peers, stopping }: OwnerCallsDeps,
   type: string,
-  targetOf: (entry: StreamEntry) => Promise<Target>,
+  targetOf: (entry: StreamEntry, request: Request) => Promise<Target>,
   handle: (target: Target, request: Request, signal: AbortSignal) => Promise<Result>,
   checkOwner: (owner: RouteElsewhere, request: Request) => void,
 ): OwnerCall<Request, Result> {
@@ -106,7 +106,7 @@ function defineCall<Target, Request, Result>(
     mayBegin: () => boolean,
   ): Promise<{ readonly result: Result } | null> => {
     try {
-      const target = await targetOf(entry);
+      const target = await targetOf(entry, request);
       return mayBegin() ? { result: await handle(target, request, signal) } : null;
     } catch (error) {
       if (!isPicoError(error)) throw error;
@@ -211,7 +211,7 @@ interface MethodRequest {
 export function defineOwnerMethods<Target>(
   deps: OwnerCallsDeps,
   type: string,
-  targetOf: (entry: StreamEntry) => Promise<Target>,
+  targetOf: (entry: StreamEntry, request: MethodRequest) => Promise<Target>,
 ): DefineOwnerMethod<Target> {
   const methods = new Map<string, Method<Target>>();
   const dispatch = async (target: Target, { method, values }: MethodRequest, signal: AbortSignal): Promise<never> => {

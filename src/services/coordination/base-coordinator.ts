@@ -54,6 +54,11 @@ export abstract class BaseCoordinator<Change extends object> {
     return this.ended.aborted ? Promise.reject(changed(this.log.name)) : this.log.confirm(step, () => this.end());
   }
 
+  /** The monotonic time of the last request. */
+  get lastUsedMs(): number {
+    return this.#lastUsedMs;
+  }
+
   protected markUsed(): void {
     this.#lastUsedMs = this.clock.monotonicMs();
   }

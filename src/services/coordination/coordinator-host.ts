@@ -7,7 +7,7 @@
  * - It ends when its stream begins to leave, has moved or is deleted, when any node accepts a loss, and when this node stops.
  */
 import { assert } from "../../lib/assert.ts";
-import { isPicoError, nodeStopping, unavailable } from "../../lib/errors.ts";
+import { isPicoError, nodeStopping } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { requireClient } from "../ownership/client-gone.ts";
@@ -27,11 +27,20 @@ export type Hosted = Pick<BaseCoordinator<never>, "log" | "ended" | "start" | "e
 
 export interface HostOptions<Coordinator> {
   readonly load: (streamName: string) => Promise<Coordinator>;
-  /** How many may be in memory, and what the error calls them. */
-  readonly limit?: { readonly max: number; readonly noun: string };
   /** Called just before the coordinator starts. */
   readonly onAdded?: (coordinator: Coordinator) => void;
   readonly onRemoved?: (coordinator: Coordinator) => void;
+}
+
+/** Calls `end` when what this node holds in memory about a stream's state may no longer be used. */
+export function onCoordinationEnd({ metadata, stopping }: Omit<HostDeps, "streams">, end: (streamId: number | "all") => void): void {
+  onOwnershipEvent(metadata, (event) => {
+    if (event.type === "stream_leaving" || event.type === "stream_lost") end(event.entry.streamId);
+    // A stream that is served here during its owner's recovery is not reported as lost.
+    if (event.type === "stream_changed" && event.after === null) end(event.streamId);
+    if (event.type === "stream_created" && isLossNotice(event.entry.name)) end("all");
+  });
+  stopping.addEventListener("abort", () => end("all"));
 }
 
 export class CoordinatorHost<Coordinator extends Hosted> {
@@ -43,26 +52,17 @@ export class CoordinatorHost<Coordinator extends Hosted> {
   readonly running: ReadonlyMap<number, Coordinator> = this.#running;
   /** By stream name, the writes that an ended coordinator still has in flight. */
   readonly #lastWrites = new Map<string, Promise<unknown>>();
-  #lossNoticeCount = 0;
+  #endOfAllCount = 0;
 
   constructor(
     private readonly deps: HostDeps,
     private readonly options: HostOptions<Coordinator>,
   ) {
-    onOwnershipEvent(deps.metadata, (event) => {
-      if (event.type === "stream_leaving" || event.type === "stream_lost") this.#running.get(event.entry.streamId)?.end();
-      // A stream that is served here during its owner's recovery is not reported as lost.
-      if (event.type === "stream_changed" && event.after === null) this.#running.get(event.streamId)?.end();
-      if (event.type === "stream_created" && isLossNotice(event.entry.name)) {
-        this.#lossNoticeCount += 1;
-        this.#endAll();
-      }
+    onCoordinationEnd(deps, (streamId) => {
+      if (streamId !== "all") return this.#running.get(streamId)?.end();
+      this.#endOfAllCount += 1;
+      for (const coordinator of this.#running.values()) coordinator.end();
     });
-    deps.stopping.addEventListener("abort", () => this.#endAll());
-  }
-
-  #endAll(): void {
-    for (const coordinator of this.#running.values()) coordinator.end();
   }
 
   /** Includes those that are loading. */
@@ -81,10 +81,6 @@ export class CoordinatorHost<Coordinator extends Hosted> {
   #shareLoad(streamName: string): Promise<Coordinator> {
     const known = this.#loads.get(streamName);
     if (known !== undefined) return known;
-    const { limit } = this.options;
-    if (limit !== undefined && this.size >= limit.max) {
-      return Promise.reject(unavailable(`this node has reached its limit of ${limit.max} ${limit.noun} in use`));
-    }
     const load = this.#load(streamName);
     this.#loads.set(streamName, load);
     this.#unfinishedLoads.set(streamName, load);
@@ -117,10 +113,10 @@ export class CoordinatorHost<Coordinator extends Hosted> {
     // This acquires the stream if necessary, so that its epoch is known before its records are read.
     const { streamId } = await streams.head(streamName);
     const streamEpoch = metadata.view.streamById(streamId)?.streamEpoch;
-    const lossNoticeCount = this.#lossNoticeCount;
+    const endOfAllCount = this.#endOfAllCount;
     const coordinator = await this.options.load(streamName);
-    if (this.#lossNoticeCount !== lossNoticeCount) throw changed(streamName);
     if (stopping.aborted) throw nodeStopping();
+    if (this.#endOfAllCount !== endOfAllCount) throw changed(streamName);
     // An event during the load found no coordinator to end. The stream may even have gone to another node, grown there and come back,
     // which only its epoch shows.
     const entry = liveEntry(metadata.view, streamId);

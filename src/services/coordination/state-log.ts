@@ -29,6 +29,12 @@ export interface RecordCodec<Change> {
   decode(stored: object): Change;
 }
 
+/** What decides when the next snapshot is due. A log that has just been opened does not know where its last snapshot ends. */
+export interface SnapshotProgress {
+  readonly snapshotBytes: number;
+  readonly bytesSinceSnapshot: number;
+}
+
 export class StateLog<Change extends object> {
   /** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */
   snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
@@ -61,12 +67,15 @@ export class StateLog<Change extends object> {
     this.#durableTail = tail;
   }
 
-  /** Passes each stored record to `apply`, in order. Reads the versions up to `version`, and writes those of `versionOf`. */
+  /**
+   * Passes each stored record to `apply`, in order, and waits if that returns a promise. Reads the versions up to `version`, and writes those
+   * of `versionOf`.
+   */
   static async open<Change extends object>(
     deps: StateLogDeps,
     name: string,
     version: number,
-    apply: (record: Change) => void,
+    apply: (record: Change) => unknown,
     versionOf: (record: Change) => number = () => version,
     codec: RecordCodec<Change> = { encode: (record) => record, decode: (stored) => stored as Change },
   ): Promise<StateLog<Change>> {
@@ -86,7 +95,8 @@ export class StateLog<Change extends object> {
       if (page.info.streamId !== streamId) throw changed(name);
       for (const { batch, from, to } of page.slices) {
         for (const { offset, body, timestampMs } of batch.records(from).take(to - from)) {
-          apply(codec.decode(decodeStateRecord(version, body, `record ${offset} of ${name}`)));
+          const applied = apply(codec.decode(decodeStateRecord(version, body, `record ${offset} of ${name}`)));
+          if (applied instanceof Promise) await applied;
           lastWrittenAtMs = timestampMs;
         }
       }
@@ -103,6 +113,16 @@ export class StateLog<Change extends object> {
 
   get isWritingSnapshot(): boolean {
     return this.#isWritingParts;
+  }
+
+  get snapshotProgress(): SnapshotProgress {
+    return { snapshotBytes: this.#snapshotBytes, bytesSinceSnapshot: this.bytesSinceSnapshot };
+  }
+
+  /** Goes on from the stream's previous log. A large state would otherwise be written again after each load. */
+  resume({ snapshotBytes, bytesSinceSnapshot }: SnapshotProgress): void {
+    this.#snapshotBytes = snapshotBytes;
+    this.bytesSinceSnapshot = bytesSinceSnapshot;
   }
 
   get isSnapshotDue(): boolean {

@@ -1,12 +1,22 @@
 /** Hosts this node's groups, and tells each when the partitions or segments that it subscribes to have changed. */
-import { GROUPS_IN_MEMORY_MAX } from "../../domain/limits.ts";
+
+import type { Clock } from "../../lib/clock.ts";
+import { KIB } from "../../lib/units.ts";
 import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { CoordinatorHost, type HostDeps } from "../coordination/coordinator-host.ts";
+import type { LoadedCoordinators, Unloadable } from "../coordination/loaded-coordinators.ts";
 import { WatchIndex } from "../coordination/watch-index.ts";
 import { GroupReaders, type GroupReadersDeps } from "./catalog/group-readers.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator/coordinator.ts";
 
-export type GroupHostDeps = HostDeps & GroupReadersDeps & Omit<CoordinatorDeps, "view" | "watch">;
+const GROUP_BYTES = 8 * KIB;
+const OFFSET_BYTES = 200;
+/** A request that is still in progress after this long fails if its group is unloaded, as after a move, and is repeated by its client. */
+const UNUSED_MS_MIN = 1000;
+
+export type GroupHostDeps = HostDeps &
+  GroupReadersDeps &
+  Omit<CoordinatorDeps, "view" | "watch"> & { readonly coordinators: LoadedCoordinators };
 
 export interface HostedGroups {
   readonly host: CoordinatorHost<Coordinator>;
@@ -29,10 +39,41 @@ export function hostGroups(deps: GroupHostDeps): HostedGroups {
   const coordinatorDeps: CoordinatorDeps = { ...deps, view: metadata.view, watch: (coordinator, names) => index.set(coordinator, names) };
   const host: CoordinatorHost<Coordinator> = new CoordinatorHost(deps, {
     load: (name) => Coordinator.load(coordinatorDeps, name),
-    limit: { max: GROUPS_IN_MEMORY_MAX, noun: "groups" },
-    onAdded: (coordinator) => readers.follow(coordinator),
+    onAdded: (coordinator) => {
+      readers.follow(coordinator);
+      deps.coordinators.add(coordinator.log.name, new GroupUnloader(clock, coordinator), 0);
+    },
     onRemoved: (coordinator) => index.set(coordinator, []),
   });
   const readers = new GroupReaders(deps, host);
   return { host, readers };
+}
+
+/** A group without members has nothing to do until its next request. One with members stays. */
+class GroupUnloader implements Unloadable {
+  constructor(
+    private readonly clock: Clock,
+    private readonly group: Coordinator,
+  ) {}
+
+  get ended(): AbortSignal {
+    return this.group.ended;
+  }
+
+  get lastUsedMs(): number {
+    return this.group.lastUsedMs;
+  }
+
+  get sizeBytes(): number {
+    return this.unloadOrder === "never" ? 0 : GROUP_BYTES + this.group.offsets.byStreamId.size * OFFSET_BYTES;
+  }
+
+  get unloadOrder(): Unloadable["unloadOrder"] {
+    return this.group.memberCount > 0 || this.clock.monotonicMs() - this.lastUsedMs < UNUSED_MS_MIN ? "never" : "first";
+  }
+
+  tryUnload(): void {
+    const { log } = this.group;
+    if (log.isDurableBefore(log.tail)) this.group.end();
+  }
 }

@@ -56,6 +56,7 @@ export interface QueueCounts {
   readonly blocked: number;
   /** Only in a fair queue. */
   readonly outOfView?: number;
+  readonly estimated?: boolean;
   readonly leased: number;
   readonly delayed: number;
   readonly dead: number;

@@ -70,7 +70,7 @@ afterEach(() => nodes[Symbol.dispose]());
 /** A load reads the stream, and then waits for `delay`. */
 function hostOn(node: NodeCore, delay?: Promise<void>): CoordinatorHost<Counter> {
   const deps = { metadata: node.metadata, streams: node.streams, stopping: stopping.signal };
-  return new CoordinatorHost(deps, { load: (name) => Counter.load(node, name).finally(() => delay), limit: { max: 1, noun: "counters" } });
+  return new CoordinatorHost(deps, { load: (name) => Counter.load(node, name).finally(() => delay) });
 }
 
 function increment(host: CoordinatorHost<Counter>): Promise<number> {
@@ -138,13 +138,14 @@ test("a failed write ends the coordinator even if no request waits for it", asyn
   expect(await increment(host)).toBe(11);
 });
 
-test("only coordinators that are in memory count against the limit", async () => {
+test("only coordinators that are in memory are counted", async () => {
   const host = hostOn(first);
   await create(first, "counter b");
   expect(await settled(host.find("counter c"))).toBeNull();
   const counter = await settled(host.get("counter b"));
-  await expect(host.get(NAME)).rejects.toThrow("limit of 1 counters");
+  expect(host.size).toBe(1);
   counter.end();
+  expect(host.size).toBe(0);
   expect(await increment(host)).toBe(1);
 });
 

@@ -1,7 +1,9 @@
 /** `POST /results` waits for many jobs, and leaves whatever is unusual to the single request. */
+
 import { expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import { WorkCount } from "../../../src/services/coordination/work-count.ts";
 import { ResultBatch } from "../../../src/services/queues/jobs/result-batch.ts";
 import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -96,7 +98,7 @@ test("an interrupted wait reports its jobs as open, and a read that hangs does n
   };
   const batchFor = (...offsets) =>
     new ResultBatch(
-      { clock, inBackground() {} },
+      { clock, work: new WorkCount(), inBackground() {} },
       { read },
       offsets.map((offset) => ({ offset })),
     );

@@ -1,6 +1,9 @@
 /** What a queue costs, and what it reports when it grows. */
+
 import { expect, spyOn, test } from "bun:test";
+import { systemClock } from "../../../src/lib/clock.ts";
 import { findBusiestKey } from "../../../src/services/queues/coordinator/diagnosis.ts";
+import { RecordBudget } from "../../../src/services/queues/messages/record-budget.ts";
 import { Records } from "../../../src/services/queues/messages/records.ts";
 import { Entry } from "../../../src/services/queues/state/entries/entry.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
@@ -76,7 +79,10 @@ test.each([
   const { core } = queue.node;
   const keys = ["a", "busy", "a", "busy", "busy"];
   await queue.sendAll(keys.map((key) => ({ key, body: "job" })));
-  const context = { state: new QueueState(lookupsOfSegment()), records: new Records(core.cluster) };
+  const context = {
+    state: new QueueState(lookupsOfSegment()),
+    records: new Records(core.cluster, new RecordBudget(systemClock, 1), new AbortController().signal),
+  };
   const streamId = core.metadata.view.streamByName("/jobs")?.streamId ?? 0;
   for (const [offset, key] of keys.entries()) {
     context.state.entries.add(Object.assign(new Entry(streamId, offset, 0, 0), { [field]: key.length }), "waiting", 0);

@@ -55,6 +55,8 @@ export interface QueueStatus extends QueueSettings {
   readonly blocked: number;
   /** Only in a fair queue: those of `ready` that it has no room to read yet. Their priorities and keys do not count until it has. */
   readonly outOfView?: number;
+  /** True if the node is short of memory, and has not read all jobs. Delayed, invalid and duplicate ones may then count as `ready`. */
+  readonly estimated?: boolean;
   /** Messages that workers have. */
   readonly leased: number;
   /** Messages that wait for their delay or backoff. */

@@ -1,10 +1,13 @@
 /** Samples the groups or the queues that this node coordinates. Their streams may be on other nodes, so a scrape cannot do that itself. */
+
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import type { LoadedCoordinators } from "../../../services/coordination/loaded-coordinators.ts";
 import type { Router } from "../../../services/ownership/router.ts";
+import { KeptSamples } from "./kept-samples.ts";
 
 export const SAMPLE_INTERVAL_MS = 15_000;
 /** How many groups of the cluster have metrics even if they are idle, and how many queues. */
@@ -22,6 +25,7 @@ export interface CoordinatingCore {
   readonly isReady: boolean;
   readonly metadata: { readonly view: Pick<View, "listStreams"> };
   readonly router: Pick<Router, "route">;
+  readonly coordinators?: Pick<LoadedCoordinators, "isCostlyToAsk">;
 }
 
 export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> {
@@ -36,6 +40,7 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   /** The hidden streams that were written in the last interval. */
   protected written: ReadonlySet<string> = new Set();
   #watchedSamples: Sample[] = [];
+  readonly #kept = new KeptSamples<Sample>();
 
   constructor(
     protected readonly clock: Clock,
@@ -76,8 +81,9 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   /** Returns null if the stream is not coordinated here, or is moving or has been deleted. */
   protected async sampleIfHere(core: Core, name: string): Promise<Sample | null> {
     try {
-      if (core.isReady && (await core.router.route(name, "pico")).kind === "here")
-        return await this.sample(core, name.slice(this.prefix.length));
+      if (!core.isReady || (await core.router.route(name, "pico")).kind !== "here") return null;
+      const isCostly = core.coordinators?.isCostlyToAsk(name) === true && core.metadata.view.listStreams(name, null, 1)[0]?.name === name;
+      return await this.#kept.get(name, isCostly, () => this.sample(core, name.slice(this.prefix.length)));
     } catch (error) {
       if (!isPicoError(error)) this.log.warn("failed to sample metrics", { of: name, error });
     }
@@ -85,6 +91,7 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   }
 
   async #sampleAll(core: Core): Promise<void> {
+    this.#kept.beginRound();
     const { names: first, isTruncated } = await this.choose(core);
     const samples = await this.#sampleEach(core, first);
     this.samples = samples.concat(await this.sampleOthers(core, first));

@@ -75,7 +75,7 @@ export class ChildPoller<Call> {
       } catch (error) {
         if (!isPicoError(error)) throw error;
         this.#restart();
-        await sleep(clock, RETRY_MS, ended);
+        await this.context.work.except(sleep(clock, RETRY_MS, ended));
       }
     }
     this.#isRunning = false;

@@ -65,7 +65,7 @@ export class Watchers {
     const isReviewDue = watcher.askedAtMs - watcher.reviewedAtMs >= REVIEW_INTERVAL_MS;
     intake.followView();
     // Without workers, nothing else would find the children that are invalid or duplicates.
-    if (added.length > 0 || isReviewDue) await intake.lookAhead();
+    if (added.length > 0 || isReviewDue) await intake.lookAhead("show");
     if (isReviewDue) this.#review(watcher);
     this.react();
     for (const [childId, ref] of added) watcher.children.add(childId, parseRef(ref) ?? TRIMMED_ORIGIN);

@@ -44,6 +44,7 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
     ...state.attempts,
     ready: ingested.ready + unread,
     ...(state.isFair && { outOfView }),
+    ...(context.memory.isShort && unread > 0 && { estimated: true }),
     blocked,
     sleepers,
     sleepersMax: state.sleepersMax,

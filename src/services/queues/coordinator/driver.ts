@@ -23,7 +23,7 @@ export class Driver {
     private readonly context: QueueContext,
     private readonly deps: DriverDeps,
   ) {
-    this.#upkeepAtMs = context.clock.monotonicMs() + UPKEEP_MS;
+    this.#upkeepAtMs = deps.upkeep.progress.lastRunMs + UPKEEP_MS;
   }
 
   /** Does whatever the state calls for now, and sets the timer for what it will call for next. */
@@ -41,6 +41,12 @@ export class Driver {
   /** Call it after background work has failed. A receive that waits may depend on that work, and no other event may repeat it. */
   retrySoon(): void {
     if (this.deps.parts.receivers.size > 0 || this.context.state.isFair) this.#wakeWithin(RETRY_MS);
+  }
+
+  /** A queue that has been unloaded may be overdue for its upkeep, and must not be unloaded again before that. */
+  start(): void {
+    if (this.context.clock.monotonicMs() >= this.#upkeepAtMs) this.#onTimer();
+    else this.react();
   }
 
   stop(): void {

@@ -15,6 +15,8 @@ const BUCKETS_PER_PERIOD = 25;
 const MARGIN_MS_MAX = 250;
 
 export class Limiter {
+  #hasUnstoredTime = false;
+
   constructor(private readonly context: QueueContext) {
     context.state.entries.limitDeliveries(() => this.#allowance());
     context.state.entries.limitKeys(context.state.config.settings.keyConcurrencyMax);
@@ -54,7 +56,15 @@ export class Limiter {
    */
   noteStored(leasedAtMs: number): void {
     const bucket = this.context.state.totals.rate?.findLast(({ firstMs }) => firstMs <= leasedAtMs);
-    if (bucket !== undefined) bucket.lastMs = this.context.nowMs();
+    if (bucket === undefined) return;
+    bucket.lastMs = this.context.nowMs();
+    this.#hasUnstoredTime = true;
+  }
+
+  /** Puts the time from `noteStored` into the next record. It is normally left to the next lease, to save a write. */
+  storeWindow(): void {
+    if (this.#hasUnstoredTime) this.context.state.setTotals({ rate: this.#window() });
+    this.#hasUnstoredTime = false;
   }
 
   #allowance(): number {

@@ -5,10 +5,11 @@
 import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/units.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { breakSince, isRestoreOrAcceptedLoss, mayHaveLostRecords } from "../../coordination/history-break.ts";
+import type { LoadTurns } from "../../coordination/load-turns.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";
 import { queueOfStream } from "../queue-service.ts";
@@ -19,6 +20,7 @@ import { stepStreamName, stepStreamPrefix } from "../steps/step-format.ts";
 import { wakeAll } from "../steps/waits.ts";
 import { hasJobStream, listJobStreams } from "../storage/loaded-streams.ts";
 import { forgetPurgePoints } from "../trimming/purge-points.ts";
+import type { Carryover } from "./carryover.ts";
 import { openQueueLog } from "./queue-log.ts";
 import { QueueTime } from "./queue-time.ts";
 import { type RestoreRepairDeps, repairAfterRestore } from "./restore-repair.ts";
@@ -31,6 +33,10 @@ const LEASE_GRACE_MS = 3000;
  * second.
  */
 const SNAPSHOT_AFTER_BYTES = 2 * MIB;
+/** A queue that takes turns in memory reads all records since its last snapshot at each turn. */
+const RELOADED_SNAPSHOT_AFTER_BYTES = 512 * KIB;
+/** What adding an entry to its table takes, while the lists of the load are still in memory. */
+const INDEX_BYTES_PER_ENTRY = 120;
 
 export type LoadDeps = RestoreRepairDeps & {
   readonly clock: Clock;
@@ -39,27 +45,35 @@ export type LoadDeps = RestoreRepairDeps & {
   readonly budgets?: MemoryBudgets | undefined;
 };
 
+export interface LoadOptions {
+  readonly turns: LoadTurns;
+  /** Null unless this node has unloaded the queue to make room, and has owned it since. */
+  readonly carryover: Carryover | null;
+}
+
 export interface LoadedQueue {
   readonly log: StateLog<QueueRecord>;
   readonly state: QueueState;
   readonly ledger: LetterLedger;
   readonly time: QueueTime;
+  /** How long it took to read the state. */
+  readonly loadMs: number;
+  /** The time until the leases end that the load has prolonged, or 0 if there are none. */
+  readonly leaseGraceMs: number;
 }
 
 /** Resolves once the state is durable, with any repair that a restore has called for. */
-export async function loadQueue(deps: LoadDeps, streamName: string): Promise<LoadedQueue> {
-  const { metadata, clock } = deps;
-  const lookups = streamLookupsOf(metadata.view, streamName, () => state);
-  const state: QueueState = new QueueState(lookups, deps.budgets);
-  const log = await openQueueLog(deps, streamName, (record) => state.apply(record));
-  if (!state.hasConfig) throw settingsLost(streamName);
-  log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
-  const time = new QueueTime(metadata, clock, state);
-  const loadedAtMs = time.nowMs();
-  for (const _ of state.addLoadedEntries(loadedAtMs)) await new Promise<void>((resolve) => clock.soon(resolve));
-  state.finishLoad(loadedAtMs);
-  time.followStepBack();
-  state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
+export async function loadQueue(deps: LoadDeps, streamName: string, options: LoadOptions): Promise<LoadedQueue> {
+  const { metadata } = deps;
+  const { carryover } = options;
+  const { log, state, time, loadMs } = await readState(deps, streamName, options);
+  log.snapshotAfterBytes = carryover === null ? SNAPSHOT_AFTER_BYTES : RELOADED_SNAPSHOT_AFTER_BYTES;
+  if (carryover === null) time.followStepBack();
+  else log.resume(carryover.snapshots);
+  const graceMs = Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs);
+  const graceEndMs = time.nowMs() + graceMs;
+  const leaseGraceMs = state.entries.firstLeaseEndMs < graceEndMs ? graceMs : 0;
+  state.entries.prolongLeases(graceEndMs);
   const ledger = new LetterLedger(state, log.lastWrittenAtMs);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
   const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);
@@ -79,7 +93,31 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
     for (const _ of wakeAll(state, time.nowMs())) await store();
   }
   await store();
-  return { log, state, ledger, time };
+  return { log, state, ledger, time, loadMs, leaseGraceMs };
+}
+
+async function readState(
+  deps: LoadDeps,
+  streamName: string,
+  { turns, carryover }: LoadOptions,
+): Promise<Pick<LoadedQueue, "log" | "state" | "time" | "loadMs">> {
+  const { metadata, clock } = deps;
+  using turn = await turns.begin(streamName);
+  const lookups = streamLookupsOf(metadata.view, streamName, () => state);
+  const state: QueueState = new QueueState(lookups, deps.budgets);
+  const log = await openQueueLog(deps, streamName, (record) => {
+    state.apply(record);
+    return turn.noteSize(state.estimatedBytes);
+  });
+  if (!state.hasConfig) throw settingsLost(streamName);
+  const time = new QueueTime(metadata, clock, state, carryover?.clockOffsetMs);
+  const loadedAtMs = time.loadTimeMs;
+  const readBytes = state.estimatedBytes;
+  for (const _ of state.addLoadedEntries(loadedAtMs)) {
+    await (turn.noteSize(readBytes + state.entries.size * INDEX_BYTES_PER_ENTRY) ?? new Promise<void>((resolve) => clock.soon(resolve)));
+  }
+  state.finishLoad(loadedAtMs);
+  return { log, state, time, loadMs: turn.activeMs() };
 }
 
 /**

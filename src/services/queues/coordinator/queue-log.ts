@@ -4,6 +4,10 @@ import type { QueueRecord } from "../state/format/record.ts";
 import { QUEUE_RECORD, QUEUE_RECORD_VERSION, versionOfRecord } from "../state/format/record-format.ts";
 
 /** Passes each stored record to `apply`, in order. */
-export function openQueueLog(deps: StateLogDeps, streamName: string, apply: (record: QueueRecord) => void): Promise<StateLog<QueueRecord>> {
+export function openQueueLog(
+  deps: StateLogDeps,
+  streamName: string,
+  apply: (record: QueueRecord) => unknown,
+): Promise<StateLog<QueueRecord>> {
   return StateLog.open(deps, streamName, QUEUE_RECORD_VERSION, apply, versionOfRecord, QUEUE_RECORD);
 }

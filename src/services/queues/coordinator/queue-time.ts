@@ -9,7 +9,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { QueueState } from "../state/state.ts";
 
 /** A smaller difference is left alone. The estimate of the database's clock moves by that much in normal operation. */
-const STEP_MS_MIN = 500;
+export const STEP_MS_MIN = 500;
 
 export class QueueTime {
   /** The cluster's time minus the monotonic time, as of the last step. */
@@ -19,8 +19,19 @@ export class QueueTime {
     private readonly metadata: Pick<Metadata, "databaseNowMs">,
     private readonly clock: Clock,
     private readonly state: QueueState,
+    /** The `offsetMs` of a predecessor on this node, with which a step since then is noticed too. */
+    earlierOffsetMs?: number,
   ) {
-    this.#offsetMs = metadata.databaseNowMs() - clock.monotonicMs();
+    this.#offsetMs = earlierOffsetMs ?? metadata.databaseNowMs() - clock.monotonicMs();
+  }
+
+  get offsetMs(): number {
+    return this.#offsetMs;
+  }
+
+  /** The time to which the stored leases and backoffs refer. It applies no step, since that would miss the entries that are not added yet. */
+  get loadTimeMs(): number {
+    return Math.floor(Math.min(this.metadata.databaseNowMs(), this.clock.monotonicMs() + this.#offsetMs + STEP_MS_MIN));
   }
 
   /**

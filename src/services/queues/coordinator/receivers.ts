@@ -13,33 +13,41 @@ interface Waiter {
   readonly finish: (reserved: Entry[]) => void;
 }
 
-export class Receivers {
-  readonly #waiters = new Set<Waiter>();
-  /** The function that ends each watch. */
-  readonly #watches = new Set<() => void>();
-  readonly #interrupted = new LruMap<string, true>(INTERRUPTS_MAX);
-  readonly #startedAtMs: number;
+/** When a worker last asked for jobs. It is not stored, because an empty receive would then cost a write. */
+export class WorkerActivity {
+  readonly knownSinceMs: number;
   #lastReceiveAtMs: number | null = null;
 
-  constructor(
-    private readonly clock: Clock,
-    private readonly entries: EntryTable,
-  ) {
-    this.#startedAtMs = clock.nowMs();
+  constructor(private readonly clock: Clock) {
+    this.knownSinceMs = clock.nowMs();
   }
 
-  /**
-   * When a worker last asked for jobs. It is not stored, because an empty receive would then cost a write. A watch outlasts its workers, so
-   * it does not count as one that waits.
-   */
-  get activity(): { readonly lastReceiveAtMs: number | null; readonly coordinatedSinceMs: number } {
-    const lastReceiveAtMs = this.#waiters.size > 0 ? this.clock.nowMs() : this.#lastReceiveAtMs;
-    return { lastReceiveAtMs, coordinatedSinceMs: this.#startedAtMs };
+  get lastReceiveAtMs(): number | null {
+    return this.#lastReceiveAtMs;
   }
 
   noteReceive(agoMs = 0): void {
     const atMs = Math.floor(this.clock.nowMs() - agoMs);
     this.#lastReceiveAtMs = agoMs === 0 ? atMs : Math.max(atMs, this.#lastReceiveAtMs ?? 0);
+  }
+}
+
+export class Receivers {
+  readonly #waiters = new Set<Waiter>();
+  /** The function that ends each watch. */
+  readonly #watches = new Set<() => void>();
+  readonly #interrupted = new LruMap<string, true>(INTERRUPTS_MAX);
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly entries: EntryTable,
+    readonly workers: WorkerActivity = new WorkerActivity(clock),
+  ) {}
+
+  /** A watch outlasts its workers, so it does not count as one that waits. */
+  get activity(): { readonly lastReceiveAtMs: number | null; readonly coordinatedSinceMs: number } {
+    const lastReceiveAtMs = this.#waiters.size > 0 ? this.clock.nowMs() : this.workers.lastReceiveAtMs;
+    return { lastReceiveAtMs, coordinatedSinceMs: this.workers.knownSinceMs };
   }
 
   get size(): number {
@@ -59,7 +67,7 @@ export class Receivers {
         request,
         finish: (reserved) => {
           this.#waiters.delete(waiter);
-          this.noteReceive();
+          this.workers.noteReceive();
           timer.cancel();
           signal.removeEventListener("abort", giveUp);
           resolve(reserved);

@@ -23,6 +23,15 @@ export interface QueueTask<Parts> {
   /** Starts the work that the state calls for. It is called after each change, and returns the time until it is due without one. */
   react?(parts: Parts, nowMs: number): number;
   keepUp?(parts: Parts): void;
+
+  // A node that is short of memory unloads a queue whatever its tasks need. The rest says how each task gets by.
+
+  /** Whether it has something that is only in memory, and that a load would not bring back. */
+  preventsUnload?(parts: Parts): boolean;
+  /** Returns after how long the queue must be loaded again. */
+  dueWhileUnloaded?(parts: Parts, nowMs: number): number;
+  /** Whether the queue must be loaded for `keepUp` now and then. `hasChanged` says whether its state may have changed since the last. */
+  needsUpkeepWhileUnloaded?(parts: Parts, hasChanged: boolean): boolean;
 }
 
 export function includesNeed(need: Need, other: Need): boolean {

@@ -18,6 +18,8 @@ import type { SourceFollower } from "./source-follower.ts";
 import { includesNeed, type Need, type QueueTask } from "./task.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
+/** An unloaded queue repeats an append that has failed, and asks for the ends of its children, after this long. */
+const REVISIT_MS = 10_000;
 
 export interface QueueParts {
   readonly context: QueueContext;
@@ -58,11 +60,14 @@ const deliverJobs: Task = {
     context.records.clear();
     intake.duplicates.index.prune();
   },
+  preventsUnload: ({ context }) => context.state.entries.counts.reserved > 0,
+  dueWhileUnloaded: ({ context }, nowMs) => context.state.entries.firstLeaseEndMs - nowMs,
 };
 
 const maintainFlag: Task = {
   needs: ({ context }) => (context.mustRunFlag.isInUse ? "upkeep" : "nothing"),
   keepUp: ({ context }) => context.inBackground(context.mustRunFlag.keepUp()),
+  needsUpkeepWhileUnloaded: ({ context }) => context.mustRunFlag.isOutdated,
 };
 
 const appendDeadLetters: Task = {
@@ -71,6 +76,7 @@ const appendDeadLetters: Task = {
   stall: ({ deadLetters }) => deadLetters.appender.failure,
   react: withoutTimer(({ deadLetters }) => deadLetters.appender.start()),
   keepUp: ({ deadLetters }) => deadLetters.streamOptions.setInBackground(),
+  dueWhileUnloaded: ({ context }) => (context.state.entries.counts.dead > 0 ? REVISIT_MS : NEVER),
 };
 
 const publishEndEvents: Task = {
@@ -87,6 +93,7 @@ const deleteSteps: Task = {
   isRunning: ({ stepCleaner }) => stepCleaner.isBusy,
   react: withoutTimer(({ stepCleaner }) => stepCleaner.react()),
   keepUp: ({ context, stepCleaner }) => context.inBackground(stepCleaner.keepUp()),
+  needsUpkeepWhileUnloaded: ({ context: { state } }, hasChanged) => state.stepEnds.hasEnded || (hasChanged && state.stepEnds.isTracking),
 };
 
 const moveInlineRecords: Task = {
@@ -96,18 +103,25 @@ const moveInlineRecords: Task = {
   },
   react: withoutTimer(({ context }) => context.jobStreams.react()),
   keepUp: ({ context }) => context.jobStreams.keepUp(),
+  preventsUnload: ({ context }) => context.jobStreams.hasPostponedRenewals,
+  needsUpkeepWhileUnloaded: ({ context }) => context.jobStreams.isBusy,
 };
 
 const sendTicks: Task = {
   needs: ({ context }) => (context.state.schedules.byName.size > 0 ? "loadAtStart" : "nothing"),
   stall: ({ ticks }) => ticks?.failure ?? null,
   react: ({ ticks }, nowMs) => (ticks?.poll() ?? NEVER) - nowMs,
+  dueWhileUnloaded({ context, ticks }, nowMs) {
+    if (ticks === null) return NEVER;
+    return ticks.failure === null ? context.state.schedules.nextDueAtMs - nowMs : REVISIT_MS;
+  },
 };
 
 const trackChildren: Task = {
   needs: ({ parents }) => (parents.isBusy ? "loadAtStart" : "nothing"),
   stall: ({ parents }) => parents.stall,
   keepUp: ({ parents }) => parents.keepUp(),
+  dueWhileUnloaded: ({ parents }) => (parents.isBusy ? REVISIT_MS : NEVER),
 };
 
 const appendFinishedJobs: Task = {
@@ -116,10 +130,13 @@ const appendFinishedJobs: Task = {
   // Finished jobs that wait can fill the memory or the disk.
   mayStallOthers: true,
   react: ({ finished }) => finished.poll(),
+  // Endings linger before their append, and each load would start that time again.
+  preventsUnload: ({ context, finished }) => context.state.finished.size > 0 && finished.failure === null,
+  dueWhileUnloaded: ({ context }) => (context.state.finished.size > 0 ? REVISIT_MS : NEVER),
+  needsUpkeepWhileUnloaded: ({ finished }) => finished.mustRun,
 };
 
 const followSource: Task = {
-  needs: ({ fairReading }) => (fairReading.mustRun ? "loadAtStart" : "nothing"),
   stall: ({ fairReading }) => fairReading.stall,
   react({ fairReading, follower }, nowMs) {
     fairReading.noteUse();
@@ -134,6 +151,7 @@ const trimSource: Task = {
   },
   isRunning: ({ trimmer }) => trimmer.isTrimming,
   keepUp: ({ trimmer }) => trimmer.start(),
+  needsUpkeepWhileUnloaded: ({ context, trimmer }, hasChanged) => trimmer.mustStayLoaded || (hasChanged && mayNeedTrim(context)),
 };
 
 export const QUEUE_TASKS: readonly Task[] = [

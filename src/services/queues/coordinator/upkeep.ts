@@ -15,16 +15,23 @@ interface UpkeepDeps {
   readonly endIfIdle: (isBusy: boolean) => void;
 }
 
-export class Upkeep {
-  #lastStall: string | null = null;
-  #hasLoggedForgottenIds = false;
-  /** A monotonic time. */
-  #nextSleepersWarningMs = Number.NEGATIVE_INFINITY;
+/** What one upkeep leaves for the next. Its times are monotonic. */
+export class UpkeepProgress {
+  /** Whether the queue's state may have changed since the last run. */
+  isOwed = true;
+  lastStall: string | null = null;
+  hasLoggedForgottenIds = false;
+  nextSleepersWarningMs = Number.NEGATIVE_INFINITY;
 
+  constructor(public lastRunMs: number) {}
+}
+
+export class Upkeep {
   constructor(
     private readonly context: QueueContext,
     private readonly deps: UpkeepDeps,
     private readonly parts: QueueParts,
+    readonly progress: UpkeepProgress,
   ) {}
 
   run(): void {
@@ -34,6 +41,8 @@ export class Upkeep {
     // Following the view may have ended jobs as lost, which gives the tasks new work.
     this.deps.endIfIdle(wasBusy || anyTaskNeeds(parts, "memory"));
     if (this.context.ended.aborted) return;
+    this.progress.isOwed = false;
+    this.progress.lastRunMs = this.context.clock.monotonicMs();
     for (const task of QUEUE_TASKS) task.keepUp?.(parts);
     this.#logForgottenIds();
     this.#forgetOldIds();
@@ -52,8 +61,8 @@ export class Upkeep {
   #logForgottenIds(): void {
     const { queue, state } = this.context;
     const { ids, uniques } = state;
-    if (this.#hasLoggedForgottenIds || ids.forgottenEarly + uniques.forgottenEarly === 0) return;
-    this.#hasLoggedForgottenIds = true;
+    if (this.progress.hasLoggedForgottenIds || ids.forgottenEarly + uniques.forgottenEarly === 0) return;
+    this.progress.hasLoggedForgottenIds = true;
     const { deduplicationMs } = state.config.settings;
     const keptMs = ids.keptMs(deduplicationMs, this.parts.intake.ingestedUntilMs);
     const message = "a queue forgot ids or unique names early, so duplicates may run; give the node more memory, or use several queues";
@@ -64,15 +73,16 @@ export class Upkeep {
     const { queue, state, clock } = this.context;
     const { sleepersMax } = state;
     const sleepers = state.entries.counts.delayed;
-    if (!isNearSleepersMax(sleepers, sleepersMax) || clock.monotonicMs() < this.#nextSleepersWarningMs) return;
-    this.#nextSleepersWarningMs = clock.monotonicMs() + SLEEPERS_WARNING_INTERVAL_MS;
+    if (!isNearSleepersMax(sleepers, sleepersMax) || clock.monotonicMs() < this.progress.nextSleepersWarningMs) return;
+    this.progress.nextSleepersWarningMs = clock.monotonicMs() + SLEEPERS_WARNING_INTERVAL_MS;
     const message = `a queue has many sleeping jobs, and starts no new jobs at its limit; ${adviceForMoreRoom(state)}`;
     this.deps.log.warn(message, { queue, sleepers, sleepersMax });
   }
 
   #logNewStall(): void {
     const reason = stallOf(this.parts);
-    if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue: this.context.queue, reason });
-    this.#lastStall = reason;
+    if (reason !== null && this.progress.lastStall === null)
+      this.deps.log.warn("a queue is stalled", { queue: this.context.queue, reason });
+    this.progress.lastStall = reason;
   }
 }

@@ -70,6 +70,11 @@ export class WithheldJobs {
     deps.state.entries.withholdIf((entry) => this.has(entry));
   }
 
+  /** Whether a request has withheld jobs, or has just done so. */
+  get isActive(): boolean {
+    return this.#isReviewing;
+  }
+
   get includesAll(): boolean {
     return this.#deleteRequestId !== null;
   }

@@ -63,20 +63,12 @@ export class FairReading implements IntakeBudget {
     return awakeCount - counts.leased < this.budget.minimum;
   }
 
-  /**
-   * Whether the queue must stay in memory, and be loaded at a start. Otherwise the budget would not count the jobs that it has read, and
-   * many queues could each fill it in turn, and later be loaded together.
-   */
-  get mustRun(): boolean {
-    return this.#isInBudget && this.context.state.entries.awakeCount > LARGE_ENTRIES_MIN;
-  }
-
   /** Tells the budget how much the queue uses now. A key takes about as much memory as an entry. */
   noteUse(): void {
     const { state, ended } = this.context;
     if (!state.isFair && !this.#isInBudget) return;
     if (!state.isFair) this.#firstRead = null;
-    this.#isInBudget = !ended.aborted && (state.isFair || this.mustRun);
+    this.#isInBudget = !ended.aborted && (state.isFair || state.entries.awakeCount > LARGE_ENTRIES_MIN);
     const size = state.entries.awakeCount + state.entries.readyKeyCount;
     if (this.#isInBudget) this.budget.setUse(this.context, { size, isBehind: state.isFair && this.intake.isBehind });
     else this.budget.remove(this.context);

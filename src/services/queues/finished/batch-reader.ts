@@ -121,7 +121,7 @@ export class BatchReader {
 
   /** Adds one page of a purged range. An offset without a record was no job, unless a trim has removed it since the purge. */
   async #addUnread(draft: Draft, row: FinishedRow): Promise<void> {
-    const { state, cluster } = this.context;
+    const { state } = this.context;
     const { streamId } = row;
     const sequenceOf = (offset: number): number => row.sequence + (offset - row.offset);
     const from = row.offset + (draft.next - row.sequence);
@@ -132,7 +132,7 @@ export class BatchReader {
       draft.add(this.#format.ofCount(row, goneTo - from), sequenceOf(goneTo));
       return;
     }
-    const page = await cluster.readRange(streamId, from, Math.min(storedTo, from + SLICE_JOBS));
+    const page = await this.context.records.readRange(streamId, from, Math.min(storedTo, from + SLICE_JOBS));
     // The next call counts what a trim has removed during the read.
     if (state.isRemoved({ streamId, offset: from })) return;
     const records = page.records.filter(({ offset }) => offset < storedTo);

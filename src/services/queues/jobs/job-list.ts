@@ -134,13 +134,13 @@ export async function readRecords(context: QueueContext, streamId: number, offse
 
 /** Reads up to `count` records in `[from, to)`. If the read ends in a gap, its last offset maps to null, so that the caller moves on. */
 async function readAcrossGaps(
-  { cluster }: QueueContext,
+  context: QueueContext,
   streamId: number,
   from: number,
   to: number,
   count: number,
 ): Promise<Map<number, StoredRecord | null>> {
-  const { records, next } = await cluster.readRange(streamId, from, Math.min(to, from + count));
+  const { records, next } = await context.records.readRange(streamId, from, Math.min(to, from + count));
   const read = new Map<number, StoredRecord | null>();
   for (const record of records) if (record.offset < to) read.set(record.offset, record);
   const lastOffset = Math.min(next, to) - 1;

@@ -25,13 +25,14 @@ export class ResultBatch {
   readonly #due = sharedAbortController();
 
   constructor(
-    private readonly context: Pick<QueueContext, "clock" | "inBackground">,
+    private readonly context: Pick<QueueContext, "clock" | "work" | "inBackground">,
     private readonly outputs: Pick<Outputs, "read">,
     private readonly jobs: readonly JobOrigin[],
   ) {}
 
   /** Resolves once any job has ended, after `waitMs`, or if `signal` aborts. An item is null if its job must be asked for alone. */
   async read(waitMs: number, signal: AbortSignal): Promise<(BatchedEnd | null)[]> {
+    const { work } = this.context;
     const stop = (): void => this.#due.abort("the response is due");
     signal.addEventListener("abort", stop);
     try {
@@ -39,8 +40,9 @@ export class ResultBatch {
       const areAllOpen = current.every((item) => item?.end === null);
       if (!areAllOpen || waitMs === 0 || signal.aborted) return current;
       // The first read to finish ends the others' waits, and each of those then reports its job as it is.
-      const waits = this.jobs.map((job) => this.#readOne(job, waitMs).finally(stop));
-      return await collectResponses(this.context, waits);
+      const waits = this.jobs.map((job) => work.during(this.#readOne(job, waitMs).finally(stop)));
+      // Each read counts as work by itself, except while it waits.
+      return await work.except(collectResponses(this.context, waits));
     } finally {
       signal.removeEventListener("abort", stop);
       stop();

@@ -62,7 +62,7 @@ export class LetterIndex {
     for (const [streamId, pages] of this.#pages) {
       for (const { from, [by]: hashes } of pages) {
         for (let at = hashes.indexOf(hash); at >= 0; at = hashes.indexOf(hash, at + 1)) {
-          const [record] = (await this.context.cluster.readRange(streamId, from + at, from + at + 1)).records;
+          const [record] = (await this.context.records.readRange(streamId, from + at, from + at + 1)).records;
           if (record === undefined || this.#keysOf(record)[by] !== key) continue;
           if (record.timestampMs >= (latest?.record?.timestampMs ?? 0)) latest = { streamId, offset: record.offset, record };
         }
@@ -112,12 +112,12 @@ export class LetterIndex {
   }
 
   async #readUpTo(streamId: number, end: number): Promise<void> {
-    const { state, cluster, clock } = this.context;
+    const { state, clock } = this.context;
     const start = state.lookups.startOffsetOf(streamId);
     const pages = this.#pages.get(streamId)?.filter(({ next }) => next > start) ?? [];
     this.#pages.set(streamId, pages);
     for (let from = pages.at(-1)?.next ?? Math.max(start, state.firstUnsettledOffset(streamId)); from < end; ) {
-      const page = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
+      const page = await this.context.records.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
       const hashes = new Uint32Array(Math.min(page.next - from, PAGE_RECORDS));
       const firstHashes = new Uint32Array(hashes.length);
       for (const record of page.records) {

@@ -106,8 +106,8 @@ export class LetterReader {
   }
 
   async #read(deadLetterQueue: DeadLetterQueue | null, streamId: number, from: number, to: number): Promise<Letters> {
-    const { cluster, ledger, queueId } = this.context;
-    const page = await cluster.readRange(streamId, from, to);
+    const { ledger, queueId } = this.context;
+    const page = await this.context.records.readRange(streamId, from, to);
     const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
     const own = page.records.filter(
       (record) => record.offset < to && ledger.has(streamId, record.offset) && isDeadLetterOf(queueId, record),

@@ -70,7 +70,7 @@ export class BacklogIndex {
   }
 
   async #readUpTo(streamId: number, tail: number, untilMs: number): Promise<void> {
-    const { state, cluster, clock } = this.context;
+    const { state, clock } = this.context;
     const position = state.cursors.get(streamId)?.position ?? tail;
     const ahead = (this.#pages.get(streamId) ?? []).filter(({ from }) => from >= position);
     let indexedCount = ahead.reduce((sum, { recordCount }) => sum + recordCount, 0);
@@ -78,7 +78,7 @@ export class BacklogIndex {
       const last = this.#pages.get(streamId)?.at(-1);
       const from = Math.max(position, last?.next ?? 0);
       if (from >= tail || (last?.lastTimestampMs ?? 0) > untilMs) return;
-      const { records, next } = await cluster.readRange(streamId, from, Math.min(tail, from + PAGE_RECORDS));
+      const { records, next } = await this.context.records.readRange(streamId, from, Math.min(tail, from + PAGE_RECORDS));
       const pages = this.#pages.get(streamId) ?? [];
       pages.push(toPage(this.context.queue, records, from, Math.min(next, tail)));
       indexedCount += records.length;

@@ -44,8 +44,11 @@ export abstract class BatchAppender<Batch extends BatchStamp> {
   /** Whether a batch is unfinished, or a new one should begin now. */
   protected abstract get isDue(): boolean;
 
-  /** Returns the unfinished batch, or else puts a new one into the state, with a higher number. Returns null if no item is left for a batch. */
-  protected abstract nextBatch(): Promise<Batch | null>;
+  /**
+   * Returns the unfinished batch, or else puts a new one into the state, with a higher number. Returns null if no item is left for a batch.
+   * What it adds to `attempt` is disposed of once the append has succeeded or failed.
+   */
+  protected abstract nextBatch(attempt: DisposableStack): Promise<Batch | null>;
 
   /** Appends the batch in one request. The error `fenced` means that the stream has a later batch, as it may after a restore. */
   protected abstract append(batch: Batch, producer: Producer): Promise<void>;
@@ -100,14 +103,15 @@ export abstract class BatchAppender<Batch extends BatchStamp> {
       }
       this.#attempt.resolve();
       this.#attempt = Promise.withResolvers();
-      if (this.#failure !== null) await sleep(clock, this.options.retryMs, ended);
+      if (this.#failure !== null) await this.context.work.except(sleep(clock, this.options.retryMs, ended));
     }
     this.#failure = null;
   }
 
   async #appendNext(): Promise<void> {
     const { store, inBackground } = this.context;
-    const batch = await this.nextBatch();
+    using attempt = new DisposableStack();
+    const batch = await this.nextBatch(attempt);
     await store();
     if (batch === null) return;
     // The stream would take such a batch for a repeat, and acknowledge it without storing it.

@@ -48,6 +48,11 @@ export function describeLackOfRoom(state: QueueState): string | null {
     : null;
 }
 
+export function describeFullNode({ entries }: QueueState): string {
+  const problem = `the node's memory is full, and the ${entries.size} jobs that this queue has read are more than its share`;
+  return `${problem}; they will still run, but to start new jobs before then, give the node more memory`;
+}
+
 /** The budgets stop growing once memory is ample. More memory then helps only together with further queues. */
 export function adviceForMoreRoom({ isMemoryScarce }: QueueState): string {
   return isMemoryScarce ? "give the node more memory" : "use several queues, and give the nodes more memory for them";

@@ -60,6 +60,11 @@ export class MustRunFlag {
     return this.#pendingCount > 0 || this.#isShown;
   }
 
+  /** Whether `keepUp` has something to do. */
+  get isOutdated(): boolean {
+    return this.#isNeeded !== this.#isShown;
+  }
+
   get #isNeeded(): boolean {
     return this.#pendingCount > 0 || this.deps.hasReason();
   }

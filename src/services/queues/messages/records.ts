@@ -1,11 +1,18 @@
-/** Finds the records of a queue's entries. Those that have just been ingested are still in memory, and the others are read again. */
+/**
+ * Reads the records of a queue's jobs, within the budget that all queues of the node share. Those that have just been ingested are still in
+ * memory, and the others are read again.
+ */
+
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import type { ClusterStreams, SourcePage } from "../../cluster/cluster-streams.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import type { ReadPart } from "../../topics/segments/messages.ts";
 import type { Position } from "../state/entries/entry.ts";
+import type { RecordBudget, Reservation } from "./record-budget.ts";
 
 const CACHE_BYTES = 4 * MIB;
 /** What a cached record costs beyond its bytes. */
@@ -13,59 +20,126 @@ const RECORD_OVERHEAD_BYTES = 256;
 /** Records that are at most this far apart are read together. */
 const GROUP_GAP = 32;
 const CONCURRENT_READS_MAX = 8;
+/** The most that one read returns, unless a single record is larger. */
+const PAGE_BYTES = MIB;
 
 /** `missing` means that the record no longer exists. */
 export type Found = StoredRecord | "missing" | PicoError;
+
+/** Stands in for a body that `loadForEntries` has dropped. */
+const DROPPED_BODY = new Uint8Array(0);
 
 export class Records {
   readonly #cache = new Map<Position, StoredRecord>();
   #cachedBytes = 0;
 
-  /** `sharedBytesMax` may lower the size of the cache, if the queue shares its memory with others. */
   constructor(
     private readonly cluster: ClusterStreams,
-    private readonly sharedBytesMax: () => number = () => CACHE_BYTES,
-  ) {}
+    private readonly budget: RecordBudget,
+    /** Aborts when the coordinator ends. */
+    private readonly ended: AbortSignal,
+    /** The size of the largest record that the queue has read, or null if it has read none. An entry does not know its record's size. */
+    public largestBytes: number | null = null,
+  ) {
+    ended.addEventListener("abort", () => this.clear(), { once: true });
+  }
 
   /** A full cache keeps its older records, because they are delivered first. */
   remember(position: Position, record: StoredRecord): void {
-    if (this.#cachedBytes >= Math.min(CACHE_BYTES, this.sharedBytesMax())) return;
+    if (this.#cachedBytes >= CACHE_BYTES || record.body === DROPPED_BODY || this.ended.aborted) return;
+    const costBytes = sizeOf(record) + RECORD_OVERHEAD_BYTES;
+    if (!this.budget.addCached(costBytes)) return;
     this.#cache.set(position, record);
-    this.#cachedBytes += sizeOf(record) + RECORD_OVERHEAD_BYTES;
+    this.#cachedBytes += costBytes;
   }
 
   /** A cached record keeps the whole page or WAL segment that it is part of in memory, so none may stay for long. */
   clear(): void {
     this.#cache.clear();
+    this.budget.removeCached(this.#cachedBytes);
     this.#cachedBytes = 0;
+  }
+
+  /** Reserves room for a read of this many records, which stops at `bytesMax`. */
+  reserve(count: number, bytesMax: number): MaybePromise<Reservation> {
+    const eachBytes = (this.largestBytes ?? PAGE_BYTES) + RECORD_OVERHEAD_BYTES;
+    return this.budget.reserve(Math.min(count * eachBytes, Math.max(bytesMax, eachBytes)));
+  }
+
+  /** Like `ClusterStreams.read`. The caller must not keep the records beyond its next await. */
+  async readPages(parts: readonly ReadPart[], recordsMax: number, bytesMax: number): Promise<(SourcePage | PicoError)[]> {
+    using reservation = await this.reserve(recordsMax, bytesMax);
+    const pages = await this.cluster.read(parts, recordsMax, bytesMax);
+    reservation.noteRead(pages.reduce((sum, page) => sum + (page instanceof PicoError ? 0 : this.#measure(page.records)), 0));
+    return pages;
+  }
+
+  /** The same for `ClusterStreams.readRange`. */
+  async readRange(streamId: number, from: number, to: number): Promise<SourcePage> {
+    using reservation = await this.reserve(Math.max(0, to - from), PAGE_BYTES);
+    const page = await this.cluster.readRange(streamId, from, to);
+    reservation.noteRead(this.#measure(page.records));
+    return page;
   }
 
   /**
    * Returns the records at the positions. Once it has read `bytesMax`, it starts no more reads, and the result lacks the remaining
    * positions. The cache is keyed by the object that was passed to `remember`, and serves each record once.
+   *
+   * A caller that keeps the records during a write passes its own reservation, and ends that afterwards.
    */
-  async load<Wanted extends Position>(positions: readonly Wanted[], bytesMax: number): Promise<Map<Wanted, Found>> {
+  async load<Wanted extends Position>(positions: readonly Wanted[], bytesMax: number, held?: Reservation): Promise<Map<Wanted, Found>> {
+    using own = held === undefined ? await this.reserve(positions.length, bytesMax) : null;
     const found = new Map<Wanted, Found>();
     const missing: Wanted[] = [];
-    let sizeBytes = 0;
+    let takenBytes = 0;
     for (const position of positions) {
       const record = this.#cache.get(position);
       if (record === undefined) missing.push(position);
       else {
         this.#cache.delete(position);
-        this.#cachedBytes -= sizeOf(record) + RECORD_OVERHEAD_BYTES;
+        takenBytes += sizeOf(record) + RECORD_OVERHEAD_BYTES;
         found.set(position, record);
       }
     }
+    this.#cachedBytes -= takenBytes;
+    this.budget.removeCached(takenBytes);
+    const readBytes = missing.length === 0 ? 0 : await this.#readInto(found, missing, bytesMax);
+    (held ?? own)?.noteRead(takenBytes + readBytes);
+    return found;
+  }
+
+  /** Returns all of the records, however large. An entry needs no body, so only those of the last page keep theirs, for the cache. */
+  async loadForEntries<Wanted extends Position>(positions: readonly Wanted[]): Promise<Map<Wanted, Found>> {
+    const found = new Map<Wanted, Found>();
+    for (let unread = positions; unread.length > 0; ) {
+      const page = await this.load(unread, PAGE_BYTES);
+      unread = unread.filter((position) => !page.has(position));
+      for (const [position, record] of page) {
+        found.set(position, unread.length > 0 && isStored(record) ? copyOf(record, DROPPED_BODY) : record);
+      }
+      page.clear();
+    }
+    return found;
+  }
+
+  /** Returns the size of the records that it has added. */
+  async #readInto<Wanted extends Position>(found: Map<Wanted, Found>, positions: readonly Wanted[], bytesMax: number): Promise<number> {
+    const groups = groupNearby(positions);
+    let sizeBytes = 0;
     const readGroup = async (group: readonly Wanted[]): Promise<void> => {
       const end = (group.at(-1)?.offset ?? 0) + 1;
       for (let rest = group; rest[0] !== undefined && sizeBytes < bytesMax; rest = rest.filter((position) => !found.has(position))) {
         try {
           const { records, next } = await this.cluster.readRange(rest[0].streamId, rest[0].offset, end);
+          this.#measure(records);
           const byOffset = new Map(records.map((record) => [record.offset, record]));
-          for (const position of rest.filter(({ offset }) => offset < next)) {
+          const covered = rest.filter(({ offset }) => offset < next);
+          // Each of a few scattered records would keep its whole page in memory.
+          const isScattered = groups.length > CONCURRENT_READS_MAX || 2 * covered.length < records.length;
+          for (const position of covered) {
             const record = byOffset.get(position.offset);
-            found.set(position, record ?? "missing");
+            found.set(position, record !== undefined && isScattered ? copyOf(record, copyBytes(record.body)) : (record ?? "missing"));
             sizeBytes += record === undefined ? 0 : sizeOf(record);
           }
         } catch (error) {
@@ -74,9 +148,36 @@ export class Records {
         }
       }
     };
-    if (missing.length > 0) await mapConcurrently(groupNearby(missing), CONCURRENT_READS_MAX, readGroup);
-    return found;
+    // Each read returns at least one record, so the reads of large ones would together go far beyond the limit.
+    const concurrency = Math.min(CONCURRENT_READS_MAX, Math.ceil(bytesMax / Math.max(1, this.largestBytes ?? PAGE_BYTES)));
+    await mapConcurrently(groups, concurrency, readGroup);
+    return sizeBytes;
   }
+
+  /** Returns what the records cost, and notes the largest. */
+  #measure(records: readonly StoredRecord[]): number {
+    let costBytes = 0;
+    for (const record of records) {
+      const sizeBytes = sizeOf(record);
+      costBytes += sizeBytes + RECORD_OVERHEAD_BYTES;
+      this.largestBytes = Math.max(this.largestBytes ?? 0, sizeBytes);
+    }
+    return costBytes;
+  }
+}
+
+export function isStored(record: Found | undefined): record is StoredRecord {
+  return record !== undefined && record !== "missing" && !(record instanceof PicoError);
+}
+
+/** Returns a record with this body that shares no memory with the original's page. */
+function copyOf(record: StoredRecord, body: Uint8Array | null): StoredRecord {
+  const headers = record.headers.map(({ name, value }) => ({ name, value: copyBytes(value) }));
+  return { ...record, key: copyBytes(record.key), headers, body };
+}
+
+function copyBytes(bytes: Uint8Array | null): Uint8Array | null {
+  return bytes === null ? null : new Uint8Array(bytes);
 }
 
 /**

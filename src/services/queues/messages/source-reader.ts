@@ -4,6 +4,7 @@
  *
  * Turns only choose among the streams that may be read, so they affect no key's order, and need not be stored.
  */
+
 import { PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
@@ -13,6 +14,7 @@ import { type BacklogSample, leadOverLimits, USABLE_LEAD_SHARE } from "../../top
 import type { ReadPart } from "../../topics/segments/messages.ts";
 import { BacklogSweep } from "./backlog-sweep.ts";
 import type { QueueContext } from "./context.ts";
+import { SHORT_PAGE_RECORDS } from "./intake-limits.ts";
 
 const PAGE_RECORDS = 1000;
 const PAGE_BYTES = MIB;
@@ -27,6 +29,8 @@ export interface SourceRead {
 }
 
 export class SourceReader {
+  /** The number of jobs that the latest receive has asked for. */
+  demand = 0;
   /** The streams that were up to date in the last read of all. A queue that keeps up need not ask for their tails. */
   readonly #upToDateIds = new Set<number>();
   /** The latest sweep of each stream. Streams can move, so those of one owner may have several. */
@@ -35,7 +39,7 @@ export class SourceReader {
   #startFraction: number | null = null;
 
   constructor(
-    private readonly context: Pick<QueueContext, "cluster" | "state" | "view" | "nowMs">,
+    private readonly context: Pick<QueueContext, "cluster" | "records" | "memory" | "state" | "view" | "nowMs">,
     private readonly random: Random,
   ) {}
 
@@ -98,7 +102,7 @@ export class SourceReader {
 
   /** Returns null if few streams have a backlog, or if it fits in a page. */
   async #plan(parts: readonly ReadPart[]): Promise<BacklogSweep | null> {
-    const { cluster, state, nowMs } = this.context;
+    const { cluster, records, state, nowMs } = this.context;
     const streamIds = parts.map(({ streamId }) => streamId);
     const tails = await cluster.knownTails(streamIds, { followMsMax: 0 });
     this.#startFraction ??= this.random.fraction();
@@ -111,7 +115,11 @@ export class SourceReader {
     const { streamId, from, tail } = backlogs.reduce((longest, each) =>
       each.tail - each.from > longest.tail - longest.from ? each : longest,
     );
-    const [sample] = await cluster.read([{ streamId, from, end: Math.min(tail, from + SAMPLE_RECORDS) }], SAMPLE_RECORDS, SAMPLE_BYTES);
+    const [sample] = await records.readPages(
+      [{ streamId, from, end: Math.min(tail, from + SAMPLE_RECORDS) }],
+      SAMPLE_RECORDS,
+      SAMPLE_BYTES,
+    );
     if (sample === undefined || sample instanceof PicoError) return null;
     const ageMs = nowMs() - (sample.records[0]?.timestampMs ?? nowMs());
     const lead = this.#leadOf(backlogs, { ...sampleOf(sample.records, sample.next - from), ageMs });
@@ -130,7 +138,9 @@ export class SourceReader {
   }
 
   async #readPages(parts: readonly ReadPart[]): Promise<SourceRead["pages"]> {
-    const results = await this.context.cluster.read(parts, PAGE_RECORDS, PAGE_BYTES);
+    const { records, memory } = this.context;
+    const recordsMax = memory.isShort ? Math.max(SHORT_PAGE_RECORDS, this.demand) : PAGE_RECORDS;
+    const results = await records.readPages(parts, recordsMax, PAGE_BYTES);
     const pages = new Map<number, SourcePage | PicoError>();
     for (const [at, { streamId }] of parts.entries()) {
       const page = results[at];

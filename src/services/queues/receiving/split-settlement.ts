@@ -34,6 +34,10 @@ export function receiptsIn(settlement: Settlement): string[] {
   return RECEIPT_LISTS.flatMap((name) => settlement[name]?.map(receiptOf) ?? []);
 }
 
+export function isEmptySettlement(settlement: Settlement): boolean {
+  return settlement.interrupt === undefined && receiptsIn(settlement).length === 0;
+}
+
 /** Returns infinity if it extends no lease. */
 export function shortestExtensionMs({ extend = [] }: Settlement): number {
   return extend.reduce((shortestMs, { leaseMs }) => Math.min(shortestMs, leaseMs), Number.POSITIVE_INFINITY);

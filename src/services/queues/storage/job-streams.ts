@@ -88,6 +88,11 @@ export class JobStreams implements JobStreamSource {
     return this.context.state.inlineStreams.size > 0 || this.#packer.isHoldingPacks || this.#postponedRenewals.size > 0;
   }
 
+  /** They are only in memory. */
+  get hasPostponedRenewals(): boolean {
+    return this.#postponedRenewals.size > 0;
+  }
+
   /** Whether the queue must be loaded again after a crash, for the same reasons. */
   get mustRun(): boolean {
     const [oldest] = this.context.state.inlineStreams.all();

@@ -30,12 +30,20 @@ export function mayNeedTrim({ state, view }: QueueContext): boolean {
   return state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
 }
 
+/** What a trimmer has learned over time, and has not stored. */
+export interface TrimProgress {
+  readonly lags: readonly ReaderLag[];
+  readonly unreachableIds: ReadonlySet<number>;
+  readonly gracePeriod: GracePeriod;
+  readonly mustStayLoaded: boolean;
+}
+
 export class Trimmer {
   /** As of the last trim. */
   #lags: readonly ReaderLag[];
-  #unreachableIds: ReadonlySet<number> = new Set();
+  #unreachableIds: ReadonlySet<number>;
   #lagsBeforeDelete: readonly ReaderLag[] = [];
-  #mustStayLoaded = false;
+  #mustStayLoaded: boolean;
   #isTrimming = false;
   readonly #gracePeriod: GracePeriod;
   readonly #thinning: ThinningRequests;
@@ -43,10 +51,13 @@ export class Trimmer {
   constructor(
     private readonly context: QueueContext,
     private readonly deps: TrimmerDeps,
+    earlier?: TrimProgress,
   ) {
     const { clock, view, queueId, ended } = context;
-    this.#lags = lagsOf(view.streamById(queueId)).filter((lag) => !isVoid(view, lag));
-    this.#gracePeriod = new GracePeriod(clock);
+    this.#lags = earlier?.lags ?? lagsOf(view.streamById(queueId)).filter((lag) => !isVoid(view, lag));
+    this.#unreachableIds = earlier?.unreachableIds ?? new Set();
+    this.#mustStayLoaded = earlier?.mustStayLoaded ?? false;
+    this.#gracePeriod = earlier?.gracePeriod ?? new GracePeriod(clock);
     this.#thinning = new ThinningRequests(context, deps);
     ended.addEventListener("abort", () => this.#logUnreadAtDelete());
   }
@@ -59,6 +70,10 @@ export class Trimmer {
   /** Whether a lag is not stored yet, so that nothing would load the queue again, or is in its grace period, or thinning is pending. */
   get mustStayLoaded(): boolean {
     return this.#mustStayLoaded || (this.#thinning.isPending && !this.deps.metadata.isRetentionPaused);
+  }
+
+  get progress(): TrimProgress {
+    return { lags: this.#lags, unreachableIds: this.#unreachableIds, gracePeriod: this.#gracePeriod, mustStayLoaded: this.#mustStayLoaded };
   }
 
   get isTrimming(): boolean {

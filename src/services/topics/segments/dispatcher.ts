@@ -66,15 +66,16 @@ export class Dispatcher {
     request: SegmentRequests[Operation],
     listener: ListenerKind,
     peerSignal: AbortSignal | null = null,
+    signal?: AbortSignal,
   ): Promise<PartResults<Operation>> {
     const { ready, delayed } = this.group(request.parts, listener);
     const [first] = ready;
     // On a single node every request takes this path, which has no results to put back in order.
     if (first?.route?.kind === "here" && first.indexes.length === request.parts.length)
-      return await this.deps.local[operation](request, peerSignal ?? this.deps.stopping);
+      return await this.deps.local[operation](request, peerSignal ?? signal ?? this.deps.stopping);
     const results: PartResult<SegmentValues[Operation]>[] = [];
     const sendGroup = async (group: PartGroup): Promise<void> => {
-      const replies = await this.sendGroup(operation, request, group, listener, peerSignal);
+      const replies = await this.sendGroup(operation, request, group, listener, peerSignal, signal);
       for (const [at, index] of group.indexes.entries()) results[index] = replies[at] ?? OUTDATED;
     };
     const sent = ready.map(sendGroup);

@@ -1,7 +1,7 @@
-import { expect, mock, test } from "bun:test";
+import { expect, test } from "bun:test";
 import { FairBudget } from "../../../../src/services/queues/fair/fair-budget.ts";
 
-const newQueue = () => ({ react: mock() });
+const newQueue = () => ({});
 
 test("a queue that is alone may use nine tenths of the entries, and leaves them to the next when it ends", () => {
   const budget = new FairBudget(1000);
@@ -26,28 +26,12 @@ test("room that comes free goes to the queue that is behind with less than its s
   expect(budget.hasRoom(large)).toBe(true);
 });
 
-test("there is no room during a load, and the queues are told when it has ended, even by failing", async () => {
-  const budget = new FairBudget(1000);
-  const queue = newQueue();
-  budget.setUse(queue, { size: 1, isBehind: true });
-  const load = Promise.withResolvers();
-  const loaded = budget.duringLoad(() => load.promise);
-  expect(budget.hasRoom(queue)).toBe(false);
-  load.reject(new Error("unreadable"));
-  await expect(loaded).rejects.toThrow("unreadable");
-  expect(budget.hasRoom(queue)).toBe(true);
-  expect(queue.react).toHaveBeenCalledTimes(1);
-});
-
-test("the queues that are behind share one size for their caches of records", () => {
-  const budget = new FairBudget(1000);
-  budget.setUse(newQueue(), { size: 1, isBehind: false });
-  const wholeBytes = budget.cacheBytesEach;
-  const flooded = Array.from({ length: 20 }, newQueue);
-  for (const queue of flooded) budget.setUse(queue, { size: 10, isBehind: true });
-  expect(budget.cacheBytesEach).toBe(wholeBytes / 20);
-  for (const queue of flooded) budget.remove(queue);
-  expect(budget.cacheBytesEach).toBe(wholeBytes);
+test("while queues take turns in memory, each reads only what one receive can take", () => {
+  let isCrowded = true;
+  const budget = new FairBudget(300_000, () => isCrowded);
+  expect([budget.hasRoom(newQueue()), budget.minimum]).toEqual([false, 1000]);
+  isCrowded = false;
+  expect([budget.hasRoom(newQueue()), budget.minimum]).toEqual([true, 10_000]);
 });
 
 test("the minimum of each queue shrinks once the queues are far beyond the budget together", () => {

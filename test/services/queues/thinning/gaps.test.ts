@@ -111,7 +111,7 @@ test("the search for an id reads each record of a sparse backlog once, and reach
     return { records, next: rest[records.length]?.offset ?? tail };
   }
   const state = { cursors: new Map([[1, { position: 0 }]]) };
-  const index = new BacklogIndex({ queue: "jobs", state, cluster: { readRange }, clock: { soon: queueMicrotask } });
+  const index = new BacklogIndex({ queue: "jobs", state, records: { readRange }, clock: { soon: queueMicrotask } });
   expect(await index.find(1, tail, [digestOf(messageIdOf(stored[7]))], 1)).toEqual([7000, 1_407_000]);
   expect(readCount).toBe(stored.length);
 });

@@ -68,6 +68,8 @@ class QueueStatus:
     coordinated_since: float | None = dataclasses.field(default=None, compare=False)
     #: The waiting jobs that a fair queue has not read yet, and so cannot choose, whatever their priority. None without `fair`.
     out_of_view: int | None = dataclasses.field(default=None, compare=False)
+    #: Whether the node is short of memory, and has not read all jobs. Delayed, invalid and duplicate ones may then count as ready.
+    estimated: bool = dataclasses.field(default=False, compare=False)
 
 
 def read_status(response: Response) -> QueueStatus:
@@ -89,6 +91,7 @@ def read_status(response: Response) -> QueueStatus:
         last_receive_at=optional_seconds(status.get("lastReceiveAtMs")),
         coordinated_since=optional_seconds(status.get("coordinatedSinceMs")),
         out_of_view=status.get("outOfView"),
+        estimated=status.get("estimated", False),
     )
 
 

@@ -38,6 +38,10 @@ export class UniqueNames implements StateTable {
     return this.#forgottenEarly;
   }
 
+  get size(): number {
+    return this.#undelivered.size + this.#delivered.size;
+  }
+
   get hasChanges(): boolean {
     return this.#changed.size > 0;
   }

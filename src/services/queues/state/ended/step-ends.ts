@@ -79,6 +79,10 @@ export class StepEnds {
     else this.#ended.push(end);
   }
 
+  get hasEnded(): boolean {
+    return this.#ended.length > 0;
+  }
+
   get hasManyEnded(): boolean {
     return this.#ended.length - this.#postponedCount >= ENDED_BATCH_SIZE;
   }

@@ -132,6 +132,14 @@ export class EntryTable {
     return Math.min(this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY, this.keyLocks.earliest?.untilMs ?? Number.POSITIVE_INFINITY);
   }
 
+  /** It takes a pass over all entries, unless none is leased. */
+  get firstLeaseEndMs(): number {
+    let endMs = Number.POSITIVE_INFINITY;
+    if (this.#counts.leased === 0) return endMs;
+    for (const { state, dueAtMs } of this.all()) if (state === "leased") endMs = Math.min(endMs, dueAtMs);
+    return endMs;
+  }
+
   limitDeliveries(allowance: () => number): void {
     this.#allowance = allowance;
   }

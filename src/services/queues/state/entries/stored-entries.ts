@@ -24,6 +24,11 @@ export class StoredEntries implements StateTable {
     private readonly details: AttemptDetails,
   ) {}
 
+  /** The entries that a load has read, and not added yet. */
+  get loadedCount(): number {
+    return this.#loaded.values().reduce((sum, { size }) => sum + size, 0);
+  }
+
   get hasChanges(): boolean {
     return this.entries.changedCount > 0;
   }

@@ -1,0 +1,168 @@
+/**
+ * Lets only a few coordinators load at a time, and makes room for them first. A stored size says little, because one row may stand for
+ * 10,000 jobs. So a load reports its size as it grows, and goes on alone once it is large.
+ *
+ * Invariants:
+ * - No load waits for the level `ok`, and each wait for room is bounded. The coordinators in memory may be waiting for this very load.
+ * - A load holds its turn only while it reads its own stream, and not while it calls anything else.
+ */
+import { criticalBytesOf, type MemoryPressure } from "../../domain/memory/memory-level.ts";
+import { Semaphore } from "../../lib/async/semaphore.ts";
+import { type Clock, sleep, type Timer } from "../../lib/clock.ts";
+import { isPicoError, nodeStopping, type PicoError, unavailable } from "../../lib/errors.ts";
+import { formatBytes } from "../../lib/format-count.ts";
+import { MIB } from "../../lib/units.ts";
+import { type LoadedCoordinators, REVIEW_INTERVAL_MS } from "./loaded-coordinators.ts";
+
+/** If no room has been made for this long, one load goes ahead without it. That is longer at `full`. */
+const ROOM_WAIT_MS = 1000;
+const FULL_ROOM_WAIT_MS = 5000;
+/** A load lets other work run after this much growth, so that the memory is measured and room is made. */
+const STEP_BYTES = MIB;
+/** At `ok`, a load counts as large from this share of the limit, and otherwise from its first step. */
+const LARGE_SHARE = 1 / 256;
+/** A smaller coordinator is not to blame if it does not fit. */
+const TOO_LARGE_SHARE_MIN = 1 / 8;
+
+export interface LoadTurnsDeps {
+  readonly clock: Clock;
+  readonly memoryPressure: MemoryPressure;
+  readonly coordinators: Pick<LoadedCoordinators, "isOverBudget" | "noteGrowth" | "totalBytes">;
+  readonly stopping: AbortSignal;
+}
+
+export interface LoadTurn extends Disposable {
+  /** Reports the size so far. The load must await the result unless that is null. It rejects if the load must be abandoned. */
+  noteSize(sizeBytes: number): Promise<void> | null;
+  /** The time since the turn began, without its waits. */
+  activeMs(): number;
+}
+
+interface Progress {
+  readonly streamName: string;
+  sizeBytes: number;
+  isLarge: boolean;
+  waitedMs: number;
+}
+
+/** Whether the error says that a coordinator does not fit into this node even alone. */
+export function isTooLargeToLoad(error: unknown): error is PicoError {
+  return isPicoError(error, "unavailable") && error.details.isTooLargeToLoad === true;
+}
+
+export class LoadTurns {
+  /** The functions that start the waiting loads, by stream name, in order of arrival. */
+  readonly #waiting = new Map<string, () => void>();
+  readonly #urgentNames = new Set<string>();
+  readonly #largeLoads = new Semaphore(1);
+  #activeCount = 0;
+  /** The monotonic time since which the first load has lacked only room. */
+  #blockedSinceMs: number | null = null;
+  #timer: Timer | null = null;
+
+  constructor(
+    private readonly deps: LoadTurnsDeps,
+    private readonly activeCountMax: number,
+  ) {}
+
+  /** Puts the stream's load ahead of the others until `loading` settles. Its caller is a coordinator, which cannot make room meanwhile. */
+  async hurry<Result>(streamName: string, loading: Promise<Result>): Promise<Result> {
+    this.#urgentNames.add(streamName);
+    this.#startLoads();
+    try {
+      return await loading;
+    } finally {
+      this.#urgentNames.delete(streamName);
+    }
+  }
+
+  async begin(streamName: string): Promise<LoadTurn> {
+    const { clock, coordinators } = this.deps;
+    await new Promise<void>((start) => {
+      this.#waiting.set(streamName, start);
+      this.#startLoads();
+    });
+    const startedMs = clock.monotonicMs();
+    const progress: Progress = { streamName, sizeBytes: 0, isLarge: false, waitedMs: 0 };
+    return {
+      noteSize: (sizeBytes) => (sizeBytes - progress.sizeBytes < STEP_BYTES ? null : this.#grow(progress, sizeBytes)),
+      activeMs: () => clock.monotonicMs() - startedMs - progress.waitedMs,
+      [Symbol.dispose]: () => {
+        coordinators.noteGrowth(-progress.sizeBytes);
+        if (progress.isLarge) this.#largeLoads.release();
+        this.#activeCount -= 1;
+        // By then the new coordinator counts. Besides, loads from a cache would otherwise follow each other without a measurement.
+        if (this.#waiting.size > 0) clock.soon(() => this.#startLoads());
+      },
+    };
+  }
+
+  #startLoads(): void {
+    while (this.#activeCount < this.activeCountMax) {
+      const urgent = this.#urgentNames.values().find((name) => this.#waiting.has(name));
+      const name = urgent ?? this.#waiting.keys().next().value;
+      if (name === undefined) return;
+      if (urgent === undefined && this.#mustWaitForRoom()) return this.#checkAgainSoon();
+      this.#blockedSinceMs = null;
+      this.#activeCount += 1;
+      this.#waiting.get(name)?.();
+      this.#waiting.delete(name);
+    }
+  }
+
+  #mustWaitForRoom(): boolean {
+    const nowMs = this.deps.clock.monotonicMs();
+    this.#blockedSinceMs ??= nowMs;
+    return this.#lacksRoomAfter(nowMs - this.#blockedSinceMs);
+  }
+
+  #lacksRoomAfter(waitedMs: number): boolean {
+    const { coordinators, memoryPressure, stopping } = this.deps;
+    const waitMsMax = memoryPressure.level === "full" ? FULL_ROOM_WAIT_MS : ROOM_WAIT_MS;
+    return coordinators.isOverBudget && waitedMs < waitMsMax && !stopping.aborted;
+  }
+
+  #checkAgainSoon(): void {
+    this.#timer ??= this.deps.clock.schedule(REVIEW_INTERVAL_MS / 4, () => {
+      this.#timer = null;
+      this.#startLoads();
+    });
+  }
+
+  async #grow(progress: Progress, sizeBytes: number): Promise<void> {
+    const { clock, coordinators, memoryPressure, stopping } = this.deps;
+    const startedMs = clock.monotonicMs();
+    coordinators.noteGrowth(sizeBytes - progress.sizeBytes);
+    progress.sizeBytes = sizeBytes;
+    if (!progress.isLarge && (memoryPressure.level !== "ok" || sizeBytes > LARGE_SHARE * memoryPressure.limitBytes)) {
+      if (!(await this.#largeLoads.acquire(stopping))) throw nodeStopping();
+      progress.isLarge = true;
+    }
+    await new Promise<void>((resolve) => clock.soon(resolve));
+    // Others are being unloaded meanwhile. The load waits for that only if the margin below the limit is nearly used up.
+    const untilMs = clock.monotonicMs() + FULL_ROOM_WAIT_MS;
+    while (this.#isCritical) {
+      if (clock.monotonicMs() >= untilMs || stopping.aborted) throw this.#doesNotFit(progress);
+      await sleep(clock, REVIEW_INTERVAL_MS, stopping);
+    }
+    progress.waitedMs += clock.monotonicMs() - startedMs;
+  }
+
+  get #isCritical(): boolean {
+    const { memoryPressure } = this.deps;
+    return memoryPressure.level === "full" && memoryPressure.usedBytes >= criticalBytesOf(memoryPressure.limitBytes);
+  }
+
+  #doesNotFit({ streamName, sizeBytes }: Progress): PicoError {
+    const { limitBytes } = this.deps.memoryPressure;
+    const limit = formatBytes(limitBytes);
+    if (sizeBytes < TOO_LARGE_SHARE_MIN * limitBytes || 2 * sizeBytes < this.deps.coordinators.totalBytes) {
+      return unavailable(
+        `${streamName} cannot be loaded while this node's ${limit} of memory are full; wait, or give the node more memory`,
+      );
+    }
+    const problem = `${streamName} needs more than ${formatBytes(sizeBytes)} of memory, which does not fit into this node's ${limit}`;
+    const remedy = `give the node at least ${formatBytes(2 * limitBytes)}, or delete the queue, which keeps its source`;
+    return unavailable(`${problem}; ${remedy}`, { details: { isTooLargeToLoad: true } });
+  }
+}

@@ -1,0 +1,66 @@
+/**
+ * What a queue leaves behind when it is unloaded to make room. None of it is stored: after a crash or a move, a queue does without. But a
+ * queue that takes turns in memory starts again every few seconds, and would then never get to the work that takes longer.
+ */
+import type { SnapshotProgress } from "../../coordination/state-log.ts";
+import type { ReadPart } from "../../topics/segments/messages.ts";
+import type { QueueWarnings } from "../messages/warnings.ts";
+import type { StepEnd } from "../state/ended/step-ends.ts";
+import type { TrimProgress } from "../trimming/trimmer.ts";
+import type { WorkerActivity } from "./receivers.ts";
+import { QUEUE_TASKS, type QueueParts } from "./tasks.ts";
+import { UPKEEP_MS, type UpkeepProgress } from "./upkeep.ts";
+
+/** An unloaded queue gets its upkeep after this long, because each one costs a load. */
+const UNLOADED_UPKEEP_MS = 60_000;
+
+/** What the queue's next coordinator goes on with. No member may refer to the queue's state, which would then stay in memory. */
+export interface Carryover {
+  readonly clockOffsetMs: number;
+  readonly snapshots: SnapshotProgress;
+  readonly upkeep: UpkeepProgress;
+  readonly trims: TrimProgress;
+  readonly activity: WorkerActivity;
+  readonly warnings: QueueWarnings;
+  readonly stepEnds: readonly StepEnd[];
+  readonly largestRecordBytes: number | null;
+}
+
+/** When the queue must be loaded again. The times are monotonic, and infinite for never. */
+export interface WakeConditions {
+  /** For work that must be on time, such as a tick or the end of a lease. */
+  readonly dueAtMs: number;
+  readonly upkeepAtMs: number;
+  /** These two apply only while a worker waits: when a job may be ready, and the positions from which an append may bring one. */
+  readonly readyAtMs: number;
+  readonly positions: readonly ReadPart[];
+}
+
+export interface Unloaded {
+  readonly carryover: Carryover;
+  readonly wake: WakeConditions;
+}
+
+export function wakeConditionsOf(parts: QueueParts, upkeep: UpkeepProgress): WakeConditions {
+  const { context, intake, limiter } = parts;
+  const nowMs = context.nowMs();
+  const monotonicMs = context.clock.monotonicMs();
+  const dueInMs = Math.min(...QUEUE_TASKS.map((task) => task.dueWhileUnloaded?.(parts, nowMs) ?? Number.POSITIVE_INFINITY));
+  const needsUpkeep = QUEUE_TASKS.some((task) => task.needsUpkeepWhileUnloaded?.(parts, upkeep.isOwed));
+  return {
+    dueAtMs: monotonicMs + dueInMs,
+    upkeepAtMs: needsUpkeep ? monotonicMs + UNLOADED_UPKEEP_MS : Number.POSITIVE_INFINITY,
+    readyAtMs: monotonicMs + nextReadyAtMs(parts, nowMs) - nowMs,
+    positions: limiter.isReached ? [] : (intake.positions ?? []),
+  };
+}
+
+function nextReadyAtMs({ context: { state }, intake, limiter }: QueueParts, nowMs: number): number {
+  if (state.entries.availableTo({ max: 1, isolatesSuspects: false }) > 0) return nowMs;
+  // A request or the end of a lease can also lift a limit, but both load the queue anyway.
+  if (limiter.isReached) return limiter.nextDueAtMs;
+  // Room to ingest may come from other queues, of which this one does not hear.
+  const isStalled = intake.positions === null;
+  const ingestAtMs = isStalled && !intake.hasDueBlocks ? nowMs + UPKEEP_MS : state.blocks.nextDueAtMs;
+  return Math.min(state.entries.nextDueAtMs, ingestAtMs);
+}

@@ -1,0 +1,120 @@
+/** Ends a queue's coordinator to make room for others, at a moment when that disturbs no request and loses nothing. */
+import { sleep } from "../../../lib/clock.ts";
+import { KIB } from "../../../lib/units.ts";
+import { LEAVE_MS_MAX, type Unloadable } from "../../coordination/loaded-coordinators.ts";
+import { type Carryover, type Unloaded, wakeConditionsOf } from "./carryover.ts";
+import type { LoadedQueue } from "./load.ts";
+import { anyTaskNeeds, QUEUE_TASKS, type QueueParts } from "./tasks.ts";
+import type { UpkeepProgress } from "./upkeep.ts";
+
+/** The parts of a coordinator whose state is empty. */
+const COORDINATOR_BYTES = 40 * KIB;
+/** A delete takes several calls, which rely on what the earlier ones have told the coordinator. One that takes longer has failed. */
+const DELETE_MS_MAX = 60_000;
+
+interface UnloaderDeps extends Pick<LoadedQueue, "log" | "time" | "loadMs" | "leaseGraceMs"> {
+  readonly upkeep: UpkeepProgress;
+  readonly end: () => void;
+}
+
+export class Unloader implements Unloadable {
+  #lastUsedMs: number;
+  /** Monotonic. */
+  #staysUntilMs: number;
+  #leaving: Promise<void> | null = null;
+  #unloaded: Unloaded | null = null;
+
+  constructor(
+    private readonly parts: QueueParts,
+    private readonly deps: UnloaderDeps,
+  ) {
+    this.#lastUsedMs = parts.context.clock.monotonicMs();
+    // Each load prolongs the leases that are about to end. If the queue left before that is over, those of a dead worker would never end.
+    this.#staysUntilMs = this.#lastUsedMs + deps.leaseGraceMs;
+  }
+
+  get ended(): AbortSignal {
+    return this.parts.context.ended;
+  }
+
+  get loadMs(): number {
+    return this.deps.loadMs;
+  }
+
+  get lastUsedMs(): number {
+    return this.#lastUsedMs;
+  }
+
+  get sizeBytes(): number {
+    return COORDINATOR_BYTES + this.parts.context.state.estimatedBytes;
+  }
+
+  get unloadOrder(): Unloadable["unloadOrder"] {
+    const { parts } = this;
+    const { clock, withheld } = parts.context;
+    if (clock.monotonicMs() < this.#staysUntilMs || withheld.isActive) return "never";
+    return anyTaskNeeds(parts, "memory") ? "last" : "first";
+  }
+
+  /** Resolves when the queue has been unloaded, or has given that up. New receives wait for it. It is null if the queue is not leaving. */
+  get leaving(): Promise<void> | null {
+    return this.#leaving;
+  }
+
+  /** It is null unless the coordinator has ended in order to make room. */
+  get unloaded(): Unloaded | null {
+    return this.#unloaded;
+  }
+
+  /** Keeps the queue in memory during a request, and returns that. */
+  during<Result>(request: Promise<Result>): Promise<Result> {
+    const { clock, work } = this.parts.context;
+    this.#lastUsedMs = clock.monotonicMs();
+    return work.during(request);
+  }
+
+  expectDelete(): void {
+    this.#staysUntilMs = this.parts.context.clock.monotonicMs() + DELETE_MS_MAX;
+  }
+
+  tryUnload(): void {
+    const { context, limiter } = this.parts;
+    if (this.ended.aborted) return;
+    if (context.work.isZero) {
+      context.react();
+      limiter.storeWindow();
+      context.write();
+    }
+    // This follows the view, which may change the state.
+    const wake = this.#isQuiet ? wakeConditionsOf(this.parts, this.deps.upkeep) : null;
+    if (wake !== null && this.#isQuiet) {
+      this.#unloaded = { wake, carryover: this.#carryover() };
+      this.deps.end();
+      return;
+    }
+    this.#leaving ??= sleep(context.clock, LEAVE_MS_MAX, this.ended).then(() => {
+      this.#leaving = null;
+    });
+  }
+
+  get #isQuiet(): boolean {
+    const { log } = this.deps;
+    const { work, state } = this.parts.context;
+    const isStored = !state.hasChanges && log.isDurableBefore(log.tail) && !log.isWritingSnapshot;
+    return work.isZero && isStored && !QUEUE_TASKS.some((task) => task.preventsUnload?.(this.parts));
+  }
+
+  #carryover(): Carryover {
+    const { context, trimmer, receivers } = this.parts;
+    return {
+      clockOffsetMs: this.deps.time.offsetMs,
+      snapshots: this.deps.log.snapshotProgress,
+      upkeep: this.deps.upkeep,
+      trims: trimmer.progress,
+      activity: receivers.workers,
+      warnings: context.warnings,
+      stepEnds: context.state.stepEnds.takeEnded(),
+      largestRecordBytes: context.records.largestBytes,
+    };
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * Limits the bytes of records that all queues of a node read or hold together. A reader reserves before it reads, and waits in order.
+ *
+ * Invariants:
+ * - A reservation of any size is granted if no other is held.
+ * - No caller waits for a reservation while it holds one.
+ * - Cached records take at most half of the budget, because nothing can wait for a cache to empty.
+ */
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import type { Clock, Timer } from "../../../lib/clock.ts";
+
+const CACHED_SHARE_MAX = 1 / 2;
+/**
+ * A read that takes longer than this stops counting until its records arrive. Its store or its owner may be down, and that must not stop the
+ * queues that depend on neither.
+ */
+const SLOW_READ_MS = 1000;
+
+export interface Reservation extends Disposable {
+  /** Replaces the reserved size with the size that has been read, even if that exceeds the budget. */
+  noteRead(bytes: number): void;
+}
+
+interface Claim {
+  bytes: number;
+  /** Monotonic. Infinite once the records have arrived. */
+  slowAtMs: number;
+}
+
+export class RecordBudget {
+  readonly #claims = new Set<Claim>();
+  /** In order of arrival. */
+  readonly #waiting = new Set<{ readonly bytes: number; readonly grant: (reservation: Reservation) => void }>();
+  #reservedBytes = 0;
+  #cachedBytes = 0;
+  #timer: Timer | null = null;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly bytesMax: number,
+    /** Gets the size of the records of each reservation that ends, which are garbage from then on. */
+    private readonly onReleased: (bytes: number) => void = () => {},
+  ) {}
+
+  reserve(bytes: number): MaybePromise<Reservation> {
+    if (this.#waiting.size === 0 && this.#fits(bytes)) return this.#grant(bytes);
+    this.#timer ??= this.clock.schedule(SLOW_READ_MS, () => this.#discountSlowReads());
+    return new Promise((grant) => this.#waiting.add({ bytes, grant }));
+  }
+
+  /** Returns false if there is no room to cache this much. */
+  addCached(bytes: number): boolean {
+    if (this.#cachedBytes + bytes > this.bytesMax * CACHED_SHARE_MAX) return false;
+    this.#cachedBytes += bytes;
+    return true;
+  }
+
+  removeCached(bytes: number): void {
+    this.#cachedBytes -= bytes;
+  }
+
+  #fits(bytes: number): boolean {
+    return this.#reservedBytes === 0 || this.#reservedBytes + this.#cachedBytes + bytes <= this.bytesMax;
+  }
+
+  #grant(bytes: number): Reservation {
+    const claim: Claim = { bytes, slowAtMs: this.clock.monotonicMs() + SLOW_READ_MS };
+    this.#claims.add(claim);
+    this.#reservedBytes += bytes;
+    return {
+      noteRead: (readBytes) => {
+        claim.slowAtMs = Number.POSITIVE_INFINITY;
+        if (this.#claims.has(claim)) this.#resize(claim, readBytes);
+      },
+      [Symbol.dispose]: () => {
+        if (!this.#claims.delete(claim)) return;
+        this.onReleased(claim.bytes);
+        this.#resize(claim, 0);
+      },
+    };
+  }
+
+  #resize(claim: Claim, bytes: number): void {
+    this.#reservedBytes += bytes - claim.bytes;
+    claim.bytes = bytes;
+    for (const waiter of this.#waiting) {
+      if (!this.#fits(waiter.bytes)) return;
+      this.#waiting.delete(waiter);
+      waiter.grant(this.#grant(waiter.bytes));
+    }
+  }
+
+  #discountSlowReads(): void {
+    const nowMs = this.clock.monotonicMs();
+    for (const claim of this.#claims) if (claim.slowAtMs <= nowMs) this.#resize(claim, 0);
+    this.#timer = this.#waiting.size === 0 ? null : this.clock.schedule(SLOW_READ_MS, () => this.#discountSlowReads());
+  }
+}
