@@ -2,6 +2,7 @@
 import { Database } from "bun:sqlite";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
+import type { Command } from "../../src/metadata/commands/command.ts";
 import { decodeBatch } from "../../src/metadata/commands/command-format.ts";
 import { ChildServer } from "../../test/support/child-server.ts";
 import { cleanEnvironment } from "../../test/support/clean-environment.ts";
@@ -9,7 +10,6 @@ import { CloudBucket } from "../bucket/cloud-bucket.ts";
 import { HEAP_PROBE_ENVIRONMENT, heapBytesOf } from "../lib/heap.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
-import { sum } from "../lib/statistics.ts";
 import type { Counts } from "./row.ts";
 
 export const WAIT_MS_MAX = 300_000;
@@ -109,7 +109,7 @@ export class GrowthNode implements AsyncDisposable {
       fetchedBytes: readBytes,
       walBytes: metrics.value("pico_wal_written_bytes_total"),
       pages: metrics.value("pico_read_duration_seconds_count"),
-      commands: this.#countCommands(),
+      commands: this.commands().length,
       streams: metrics.value("pico_streams"),
     };
   }
@@ -126,11 +126,11 @@ export class GrowthNode implements AsyncDisposable {
   }
 
   /** The metrics count only the log's rows, and timing decides how many commands share one. The log keeps its rows for ten minutes. */
-  #countCommands(): number {
+  commands(): Command[] {
     using database = new Database(join(this.#directory, "meta.db"), { readonly: true });
     database.run(`PRAGMA busy_timeout = ${WAIT_MS_MAX}`);
     const rows = database.query<{ payload: Uint8Array }, []>("SELECT payload FROM log").all();
-    return sum(rows.map(({ payload }) => decodeBatch(payload, "a row of the command log").commands.length));
+    return rows.flatMap(({ payload }) => decodeBatch(payload, "a row of the command log").commands);
   }
 
   #launch(flags: readonly string[] = []): ChildServer {

@@ -38,8 +38,13 @@ export interface Check {
   readonly size: number;
   /** Flags that shrink a cache or a threshold, so that this size outgrows it. */
   readonly flags?: readonly string[];
-  /** The most that one unit of work may cost. Leave out any count that a timer raises, because a slow machine would exceed it. */
+  /** The most that one unit of work may cost. A count that a timer raises belongs in `limitsAboveIdle`. */
   readonly limits: Partial<Counts>;
+  /**
+   * Like `limits`, after subtracting an idle run: a second node with the same state, which waits for as long as the work took. That run
+   * lacks the timers that only the work starts, so a limit must leave room for those on a slow machine.
+   */
+  readonly limitsAboveIdle?: Partial<Counts>;
   /** Turns the check off, and says why the row fails it. */
   readonly offBecause?: string;
 }

@@ -16,10 +16,14 @@ export interface TrialOptions {
   readonly size: number;
   readonly flags?: readonly string[];
   readonly idleSeconds?: number;
+  /** Replaces the work with a wait as long as that of this earlier trial, and divides the counts by its units. */
+  readonly idleInsteadOf?: Cost;
 }
 
 export interface Cost {
   readonly units: number;
+  /** The time between the counts before and after the work. */
+  readonly elapsedMs: number;
   readonly perUnit: Counts & { readonly heapBytes: number; readonly cpuMicros: number };
   /** The whole heap after the work. */
   readonly heapBytes: number;
@@ -45,14 +49,15 @@ export class Trial {
     readonly node: GrowthNode,
     private readonly product: Product,
     private readonly idleSeconds: number,
+    private readonly idleInsteadOf: Cost | undefined,
   ) {
     this.client = this.newClient();
     setMaxListeners(0, this.#ending.signal);
   }
 
-  static async run(product: Product, row: Row, { size, flags = [], idleSeconds = 0 }: TrialOptions): Promise<Cost> {
+  static async run(product: Product, row: Row, { size, flags = [], idleSeconds = 0, idleInsteadOf }: TrialOptions): Promise<Cost> {
     await using node = await GrowthNode.start(product.program, [...(row.flags ?? []), ...flags]);
-    const trial = new Trial(node, product, row.measuresIdle ? idleSeconds : 0);
+    const trial = new Trial(node, product, row.measuresIdle ? idleSeconds : 0, idleInsteadOf);
     try {
       await row.run(trial, size);
     } finally {
@@ -86,18 +91,20 @@ export class Trial {
 
   /** Measures `work`, which returns its number of units. It then stops the node, so that the upload of what the work wrote counts too. */
   async measure(work: () => Promise<number>): Promise<void> {
-    const { node } = this;
+    const { node, idleInsteadOf } = this;
+    const startedMs = performance.now();
     const before = await node.counts();
     const heapBytesBefore = await node.heapBytes();
     resetPeakMemoryOf(node.pid);
     const residentBytes = memoryBytesOf(node.pid, "VmRSS");
     const cpuSeconds = startCpuMeter(node.pid);
 
-    const units = await work();
+    const units = await (idleInsteadOf === undefined ? work() : waitAsLongAs(idleInsteadOf));
 
     const cpuMicros = (cpuSeconds() * 1e6) / units;
     const addedPeakBytes = memoryBytesOf(node.pid, "VmHWM") - residentBytes;
     const afterWork = await node.counts();
+    const elapsedMs = performance.now() - startedMs;
     const heapBytes = await node.heapBytes();
     const idle = this.idleSeconds > 0 ? await this.#measureIdle() : null;
     await this.#endLoops();
@@ -107,7 +114,7 @@ export class Trial {
     const after = { ...afterWork, puts, writtenBytes };
     const counts = Object.fromEntries(COUNT_NAMES.map((name) => [name, (after[name] - before[name]) / units])) as Counts;
     const perUnit = { ...counts, heapBytes: (heapBytes - heapBytesBefore) / units, cpuMicros };
-    this.#cost = { units, perUnit, heapBytes, addedPeakBytes, idle };
+    this.#cost = { units, elapsedMs, perUnit, heapBytes, addedPeakBytes, idle };
   }
 
   async #measureIdle(): Promise<IdleCost> {
@@ -129,4 +136,9 @@ export class Trial {
   #throwLoopError(): void {
     if (this.#loopErrors.length > 0) throw this.#loopErrors[0];
   }
+}
+
+async function waitAsLongAs({ elapsedMs, units }: Cost): Promise<number> {
+  await Bun.sleep(elapsedMs);
+  return units;
 }

@@ -1,4 +1,6 @@
 /** The rows of consumer groups and subscriptions. */
+import { SAMPLED_MAX } from "../../../src/node/admin/metrics/coordinator-sampler.ts";
+import { UNCROWDED_GROUPS_MAX } from "../../../src/services/groups/catalog/directory.ts";
 import { claim, finish } from "../../lib/wakes.ts";
 import { jsonRequest } from "../../topics/requests.ts";
 import type { Row } from "../row.ts";
@@ -57,11 +59,20 @@ export const GROUP_ROWS: readonly Row[] = [
       await client.stream(TOPIC).create();
       await inParallel(groups, (index) => client.group(`group-${index}`).commit({ [TOPIC]: 0 }));
       await client.stream(TOPIC).append(keyedRecord(0));
+      await untilGroupsAreMarked(trial, groups);
       await node.restart();
-      const catchUp = (index: number) => Array.fromAsync(client.group(`group-${scatter(index, groups)}`).consume([TOPIC], { live: "off" }));
+      // The node soon loads the groups to sample their lag. Chance would decide how much of that falls into the work.
+      const sampledCount = Math.min(groups, SAMPLED_MAX);
+      await trial.until("the groups are sampled", async () => (await node.metrics()).value("pico_open_streams") >= sampledCount);
+      const options = { live: "off", sessionTimeoutMs: SESSION_TIMEOUT_MS } as const;
+      const catchUp = (index: number) => Array.fromAsync(client.group(`group-${scatter(index, groups)}`).consume([TOPIC], options));
       await trial.measure(() => inParallel(50, catchUp));
     },
-    check: { size: 300, limits: { writtenBytes: 500, walBytes: 1500, streams: 0 } },
+    check: {
+      size: 300,
+      limits: { writtenBytes: 500, walBytes: 1500, streams: 0 },
+      limitsAboveIdle: { requests: 12, gets: 1, commands: 4 },
+    },
   },
   {
     name: "subscriptions",
@@ -119,4 +130,13 @@ async function wakeWorker(trial: Trial, tenant: number, index: number): Promise<
   await trial.client.stream("/wakes").read({ from: index, wait: true });
   const url = subscriptionUrl(trial, tenant);
   await finish(url, await claim(url));
+}
+
+/** A timer marks the groups, and a restarted node marks those that it has missed. Their number would differ from run to run. */
+async function untilGroupsAreMarked(trial: Trial, groups: number): Promise<void> {
+  if (groups <= UNCROWDED_GROUPS_MAX) return;
+  await trial.until("every group has its mark", () => {
+    const marks = trial.node.commands().filter((command) => command.type === "set_options");
+    return new Set(marks.map(({ scopeId }) => scopeId)).size >= groups;
+  });
 }

@@ -63,7 +63,7 @@ export const QUEUE_ROWS: readonly Row[] = [
       await queue.describe();
       await trial.measure(() => inTurn(50, (user) => schedule(user, 10).then(() => runJob(queue, user))));
     },
-    check: { size: 200, limits: { requests: 5, walBytes: 2500, streams: 0 } },
+    check: { size: 200, limits: { requests: 5, walBytes: 2500, streams: 0 }, limitsAboveIdle: { commands: 1 } },
   },
   {
     name: "keys: ordered queue",
@@ -77,7 +77,13 @@ export const QUEUE_ROWS: readonly Row[] = [
       await trial.node.restart();
       await trial.measure(() => finishJobs(queue, ORDERED_JOBS));
     },
-    check: { size: 1000, limits: { requests: 0.1, walBytes: 400, streams: 0 } },
+    // A slow run would trim the finished jobs several times, and fetch the others each time to rewrite their object.
+    check: {
+      size: 1000,
+      flags: ["--pause-retention"],
+      limits: { requests: 0.1, walBytes: 400, streams: 0 },
+      limitsAboveIdle: { fetchedBytes: 400, walBytes: 200 },
+    },
   },
   {
     name: "jobs of a busy key",

@@ -89,7 +89,7 @@ export const TOPIC_ROWS: readonly Row[] = [
     size: 10,
     measuresIdle: true,
     run: (trial, readers) => measureLiveReaders(trial, { partitions: 256, readers, records: 10, live: "sse" }),
-    check: { size: 60, flags: ["--memory-limit=256MiB"], limits: { pages: 0.4, gets: 0 } },
+    check: { size: 60, flags: ["--memory-limit=256MiB"], limits: { pages: 0.4, gets: 0 }, limitsAboveIdle: { requests: 0.5 } },
   },
   {
     name: "live readers: topic, long polls",

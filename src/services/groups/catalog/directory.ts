@@ -28,7 +28,7 @@ import { fitStreams, type GroupMark, markOf, optionsOfMark, roundUsedMs } from "
 import { summarize } from "./describe.ts";
 
 /** No more groups than this are cheap to load, and fit on one page of the dashboard. */
-const UNCROWDED_GROUPS_MAX = 100;
+export const UNCROWDED_GROUPS_MAX = 100;
 /** A list loads no more groups that lack a mark. */
 export const UNMARKED_GROUPS_MAX = 200;
 /** Nearly all groups that are left behind are like this. */
