@@ -87,7 +87,7 @@ export function nodeStopping(): PicoError {
   return unavailable("this node is stopping", { details: { subcode: "node_stopping" } });
 }
 
-/** Whether a write was rejected because the upload backlog, a disk or the memory for requests is full. */
+/** Whether a write was rejected because the upload backlog, a disk or a node's memory is full. */
 export function isOverload(error: unknown): boolean {
   return isPicoError(error, "unavailable") && error.details.subcode === "overloaded";
 }

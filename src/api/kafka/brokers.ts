@@ -7,6 +7,7 @@
 
 import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
+import { MEMORY_LEVELS } from "../../domain/memory/memory-level.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -36,7 +37,7 @@ export interface BrokersDeps {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
   readonly router: Pick<Router, "isLost">;
-  readonly liveness: Pick<OwnerLiveness, "takesStreams" | "isServing" | "zoneOf">;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams" | "isServing" | "zoneOf" | "memoryShortageOf">;
   readonly notices: Notices;
   /** Null if the node has no Kafka listener, or has not reported it yet. */
   readonly addressOf: (node: RegistrationName) => KafkaAddress | null;
@@ -126,10 +127,12 @@ export class Brokers {
     if (brokers.length <= 1) return brokers[0] ?? null;
     const { metadata, liveness } = this.deps;
     let best: Broker | null = null;
-    let bestScore = -1;
+    let bestScore = Number.NEGATIVE_INFINITY;
     for (const broker of brokers) {
       const hasSlots = (metadata.view.node(broker.registration.nodeId)?.slots ?? 0) > 0;
-      const rank = (liveness.takesStreams(broker.registration) ? 2 : 0) + (hasSlots ? 1 : 0);
+      const fitness = (liveness.takesStreams(broker.registration) ? 2 : 0) + (hasSlots ? 1 : 0);
+      // Memory decides only among brokers that are equally fit.
+      const rank = fitness * MEMORY_LEVELS.length - liveness.memoryShortageOf(broker.registration);
       const score = rank * 2 ** 32 + Bun.hash.xxHash32(name, broker.nodeId);
       if (score <= bestScore) continue;
       best = broker;

@@ -1,5 +1,6 @@
 /** By default, SDKs give up within a second or two, which is shorter than a failover. So the listener does the waiting for them. */
 
+import { isMemoryFull } from "../../domain/memory/growth-gate.ts";
 import { isDiskFull } from "../../io/disk/disk-space.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
@@ -34,7 +35,7 @@ export async function rideOutOutage<Result>(
     try {
       return await run();
     } catch (error) {
-      if (isDiskFull(error) || (isAtMostOnce && toRejection(error).status !== 503)) throw error;
+      if (isDiskFull(error) || isMemoryFull(error) || (isAtMostOnce && toRejection(error).status !== 503)) throw error;
       if (!(isTransientError(error) || isPicoError(error, "durability")) || clock.monotonicMs() >= giveUpAtMs) throw error;
       // Unlike a pause, a hold ends with the failover.
       if (!(await hold.briefly(error))) await sleep(clock, pauseMs, stopping);

@@ -4,6 +4,8 @@
  */
 
 import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import type { MemoryReport } from "../../domain/memory/growth-gate.ts";
+import { MEMORY_LEVELS } from "../../domain/memory/memory-level.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import type { StateMark } from "./divergence-check.ts";
@@ -53,6 +55,8 @@ export interface NodeLoad {
   readonly zone?: string | undefined;
   /** Absent during startup, and without `--routing proxy`. */
   readonly contacts?: ContactReport | undefined;
+  /** Absent during startup, and if the node's limit is unknown. */
+  readonly memory?: MemoryReport | undefined;
   /**
    * The key of the process's `Presence`, in every heartbeat of a node with fast failover. It is also a promise, on which peers rely for
    * safety: the node trusts a heartbeat for only `HEARTBEAT_TRUST_MS`, and an earlier WAL segment not at all.
@@ -73,14 +77,16 @@ export interface ReportedLoad {
   readonly kafka: KafkaAddress | null;
   readonly zone: string | null;
   readonly contacts: ContactReport | null;
+  readonly memory: MemoryReport | null;
   readonly presence: number | null;
   readonly state: StateMark | null;
 }
 
 export function encodeLoad(load: NodeLoad, state: StateMark | null): string {
   const { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount } = load;
-  const { traffic, kafka, zone, contacts, presence } = load;
+  const { traffic, kafka, zone, contacts, memory, presence } = load;
   const contactsBytes = contacts === undefined ? 0 : JSON.stringify({ contacts }).length;
+  const memoryBytes = memory === undefined ? 0 : JSON.stringify({ memory }).length;
   return JSON.stringify({
     isServing,
     takesStreams,
@@ -92,9 +98,10 @@ export function encodeLoad(load: NodeLoad, state: StateMark | null): string {
     kafka,
     zone,
     contacts,
+    memory,
     presence,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
-    ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic, contactsBytes) }),
+    ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic, contactsBytes + memoryBytes) }),
   });
 }
 
@@ -115,6 +122,7 @@ export function decodeLoad(text: string): ReportedLoad {
     kafka: toKafkaAddress(fields.kafka),
     zone: typeof fields.zone === "string" ? fields.zone : null,
     contacts: toContactReport(fields.contacts),
+    memory: toMemoryReport(fields.memory),
     presence: toCount(fields.presence),
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
@@ -153,6 +161,13 @@ function toContactReport(value: unknown): ContactReport | null {
     failed: toTexts(value.failed),
     ...(value.isCutOff === true && { isCutOff: true }),
   };
+}
+
+function toMemoryReport(value: unknown): MemoryReport | null {
+  if (!isObject(value)) return null;
+  const level = MEMORY_LEVELS.find((known) => known === value.level);
+  const limitBytes = toCount(value.limitBytes);
+  return level === undefined || limitBytes === null ? null : { level, limitBytes };
 }
 
 function toTexts(value: unknown): string[] {

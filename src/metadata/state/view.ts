@@ -16,6 +16,8 @@ export interface View {
   readonly appliedAtMs: number;
   /** Includes the segments of topics. */
   readonly streamCount: number;
+  /** An estimate of the memory that those streams take on every node. */
+  readonly streamBytes: number;
   /** Plain streams, without hidden and deleted ones. */
   readonly listedStreamCount: number;
   /** Those of them that hold the output of a job. */

@@ -91,6 +91,10 @@ export class MetadataState implements View {
     return this.#streams.size;
   }
 
+  get streamBytes(): number {
+    return this.#streams.counts.estimatedBytes;
+  }
+
   get listedStreamCount(): number {
     return this.#streams.counts.listedCount;
   }

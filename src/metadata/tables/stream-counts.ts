@@ -6,6 +6,7 @@
 
 import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { isJobOutputName } from "../../domain/job-output-name.ts";
+import { estimateStreamBytes } from "../../domain/memory/stream-capacity.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import { isCompacted } from "../commands/stream-options.ts";
 import type { StreamEntry } from "../state/entries.ts";
@@ -16,6 +17,8 @@ export class StreamCounts {
   listedCount = 0;
   /** Those of them that hold the output of a job. */
   jobOutputCount = 0;
+  /** See `View.streamBytes`. */
+  estimatedBytes = 0;
   /** Keyed by the interned name of the stored owner, including ended registrations. */
   readonly #owned = new Map<RegistrationName, number>();
   readonly #transferring = new Set<number>();
@@ -30,6 +33,7 @@ export class StreamCounts {
 
   /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
   change(before: StreamEntry | null, after: StreamEntry | null): void {
+    this.estimatedBytes += estimatedBytesOf(after) - estimatedBytesOf(before);
     const listedChange = Number(isListed(after)) - Number(isListed(before));
     this.listedCount += listedChange;
     const listed = listedChange > 0 ? after : before;
@@ -128,6 +132,10 @@ export class StreamCounts {
 /** A deleted stream that is retained is neither served nor moved, so it is not counted. */
 function countedOwner(entry: StreamEntry | null): RegistrationName | null {
   return entry === null || entry.isDeleted ? null : entry.owner;
+}
+
+function estimatedBytesOf(entry: StreamEntry | null): number {
+  return entry === null ? 0 : estimateStreamBytes(entry.name, entry.segment === undefined ? "plain" : "segment");
 }
 
 /** Hidden streams have no leading slash. */

@@ -187,7 +187,11 @@ function unrecovered(registration: string, error: unknown): PicoError {
 }
 
 /** Creates the loop that detects failed peers and takes over from them. `isStoreFailing` returns true while this node cannot write. */
-export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean, { zoneOf, isUnreachable }: OwnerLiveness): Failover {
+export function createFailover(
+  deps: TakeoverDeps,
+  isStoreFailing: () => boolean,
+  { zoneOf, isUnreachable, memoryShortageOf }: OwnerLiveness,
+): Failover {
   const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
   const readAhead = new WalPrefetcher({ store: wal, clock, random, budgets: deps.budgets }, onFatal);
@@ -204,6 +208,7 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
     isStoreFailing,
     zoneOf,
     isUnreachable,
+    memoryShortageOf,
     catchUp: () => metadata.catchUp(),
     fence: (victim, counter) => metadata.propose({ type: "fence", victim }, [{ victim, counter }]).outcome,
     prepareFor: (suspect) => readAhead.setTarget(suspect),

@@ -2,6 +2,7 @@
 
 import { hasExpired, type ScopeInput } from "../../domain/auth/scope.ts";
 import { formatToken, generateToken } from "../../domain/auth/token-format.ts";
+import type { GrowthGate } from "../../domain/memory/growth-gate.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
@@ -25,6 +26,7 @@ export interface TokensDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly metadata: Metadata;
+  readonly growth: GrowthGate;
   /** Resolves once the mirror has the command log up to `index`. Absent if there is no mirror. */
   readonly whenMirrored?: ((index: number) => Promise<void>) | undefined;
   /** Whether this node may do maintenance now. */
@@ -73,6 +75,8 @@ export class Tokens {
       const widening = findWidening(caller.scope, scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
+    // An operator who has lost all tokens needs a new one to delete anything.
+    if (caller?.kind !== "database" && metadata.view.token(id) === null) this.deps.growth.check(`token ${JSON.stringify(id)}`);
     const token = generateToken(id, random);
     const issuedBy = caller?.token?.id ?? "";
     const outcome = await metadata.propose({ type: "issue_token", token: { id, verifier: verifierOf(token.secret), scope, issuedBy } })

@@ -28,6 +28,8 @@ export interface FailoverKnowledge {
   isStoreFailing(name: RegistrationName): boolean;
   /** Whether no peer can forward requests to the node, which may be this one. */
   isUnreachable(name: RegistrationName): boolean;
+  /** See `OwnerLiveness.memoryShortageOf`. */
+  memoryShortage(name: RegistrationName): number;
   zone(name: RegistrationName): string | null;
   /** When this node first saw the fence, or last saw more of the victim's WAL committed. */
   progressMs(victim: RegistrationName): number;
@@ -168,7 +170,8 @@ function rankOf(name: RegistrationName, candidates: readonly RegistrationEntry[]
 /**
  * Ranks the live, responsive nodes that can reach the victim's WAL. First comes a later incarnation of the victim's node, which
  * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest; then those that no peer
- * reaches; and last those that cannot write to the store. Ties go to a node in the victim's zone, and then to the lowest node id.
+ * reaches; and last those that cannot write to the store. Ties go to the node that is least short of memory, then to one in the
+ * victim's zone, and then to the lowest node id.
  */
 function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverInput): RegistrationEntry[] {
   const priority = (entry: RegistrationEntry) => {
@@ -179,10 +182,14 @@ function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, know
   };
   const zone = knowledge.zone(victim.name);
   const nearness = ({ name }: RegistrationEntry): number => (zone !== null && knowledge.zone(name) === zone ? 1 : 0);
+  const shortage = ({ name }: RegistrationEntry): number => knowledge.memoryShortage(name);
   return registrations
     .filter((entry) => entry.state === "live" && canTakeOver(entry, victim))
     .filter(({ name }) => (knowledge.observation(name)?.stalledMs ?? 0) < OWNER_SILENCE_MS)
-    .sort((left, right) => priority(right) - priority(left) || nearness(right) - nearness(left) || byName(left, right));
+    .sort(
+      (left, right) =>
+        priority(right) - priority(left) || shortage(left) - shortage(right) || nearness(right) - nearness(left) || byName(left, right),
+    );
 }
 
 /** Whether `successor` has a listener for every protocol that the first registration serves. */

@@ -39,6 +39,7 @@ export interface FailoverOptions {
   /** Whether this node currently fails to write to the store. */
   readonly isStoreFailing: () => boolean;
   readonly isUnreachable: (name: RegistrationName) => boolean;
+  readonly memoryShortageOf: (name: RegistrationName) => number;
   readonly zoneOf: (name: RegistrationName) => string | null;
   /** Applies other nodes' latest commands to the view. */
   readonly catchUp: () => Promise<void>;
@@ -136,6 +137,7 @@ export class Failover {
       slotsOf: (nodeId) => view.node(nodeId)?.slots ?? 0,
       knowledge: {
         isUnreachable: this.#options.isUnreachable,
+        memoryShortage: this.#options.memoryShortageOf,
         zone: this.#options.zoneOf,
         observation: (name) => monitor?.node(name) ?? null,
         hasExited: (name, counter) => exitWatch?.hasExited(name, counter) === true,

@@ -16,6 +16,8 @@ export interface OwnerLiveness {
   takesStreams(registration: RegistrationName): boolean;
   /** Whether requests are forwarded, and every peer that has tried to reach the node has failed (`reachability.ts`). */
   isUnreachable(registration: RegistrationName): boolean;
+  /** Ranks nodes by their memory levels: 0 for `ok` or an unknown level, and more for each level above it. */
+  memoryShortageOf(registration: RegistrationName): number;
   /** The `--zone` of a live or fenced node. Null if it has none, or has not reported it yet. */
   zoneOf(registration: RegistrationName): string | null;
 }

@@ -9,6 +9,7 @@
 
 import type { Matcher } from "../../domain/auth/scope.ts";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../domain/limits.ts";
+import type { GrowthGate } from "../../domain/memory/growth-gate.ts";
 import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
@@ -49,6 +50,7 @@ export interface CoordinatorDeps extends StateLogDeps {
   readonly log: Logger;
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
   readonly idsMax: number;
+  readonly growth: GrowthGate;
   readonly counts: TransactionCounts;
   readonly seenCommits: SeenCommits;
   readonly newProducerId: () => string;
@@ -124,6 +126,7 @@ export class Coordinator extends BaseCoordinator<TransactionRecord> {
   /** Resolves once the id's earlier transactions have ended in all participants. */
   async init(request: rules.InitRequest, caller: Caller): Promise<Producer> {
     rules.checkTimeout(request.timeoutMs);
+    if (!this.entries.has(request.id)) this.deps.growth.check(`transactional id ${JSON.stringify(request.id)}`);
     const attempt = () => this.#change(request.id, caller, (entry, context) => rules.initProducer(entry, request, context));
     let entry = await attempt();
     if (entry.status === "ending") entry = await attempt();

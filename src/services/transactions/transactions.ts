@@ -4,6 +4,7 @@
  */
 
 import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../domain/limits.ts";
+import type { GrowthGate } from "../../domain/memory/growth-gate.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { settlesWithin } from "../../lib/clock.ts";
@@ -41,6 +42,7 @@ const END_ALL_WAIT_MS = 30_000;
 export interface TransactionsDeps extends MarkersDeps, PlacementDeps, Omit<EagerLoaderDeps, "metadata"> {
   readonly random: Random;
   readonly streams: StreamService;
+  readonly growth: GrowthGate;
 }
 
 export interface Enlistment extends ProducerRequest, Participants, Pick<Caller, "scope"> {

@@ -2,6 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { LEAST_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
+import { UNLIMITED_GROWTH } from "../../../src/domain/memory/growth-gate.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
 import type { Grant } from "../../../src/services/auth/grant.ts";
@@ -93,6 +94,7 @@ test("a revocation is acknowledged once the mirror has it, or after a bounded wa
   const mirrored: number[] = [];
   const whenMirrored = (index: number) => new Promise<void>(() => mirrored.push(index));
   const tokens = new Tokens({
+    growth: UNLIMITED_GROWTH,
     clock,
     random: systemRandom,
     log,

@@ -80,6 +80,7 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
       hasExited: () => false,
       zone: () => null,
       isUnreachable: () => false,
+      memoryShortage: () => 0,
       isStoreFailing: ({ nodeId }) => failing.includes(nodeId),
       progressMs: (victim) => at(fencedAgo, victim) ?? NOW_MS,
       recovery: (victim) => {

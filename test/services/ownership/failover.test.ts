@@ -44,6 +44,7 @@ function setUp(self = SELF) {
     view: fixture.state,
     self: () => self,
     isUnreachable: () => false,
+    memoryShortageOf: () => 0,
     isStoreFailing: () => false,
     zoneOf: () => null,
     monitor: () => ({

@@ -23,7 +23,7 @@ import type { RegistrationEntry, StreamEntry } from "../../../metadata/state/ent
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { OwnerLiveness } from "../owner-liveness.ts";
 import { LISTENER_KINDS } from "../router.ts";
-import { type BalanceNode, effectiveSlots } from "./balance-node.ts";
+import { type BalanceNode, effectiveSlots, spareShortNodes } from "./balance-node.ts";
 import { type ClusterTraffic, combineReports, type TrafficSample } from "./cluster-traffic.ts";
 import { type BalanceBounds, type CountLimits, planCountMoves } from "./count-plan.ts";
 import { creditSuccessors, reshapingSegments } from "./segment-traffic.ts";
@@ -338,9 +338,10 @@ export class Balancer {
       const zone = liveness.zoneOf(registration.name);
       // An unreachable node still gets the streams that are created on it, and those that it recovers as it starts. So it is drained.
       const slots = liveness.isUnreachable(registration.name) ? 0 : slotsOf(nodeId);
-      nodes.push({ nodeId, slots, zone, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
+      const memoryShortage = liveness.memoryShortageOf(registration.name);
+      nodes.push({ nodeId, slots, zone, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake, memoryShortage });
     }
-    return nodes;
+    return spareShortNodes(nodes);
   }
 
   /** Returns the id of the node that has the stream, or will have it after a pending transfer. */

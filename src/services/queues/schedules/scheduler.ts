@@ -7,6 +7,7 @@
  */
 
 import { RECORD_HEADERS_MAX } from "../../../domain/limits.ts";
+import type { GrowthGate } from "../../../domain/memory/growth-gate.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
@@ -34,6 +35,7 @@ export class Scheduler {
   constructor(
     private readonly context: QueueContext,
     private readonly limits: ScheduleLimits,
+    private readonly growth: GrowthGate,
   ) {}
 
   /** `payers` are the accounts of the caller's token. */
@@ -47,6 +49,7 @@ export class Scheduler {
   async #set({ name, timing, record }: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
     const { state, mustRunFlag } = this.context;
     const definition = toDefinition({ name, timing, record });
+    if (!state.schedules.byName.has(name)) this.growth.check(`schedule ${quoteInput(name)}`);
     const cost = await this.#admit(definition, payers);
     const isFirst = state.schedules.byName.size === 0;
     return isFirst ? mustRunFlag.setFor(() => this.#change(definition, cost)) : this.#change(definition, cost);

@@ -106,7 +106,8 @@ export class AbortedPager {
       const earlier = metadata.view.streamByName(name);
       if (earlier !== null && !(await this.#isUploaded(earlier.streamId, records.length))) await streams.delete(name);
       const written =
-        metadata.view.streamByName(name) ?? (await streams.create({ ...STATE_STREAM, contentType: OCTET_STREAM, name, records })).info;
+        metadata.view.streamByName(name) ??
+        (await streams.create({ ...STATE_STREAM, contentType: OCTET_STREAM, name, records, isInternal: true })).info;
       await this.#whenUploaded(written.streamId, records.length);
       await whenMirrored?.(metadata.view.appliedIndex);
     }

@@ -1,6 +1,9 @@
 /** Creates, changes, closes and deletes topics. Any node can, because each of these starts with one command that needs no owner. */
 
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import { PROPOSAL_WAIT_MS } from "../../../domain/limits.ts";
+import type { GrowthGate } from "../../../domain/memory/growth-gate.ts";
+import { Semaphore } from "../../../lib/async/semaphore.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -41,12 +44,15 @@ export const DEFAULT_POLICY = byName(SCALING_SETTINGS, (setting) => setting.defa
 
 /** How long a close or delete waits for the owners. Long enough for one of them to fail over. */
 const OWNERS_WAIT_MS = 20_000;
+/** A small request can add a thousand segments, which count as memory in use only once it is applied. So further requests wait. */
+const PROPOSED_SEGMENTS_MAX = 2048;
 
 export interface TopicLifecycleDeps {
   readonly clock: Clock;
   readonly metadata: Metadata;
   readonly watch: ViewWatch;
   readonly ids: StreamIdAllocator;
+  readonly growth: GrowthGate;
   readonly changes: SegmentChanges;
   readonly liveness: OwnerLiveness;
   readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
@@ -54,6 +60,8 @@ export interface TopicLifecycleDeps {
 }
 
 export class TopicLifecycle {
+  readonly #proposedSegments = new Semaphore(PROPOSED_SEGMENTS_MAX);
+
   constructor(private readonly deps: TopicLifecycleDeps) {}
 
   async create(request: TopicCreateRequest): Promise<{ readonly isNew: boolean; readonly topic: TopicEntry }> {
@@ -61,18 +69,21 @@ export class TopicLifecycle {
     const { view } = metadata;
     const { name, contentType, retention = null, options, shape } = request;
     if (isCompacted(request) && !("partitions" in shape)) throw elasticNotCompacted();
-    if (view.topics.byName(name) !== null || view.streamByName(name) !== null) await refreshView(metadata);
+    const mayBeRejected = view.topics.byName(name) !== null || view.streamByName(name) !== null || !this.deps.growth.isOpen;
+    if (mayBeRejected) await refreshView(metadata);
     const isFree = await watch.until(() => view.topics.byName(name)?.status !== "deleting", OWNERS_WAIT_MS, stopping);
     if (!isFree) throw unavailable(`topic ${name} is still being deleted`);
     const count = "partitions" in shape ? shape.partitions : shape.minSegments;
     const scaling = "partitions" in shape ? null : { ...DEFAULT_POLICY, ...shape };
     if (view.topics.byName(name) === null && view.streamByName(name) === null && (scaling !== null || count > 1)) {
       if (options !== undefined) await enableSettings(metadata, OPTION_SETTINGS, options, this.deps.clock);
-      const fields = { name, contentType, retention, scaling, segments: await this.#place(count) };
-      const outcome = await this.#propose(
-        options === undefined ? { type: "create_topic", ...fields } : { type: "create_topic_with_options", ...fields, options },
-        name,
-      );
+      const outcome = await this.#addSegments(`topic ${name}`, count, (segments) => {
+        const fields = { name, contentType, retention, scaling, segments };
+        return this.#propose(
+          options === undefined ? { type: "create_topic", ...fields } : { type: "create_topic_with_options", ...fields, options },
+          name,
+        );
+      });
       const topic = outcome.applied ? view.topics.byId(outcome.details.topicId ?? 0) : null;
       if (topic !== null) return { isNew: true, topic };
     }
@@ -152,7 +163,7 @@ export class TopicLifecycle {
   }
 
   async #growStream(name: string, partitions: number): Promise<void> {
-    const outcome = await this.deps.changes.grow(name, await this.#place(partitions - 1));
+    const outcome = await this.#addSegments(`partitions to ${name}`, partitions - 1, (added) => this.deps.changes.grow(name, added));
     if (!outcome.applied) throw outcome.code === "gc_held" ? layoutHeld(name) : unavailable(`stream ${name} cannot get partitions now`);
   }
 
@@ -165,9 +176,8 @@ export class TopicLifecycle {
         throw invalid("partitions", `topic ${name} has ${active.length} partitions, and cannot shrink to ${partitions}`);
       if (partitions === active.length) return;
       if (status !== "open") throw new PicoError("closed", `topic ${name} is closed and cannot grow`);
-      const outcome = await this.#propose(
-        { type: "grow_topic", topicId, fromCount: active.length, added: await this.#place(partitions - active.length) },
-        name,
+      const outcome = await this.#addSegments(`partitions to ${name}`, partitions - active.length, (added) =>
+        this.#propose({ type: "grow_topic", topicId, fromCount: active.length, added }, name),
       );
       if (outcome.applied) return;
       if (outcome.code === "gc_held") throw layoutHeld(name);
@@ -209,7 +219,23 @@ export class TopicLifecycle {
     return awaitOutcome(this.deps.clock, this.deps.metadata.propose(command), name);
   }
 
-  /** This node takes the segments if no node takes streams. */
+  /** Waits for its turn, checks that the nodes have room, and calls `propose` with the places of `count` new segments. */
+  async #addSegments(what: string, count: number, propose: (segments: Placement[]) => Promise<Outcome>): Promise<Outcome> {
+    const { clock, growth } = this.deps;
+    const timeout = new AbortController();
+    const timer = clock.schedule(PROPOSAL_WAIT_MS, () => timeout.abort());
+    const hasTurn = await this.#proposedSegments.acquire(timeout.signal, count);
+    timer.cancel();
+    if (!hasTurn) throw unavailable(`cannot add ${what} now, because many other partitions are being created`);
+    try {
+      growth.check(what);
+      return await propose(await this.#place(count));
+    } finally {
+      this.#proposedSegments.release(count);
+    }
+  }
+
+  /** Uses only the nodes that are least short of memory. This node takes the segments if no node takes streams. */
   async #place(count: number): Promise<Placement[]> {
     const { clock, metadata, ids, liveness, trafficOf } = this.deps;
     await ids.whenStocked(clock);
@@ -232,7 +258,9 @@ export class TopicLifecycle {
         streamCount: counts.get(other) ?? 0,
       });
     }
-    const owners = placeSegments(candidates, count);
+    const leastShortage = Math.min(...candidates.map(({ name }) => liveness.memoryShortageOf(name)));
+    const preferred = candidates.filter(({ name }) => liveness.memoryShortageOf(name) === leastShortage);
+    const owners = placeSegments(preferred, count);
     return Array.from({ length: count }, (_, at) => ({ streamId: ids.take(), owner: owners[at] ?? self.name }));
   }
 }

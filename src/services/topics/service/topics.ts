@@ -2,6 +2,7 @@
 
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
+import type { GrowthGate } from "../../../domain/memory/growth-gate.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -47,6 +48,7 @@ export interface TopicsDeps {
   /** @default AMPLE_BUDGETS */
   readonly budgets?: MemoryBudgets | undefined;
   readonly ids: StreamIdAllocator;
+  readonly growth: GrowthGate;
   readonly router: Router;
   readonly holds: Pick<RequestHolds, "begin">;
   readonly routing: RoutingMode;
