@@ -66,6 +66,11 @@ export interface SnapshotRow {
   readonly value: Uint8Array;
 }
 
+/** An array, or a `RowBuffer` for many rows. It can be iterated repeatedly. */
+export interface SnapshotRows extends Iterable<SnapshotRow> {
+  readonly length: number;
+}
+
 export interface SnapshotHead {
   /** The applied index that the snapshot represents, or 0 before the first snapshot. */
   readonly index: number;
@@ -80,7 +85,7 @@ export interface SnapshotWrite {
   /** The index of the snapshot being replaced, for compare-and-set. */
   readonly expectedIndex: number;
   readonly head: SnapshotHead;
-  readonly upserts: readonly SnapshotRow[];
+  readonly upserts: SnapshotRows;
   readonly deletes: readonly string[];
 }
 

@@ -41,6 +41,21 @@ export async function verifySnapshot(store: SqlStore): Promise<SnapshotHead> {
   return head;
 }
 
+/** Returns the head of the stored snapshot, and reads only the first page of its rows. */
+export async function readSnapshotHead(store: SqlStore): Promise<SnapshotHead> {
+  const stop = new Error("only the head is needed");
+  let found: SnapshotHead | null = null;
+  try {
+    return await store.readSnapshot((_, head) => {
+      found = head;
+      throw stop;
+    });
+  } catch (error) {
+    if (error !== stop || found === null) throw error;
+    return found;
+  }
+}
+
 function assertIntact(store: SqlStore, head: SnapshotHead, found: HashedRows): void {
   if (found.rowCount === head.rowCount && found.rowSum === head.rowSum) return;
   throw new PicoError(

@@ -15,18 +15,24 @@
  * Known limit: a new lease holder reads the whole snapshot once.
  */
 
-import type { SnapshotHead, SnapshotRow, SqlStore } from "../../io/sql/sql-store.ts";
+import { RowBuffer } from "../../io/sql/row-buffer.ts";
+import type { SnapshotHead, SqlStore } from "../../io/sql/sql-store.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { encodeRowValue, type StateRow } from "../state/state-format.ts";
 import type { MetadataState } from "../tables/state.ts";
-import { verifySnapshot } from "./snapshot-loader.ts";
+import { readSnapshotHead, verifySnapshot } from "./snapshot-loader.ts";
 
 /** Commands applied between two snapshots. */
 export const SNAPSHOT_EVERY_COMMANDS = 1024;
+/** This many changed rows make a snapshot due too. One command can change a thousand, and a write holds all of them in memory. */
+export const SNAPSHOT_EVERY_ROWS = 4096;
 
 /** Rows encoded before yielding to the event loop. This takes about a millisecond, plus any garbage collection pause. */
-const ENCODE_ROWS_MAX = 256;
+const ENCODE_ROWS_MIN = 256;
+/** A large snapshot takes larger steps, up to this size. Otherwise rows could change faster than they are stored. */
+const ENCODE_ROWS_MAX = 4096;
+const ENCODE_STEPS = 8;
 
 export interface SnapshotterOptions {
   readonly store: SqlStore;
@@ -36,7 +42,9 @@ export interface SnapshotterOptions {
 
 interface Capture {
   readonly head: SnapshotHead;
-  readonly rows: readonly (readonly [string, StateRow | null])[];
+  readonly keys: readonly string[];
+  /** The row of each key, or null if it is deleted. */
+  readonly rows: readonly (StateRow | null)[];
 }
 
 /** Statistics about this node's snapshots, for operators. */
@@ -58,6 +66,8 @@ export class Snapshotter {
   #storedIndex: number;
   /** Commands applied since the last snapshot by any node. */
   #unsavedCommands = 0;
+  /** The size of the dirty set after the last `followPeer`, or its smallest size since then. */
+  #followedRowCount = 0;
 
   #last = { lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 };
 
@@ -76,9 +86,28 @@ export class Snapshotter {
     return { lastAppliedIndex: this.storedIndex, ...this.#last };
   }
 
-  /** Whether enough commands have been applied to justify a snapshot. */
+  /** Whether enough has changed to justify a snapshot. */
   get isDue(): boolean {
-    return this.#unsavedCommands >= SNAPSHOT_EVERY_COMMANDS;
+    const { dirtyRows, appliedIndex } = this.#options.state;
+    const hasManyRows = dirtyRows.size >= SNAPSHOT_EVERY_ROWS && appliedIndex > this.#storedIndex;
+    return hasManyRows || this.#unsavedCommands >= SNAPSHOT_EVERY_COMMANDS;
+  }
+
+  /** Whether a node that leaves snapshots to a peer should call `followPeer`. */
+  get isFollowDue(): boolean {
+    return this.#options.state.dirtyRows.size >= this.#followedRowCount + SNAPSHOT_EVERY_ROWS;
+  }
+
+  /**
+   * Forgets the rows that a peer has stored. The log's truncation shows that only ten minutes later, and a node that got the lease after a
+   * burst would encode all of them at once.
+   */
+  async followPeer(): Promise<void> {
+    const { store, state } = this.#options;
+    const { index } = await readSnapshotHead(store);
+    // Staying below the stored index makes this node verify that snapshot before it builds on it.
+    this.#setStored(index - 1);
+    this.#followedRowCount = state.dirtyRows.size;
   }
 
   noteApplied(commandCount: number): void {
@@ -108,7 +137,7 @@ export class Snapshotter {
     const changes = await this.#encode(capture);
     if (await store.writeSnapshot({ expectedIndex, head: capture.head, ...changes })) {
       this.#setStored(capture.head.index);
-      const lastBytes = changes.upserts.reduce((sum, row) => sum + row.key.length + row.value.length, 0);
+      const lastBytes = changes.upserts.bytes;
       const lastDurationMs = clock.monotonicMs() - startedMs;
       this.#last = { ...this.#last, lastBytes, lastDurationMs, lastAtMs: clock.nowMs(), taken: this.#last.taken + 1 };
       return true;
@@ -122,24 +151,29 @@ export class Snapshotter {
 
   #capture(): Capture {
     const { state } = this.#options;
-    const rows = state.dirtyRows.keys().map((key) => [key, state.row(key)] as const);
-    return { head: { index: state.appliedIndex, rowId: state.appliedRowId, ...state.hash() }, rows };
+    const keys = state.dirtyRows.keys();
+    const rows = keys.map((key) => state.row(key));
+    return { head: { index: state.appliedIndex, rowId: state.appliedRowId, ...state.hash() }, keys, rows };
   }
 
-  async #encode(capture: Capture): Promise<{ upserts: SnapshotRow[]; deletes: string[] }> {
-    const upserts: SnapshotRow[] = [];
+  async #encode({ keys, rows }: Capture): Promise<{ upserts: RowBuffer; deletes: string[] }> {
+    const upserts = new RowBuffer();
     const deletes: string[] = [];
-    for (const [position, [key, row]] of capture.rows.entries()) {
-      if (position > 0 && position % ENCODE_ROWS_MAX === 0) await sleep(this.#options.clock, 0);
+    const stepRows = Math.min(Math.max(Math.ceil(keys.length / ENCODE_STEPS), ENCODE_ROWS_MIN), ENCODE_ROWS_MAX);
+    for (const [position, key] of keys.entries()) {
+      if (position > 0 && position % stepRows === 0) await sleep(this.#options.clock, 0);
+      const row = rows[position] ?? null;
       if (row === null) deletes.push(key);
-      else upserts.push({ key, value: encodeRowValue(row) });
+      else upserts.add(key, encodeRowValue(row));
     }
     return { upserts, deletes };
   }
 
   #setStored(index: number): void {
     this.#storedIndex = Math.max(this.#storedIndex, index);
-    this.#options.state.dirtyRows.forgetUpTo(this.#storedIndex);
+    const { dirtyRows } = this.#options.state;
+    dirtyRows.forgetUpTo(this.#storedIndex);
+    this.#followedRowCount = Math.min(this.#followedRowCount, dirtyRows.size);
   }
 }
 

@@ -249,7 +249,9 @@ export class Membership {
    */
   noteApplied(): void {
     this.#divergence.noteApplied();
-    if (this.#options.snapshotter.isDue && this.lease.isHeld && !this.#saving.isFailing) this.#saving.wake();
+    const { snapshotter } = this.#options;
+    const hasWork = this.lease.isHeld ? snapshotter.isDue : snapshotter.isFollowDue;
+    if (hasWork && !this.#saving.isFailing) this.#saving.wake();
   }
 
   /** Most of the holder's work needs the store, so a node that cannot write leaves the lease to a peer that can. */
@@ -262,6 +264,7 @@ export class Membership {
 
   async #saveRound(): Promise<void> {
     const { snapshotter } = this.#options;
+    if (!this.lease.isHeld && snapshotter.isFollowDue) await snapshotter.followPeer();
     if (!snapshotter.isDue || !this.lease.isHeld) return;
     await snapshotter.write();
     // Use a new round instead of looping: under heavy load a snapshot is always due, and shutdown waits for the current round.

@@ -7,7 +7,8 @@
  *     manifest  u64 index, 16 row id at the index, varint count of rows, u64 their sum, varint count of parts,
  *               for each: varint bytes, u64 its checksum
  */
-import type { SnapshotHead, SnapshotRow } from "../../io/sql/sql-store.ts";
+import type { SnapshotHead, SnapshotRow, SnapshotRows } from "../../io/sql/sql-store.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import {
   beginMirrorObject,
   corruptObject,
@@ -18,34 +19,41 @@ import {
   sealMirrorObject,
 } from "./object-format.ts";
 
+/** Enough for the two lengths that precede a row's key and value. */
+const ROW_LENGTHS_BYTES = 6;
+
 export interface SnapshotManifest {
   readonly head: SnapshotHead;
   readonly parts: readonly { readonly bytes: number; readonly checksum: bigint }[];
 }
 
-export function encodeSnapshotPart(cluster: MirroredCluster, index: number, part: number, rows: readonly SnapshotRow[]): Uint8Array {
+export function encodeSnapshotPart(cluster: MirroredCluster, index: number, part: number, rows: SnapshotRows): Uint8Array {
   const out = beginMirrorObject("part", cluster);
   out.u64(index);
   out.varint(part);
   out.varint(rows.length);
+  // Growing by doubling would take four times the part's size.
+  let bytes = 0;
+  for (const { key, value } of rows) bytes += key.length + value.length + ROW_LENGTHS_BYTES;
+  out.reserve(bytes);
   for (const { key, value } of rows) {
     out.text(key);
     out.lengthPrefixed(value);
   }
-  return sealMirrorObject(out);
+  const sealed = sealMirrorObject(out);
+  freeBuffer(out.buffer);
+  return sealed;
 }
 
-/** Throws the same errors as `openMirrorObject`. */
-export function decodeSnapshotPart(bytes: Uint8Array, clusterId: string, index: number, part: number): readonly SnapshotRow[] {
+/** Decodes each row when an iteration reaches it. That throws the same errors as `openMirrorObject`. */
+export function* decodeSnapshotPart(bytes: Uint8Array, clusterId: string, index: number, part: number): Generator<SnapshotRow> {
   const key = partKey(clusterId, index, part);
   const { reader } = openMirrorObject(bytes, "part", clusterId, key);
   if (reader.u64() !== index || reader.varint() !== part) throw corruptObject(key, "its index or part number does not match its key");
   const count = reader.varint();
   if (count > reader.remaining) throw corruptObject(key, `invalid row count ${count}`);
-  const rows: SnapshotRow[] = [];
-  for (let at = 0; at < count; at++) rows.push({ key: reader.text(), value: reader.lengthPrefixed().slice() });
+  for (let at = 0; at < count; at++) yield { key: reader.text(), value: reader.lengthPrefixed().slice() };
   reader.expectEnd();
-  return rows;
 }
 
 export function encodeSnapshotManifest(cluster: MirroredCluster, { head, parts }: SnapshotManifest): Uint8Array {

@@ -11,6 +11,7 @@
  */
 
 import { OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
+import { RowBuffer } from "../../io/sql/row-buffer.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { type DeleteFailure, listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { equalBytes } from "../../lib/bytes.ts";
@@ -100,21 +101,18 @@ export class SnapshotMirror {
     await this.ensureListed();
     const parts: { bytes: number; checksum: bigint }[] = [];
     const sum = new RowSum();
-    let rows: SnapshotRow[] = [];
-    let bytes = 0;
+    let rows = new RowBuffer();
     const flush = async (index: number) => {
       const part = encodeSnapshotPart(cluster, index, parts.length, rows);
+      rows = new RowBuffer();
       await this.#create(partKey(cluster.clusterId, index, parts.length), part);
       parts.push({ bytes: part.length, checksum: checksumOf(part) });
-      rows = [];
-      bytes = 0;
     };
     const head = await this.#readSnapshot(async (page, { index }) => {
       for (const row of page) {
         sum.add(row.key, row.value);
-        rows.push(row);
-        bytes += row.key.length + row.value.length;
-        if (bytes >= MIRROR_PART_BYTES) await flush(index);
+        rows.add(row.key, row.value);
+        if (rows.bytes >= MIRROR_PART_BYTES) await flush(index);
       }
     });
     if (head === null) return false;

@@ -7,6 +7,9 @@ import { RowSum } from "../state/state-hash.ts";
 import { checksumOf, corruptObject, manifestKey, partKey } from "./object-format.ts";
 import { decodeSnapshotManifest, decodeSnapshotPart, type SnapshotManifest } from "./snapshot-format.ts";
 
+/** Decoded at once, the rows of a part would take several times its size. */
+const PAGE_ROWS = 4096;
+
 /** Returns null if there is no manifest. Throws `corrupt` or `incompatible`, and propagates store errors. */
 export async function readSnapshotManifest(
   store: ObjectStore,
@@ -18,7 +21,7 @@ export async function readSnapshotManifest(
 }
 
 /**
- * Yields the rows, holding one part in memory at a time. Throws `corrupt` if a part is missing or corrupt, or, after the last
+ * Yields pages of rows, holding one part in memory at a time. Throws `corrupt` if a part is missing or corrupt, or, after the last
  * part, if the rows do not match the manifest's count and sum. The caller must then discard everything yielded.
  */
 export async function* mirroredRows(
@@ -33,9 +36,15 @@ export async function* mirroredRows(
     const found = await store.read(key);
     if (found === null) throw new PicoError("corrupt", `${key} is listed in its manifest but missing`, { where: key });
     if (found.length !== bytes || checksumOf(found) !== checksum) throw corruptObject(key, "it does not match its manifest");
-    const rows = decodeSnapshotPart(found, clusterId, head.index, part);
-    for (const row of rows) sum.add(row.key, row.value);
-    yield rows;
+    let page: SnapshotRow[] = [];
+    for (const row of decodeSnapshotPart(found, clusterId, head.index, part)) {
+      sum.add(row.key, row.value);
+      page.push(row);
+      if (page.length < PAGE_ROWS) continue;
+      yield page;
+      page = [];
+    }
+    if (page.length > 0) yield page;
   }
   if (sum.rowCount === head.rowCount && sum.rowSum === head.rowSum) return;
   throw corruptObject(manifestKey(clusterId, head.index), `expected ${head.rowCount} rows, found ${sum.rowCount} with a different sum`);

@@ -10,6 +10,7 @@ import { assert } from "../../lib/assert.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { isHiddenStream, type StreamEntry } from "../state/entries.ts";
+import { compactEntry } from "./compact-entry.ts";
 import { NameIndex } from "./name-index.ts";
 import { StreamCounts } from "./stream-counts.ts";
 
@@ -109,7 +110,7 @@ export class StreamTable {
     const isCoordinatorChange = before !== null && entry.segment === undefined && !name.startsWith("/");
     const settings = before?.settings === entry.settings || isCoordinatorChange ? entry.settings : this.#internSettings(entry.settings);
     const owner = entry.owner === null ? null : this.internOwner(entry.owner);
-    const stored = isPlain(entry) ? { name, settings, createdAtMs, streamEpoch, owner, isClosed } : { ...entry, settings, owner };
+    const stored = isPlain(entry) ? { name, settings, createdAtMs, streamEpoch, owner, isClosed } : compactEntry(entry, settings, owner);
     this.#streams.set(streamId, stored);
     const after = expand(streamId, stored);
     this.counts.change(before, after);

@@ -1,5 +1,6 @@
 /** Holds the topics, indexes their segments, and tracks the segments whose owners have something to do. */
 import { assert } from "../../lib/assert.ts";
+import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
 import type { TopicEntry } from "../state/topic-entries.ts";
 import type { TopicView } from "../state/view.ts";
@@ -14,7 +15,7 @@ export class TopicTable implements TopicView {
   /** By topic id, then by segment id. */
   readonly #segments = new Map<number, Map<number, SegmentEntry>>();
   /** By stream id, as are the next three. */
-  readonly #byStreamId = new Map<number, SegmentEntry>();
+  readonly #byStreamId = new PagedIdMap<SegmentEntry>();
   readonly #sealed = new Map<number, SegmentEntry>();
   readonly #requested = new Map<number, SegmentEntry>();
   readonly #drained = new Map<number, SegmentEntry>();

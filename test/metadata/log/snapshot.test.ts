@@ -1,8 +1,9 @@
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import type { SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
-import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/metadata/log/snapshotter.ts";
+import { SNAPSHOT_EVERY_COMMANDS, SNAPSHOT_EVERY_ROWS } from "../../../src/metadata/log/snapshotter.ts";
 import { LOG_KEEP_MS } from "../../../src/metadata/log/truncation.ts";
 import { LOG_TRUNCATE_INTERVAL_MS } from "../../../src/metadata/membership/membership.ts";
+import { advanceUntil } from "../../support/manual-clock.ts";
 import { A, B, createCommand, LogFixture, type TestNode } from "../log-fixture.ts";
 
 let f: LogFixture;
@@ -39,6 +40,36 @@ test("a snapshot is written after enough commands, and loading it gives the runn
   const b = await f.open();
   expect(b.log.stateHash()).toEqual(a.log.stateHash());
   expect(b.log.view.streamCount).toBe(49);
+});
+
+/** Creates topics with 1,000 partitions each, one after the other. */
+async function createLargeTopics(node: TestNode, count: number): Promise<void> {
+  for (let topic = 0; topic < count; topic++) {
+    const segments = Array.from({ length: 1000 }, (_, at) => ({ streamId: topic * 1000 + at + 1, owner: A }));
+    node.log.propose({ type: "create_topic", name: `/t${topic}`, contentType: "text/plain", retention: null, scaling: null, segments });
+    await f.clock.advance(300);
+  }
+}
+
+test("a few commands that change many rows cause a snapshot", async () => {
+  const a = await f.node(A);
+  await createLargeTopics(a, 6);
+  expect(storedHead().rowCount).toBeGreaterThanOrEqual(SNAPSHOT_EVERY_ROWS);
+  expect((await f.open()).log.stateHash()).toEqual(a.log.stateHash());
+});
+
+test("a node that gets the lease after a burst does not encode all the rows that its peer has stored", async () => {
+  const a = await f.node(A);
+  const b = await f.node(B);
+  const writes = spyOn(b.store, "writeSnapshot");
+  await createLargeTopics(a, 20);
+  await a.log.end(0);
+  await advanceUntil(f.clock, () => b.log.isLeaseHeld, { stepMs: 500, limitMs: 60_000, what: "the lease" });
+  await passSnapshot(b);
+  await passSnapshot(b);
+  expect(b.log.snapshotStats.taken).toBeGreaterThan(0);
+  for (const [{ upserts }] of writes.mock.calls) expect(upserts.length).toBeLessThan(3 * SNAPSHOT_EVERY_ROWS);
+  expect((await f.open()).log.stateHash()).toEqual(b.log.stateHash());
 });
 
 test("a second snapshot writes only the changes since the first, including deletions", async () => {

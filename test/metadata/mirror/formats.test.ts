@@ -36,7 +36,7 @@ const golden: readonly (readonly [string, Uint8Array, string, (bytes: Uint8Array
     "snapshot part",
     encodeSnapshotPart(cluster, 8, 3, part),
     "0da1eb72fdc98b1550494358000102000123456789abcdef0123456789abcdef0163000000000000000803010273310109",
-    (bytes) => decodeSnapshotPart(bytes, "c", 8, 3),
+    (bytes) => [...decodeSnapshotPart(bytes, "c", 8, 3)],
   ],
   [
     "snapshot manifest",
@@ -48,7 +48,7 @@ const golden: readonly (readonly [string, Uint8Array, string, (bytes: Uint8Array
 
 test("mirror objects round-trip", () => {
   expect(decodeLogChunk(encodeLogChunk(cluster, chunk), "c", 7)).toEqual({ ...chunk, clusterIdentity: cluster.clusterIdentity });
-  expect(decodeSnapshotPart(encodeSnapshotPart(cluster, 8, 3, part), "c", 8, 3)).toEqual(part);
+  expect([...decodeSnapshotPart(encodeSnapshotPart(cluster, 8, 3, part), "c", 8, 3)]).toEqual(part);
   const decoded = decodeSnapshotManifest(encodeSnapshotManifest(cluster, manifest), "c", 8);
   expect(decoded).toEqual({ ...manifest, clusterIdentity: cluster.clusterIdentity });
 });
@@ -72,8 +72,8 @@ test("an object with the wrong key, kind or cluster is corrupt", async () => {
   const bytes = encodeLogChunk(cluster, chunk);
   for (const first of [6, 8]) expect(await codeOf(() => decodeLogChunk(bytes, "c", first))).toBe("corrupt");
   expect(await codeOf(() => decodeLogChunk(bytes, "d", 7))).toBe("corrupt");
-  expect(await codeOf(() => decodeSnapshotPart(bytes, "c", 7, 0))).toBe("corrupt");
-  expect(await codeOf(() => decodeSnapshotPart(encodeSnapshotPart(cluster, 8, 3, part), "c", 8, 2))).toBe("corrupt");
+  expect(await codeOf(() => [...decodeSnapshotPart(bytes, "c", 7, 0)])).toBe("corrupt");
+  expect(await codeOf(() => [...decodeSnapshotPart(encodeSnapshotPart(cluster, 8, 3, part), "c", 8, 2)])).toBe("corrupt");
 });
 
 test("keys sort in index order, and unrecognized keys are ignored", () => {

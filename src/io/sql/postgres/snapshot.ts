@@ -107,7 +107,7 @@ function bytesOfRow({ key, value }: SnapshotRow): number {
 }
 
 /** Splits the items into chunks that each fit one statement. */
-function* chunksOf<Item>(items: readonly Item[], bytesOf: (item: Item) => number): Generator<readonly Item[]> {
+function* chunksOf<Item>(items: Iterable<Item>, bytesOf: (item: Item) => number): Generator<readonly Item[]> {
   let chunk: Item[] = [];
   let bytes = 0;
   for (const item of items) {

@@ -45,8 +45,8 @@ test("the number of generations and the losses keep their stored names", async (
   const store = new MemoryObjectStore(new ManualClock());
   const image: Image = { ...IMAGE, keep: 7, isKeepDefault: true, losses: [{ key: "k", state: "accepted", message: "m" }] };
   await writeImage(store, store.create.bind(store), "c", 1, image);
-  const part = decodeSnapshotPart((await store.read(partKey("c.backup", 1, 0))) ?? new Uint8Array(), "c.backup", 1, 0);
-  expect(Buffer.from(part[0]?.value ?? []).toString()).toEndWith(
+  const [row] = decodeSnapshotPart((await store.read(partKey("c.backup", 1, 0))) ?? new Uint8Array(), "c.backup", 1, 0);
+  expect(Buffer.from(row?.value ?? []).toString()).toEndWith(
     '"keep":7,"isKeepDefault":true,"losses":[{"key":"k","state":"accepted","message":"m"}]}',
   );
   expect(await readImage(store, "c", 1)).toEqual(image);
