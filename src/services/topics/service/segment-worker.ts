@@ -62,6 +62,8 @@ export class SegmentWorker {
   /** The tasks in flight, by stream id. */
   readonly #tasks = new Map<number, Task>();
   #hasWork = false;
+  /** Whether the last round reached `TASKS_MAX`, so that segments may be waiting for a turn. */
+  #isSaturated = false;
 
   constructor(private readonly deps: SegmentWorkerDeps) {
     const { clock, log: logger, metadata, onFatal } = deps;
@@ -87,6 +89,7 @@ export class SegmentWorker {
     const [marked, requested] = [[...topics.marked()], [...topics.requested()]];
     this.#hasWork = marked.length + requested.length > 0;
     for (const topic of marked) {
+      if (this.#tasks.size >= TASKS_MAX) break;
       if (topic.status === "deleting")
         for (const entry of topics.segmentsOf(topic.topicId)) this.#start(entry, () => changes.remove(entry));
       else for (const entry of this.#unclosed(topic)) this.#start(entry, () => changes.close(entry));
@@ -97,6 +100,7 @@ export class SegmentWorker {
       this.#hasWork = true;
       this.#start(entry, () => changes.remove(entry));
     }
+    this.#isSaturated = this.#tasks.size >= TASKS_MAX;
   }
 
   /** An upload can record the last close before its owner confirms it, and only a confirmation closes the topic. */
@@ -131,8 +135,10 @@ export class SegmentWorker {
         else onFatal(error);
       })
       .then(() => {
-        if (this.#tasks.get(streamId)?.isOutdated === true) this.loop.wake();
+        const isOutdated = this.#tasks.get(streamId)?.isOutdated === true;
         this.#tasks.delete(streamId);
+        const freesTurn = this.#isSaturated && metadata.view.appliedIndex > index;
+        if (isOutdated || freesTurn) this.loop.wake();
       });
   }
 
