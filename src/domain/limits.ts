@@ -131,6 +131,8 @@ export const LIST_LIMIT_DEFAULT = 1000;
 export const LIST_LIMIT_MAX = 10_000;
 /** Concurrent live reads (long polls and SSE) per node. */
 export const WAITERS_MAX = 100_000;
+/** The live reads, or the Kafka connections, that a listener accepts while the node's memory is full. Consumers must still get in. */
+export const FULL_NODE_CLIENTS_MAX = 1000;
 
 // WAL.
 /** Entry bytes not yet uploaded. Above this, appends fail with `unavailable`. */

@@ -51,6 +51,13 @@ export function readMemoryLimit(read: ReadText = readText, hostBytes: number = t
   return cgroupBytes < machineBytes ? { bytes: cgroupBytes, source: "cgroup" } : { bytes: machineBytes, source: "machine" };
 }
 
+/** Returns the memory that the process cannot exceed, whatever `--memory-limit` says. Null if the system may swap instead. */
+export function enforcedBytesOf(limit: MemoryLimit, read: ReadText = readText): number | null {
+  const found = limit.source === "flag" ? limit.found : limit;
+  const hasNoSwap = /^SwapTotal:\s*0 kB$/m.test(read("/proc/meminfo") ?? "");
+  return found !== undefined && hasNoSwap ? found.bytes : null;
+}
+
 /** In an LXC container, as on Proxmox, this file shows the container's limit, while the system call gives the host's memory. */
 function reportedTotalBytes(read: ReadText): number {
   const kibibytes = Number(/^MemTotal:\s*(\d+) kB$/m.exec(read("/proc/meminfo") ?? "")?.[1]);

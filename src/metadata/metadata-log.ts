@@ -57,6 +57,8 @@ export interface MetadataLogOptions {
   readonly isRetentionPaused?: boolean;
   /** See `Metadata.needsConsentToExpire`. @default no stream needs it */
   readonly needsConsentToExpire?: (view: View, entry: StreamEntry) => boolean;
+  /** Called after each page of the snapshot, with the share of its rows that is loaded. If it throws, so does `open`. */
+  readonly onLoadProgress?: (loadedShare: number) => void;
   /** Called if this node is fenced, or the log or state cannot be trusted. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -112,7 +114,7 @@ export class MetadataLog implements Metadata {
     const { store, random } = options;
     const { clusterIdentity } = await store.open(randomHex(random, 16));
     for (let tries = 1; ; tries++) {
-      const log = new MetadataLog(options, await loadState(store), clusterIdentity);
+      const log = new MetadataLog(options, await loadState(store, options.onLoadProgress), clusterIdentity);
       try {
         await log.#begin();
         return log;

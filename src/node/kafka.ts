@@ -43,6 +43,7 @@ export function startKafka(kafka: KafkaListenerSettings, deps: KafkaDeps): Runni
     bodies,
     stats,
     bind: bindSystemPort,
+    memoryPressure: core.memoryPressure,
     hasStarted: () => core.phase === "serving" || core.phase === "stopping",
     waitForStart: () => startGate.wait(),
   });

@@ -29,6 +29,7 @@ import { type GarbageMeter, MemoryGovernor, systemHeap } from "../domain/memory/
 import { MemoryGuard } from "../domain/memory/memory-guard.ts";
 import { watchStreamCount } from "../domain/memory/stream-capacity.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
+import { enforcedBytesOf } from "../io/memory-limit.ts";
 import { createPortProbe } from "../io/port-probe.ts";
 import { systemMemory } from "../io/process-memory.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
@@ -220,6 +221,7 @@ class Node implements RunningNode {
       log: this.#log,
       memory,
       memoryPressure: guard,
+      enforcedMemoryBytes: settings.memoryLimit === undefined ? null : enforcedBytesOf(settings.memoryLimit),
       codec: threadedCodec,
       probePort: createPortProbe(systemClock),
       openBuilder: this.#builders.open,
@@ -445,6 +447,7 @@ class Node implements RunningNode {
       tokenForwarder: forwarder,
       onInvariantBroken: (error) => core.fail(error),
       observers: this.#metrics.traffic,
+      memoryPressure: core.memoryPressure,
       stopping: this.#stopping.signal,
     };
     // The dashboard may only call its own origin and cannot follow a redirect, so its requests are always forwarded.

@@ -1,8 +1,10 @@
 /** A complete in-process node with in-memory stores and real listeners on free loopback ports. */
 
 import { BACKLOG_BYTES_DEFAULT, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/domain/limits.ts";
+import type { MemoryPressure } from "../../src/domain/memory/memory-level.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { MIB } from "../../src/lib/units.ts";
+import { type OpenBackends, openBackends } from "../../src/node/backends/open.ts";
 import { CATCH_UP_BYTES } from "../../src/node/config/limits.ts";
 import { type Settings, schemeOf } from "../../src/node/config/settings.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
@@ -32,6 +34,13 @@ export class MemoryNode {
 
   static async start(settings: Partial<Settings> = {}, log: Logger = collectedLog): Promise<MemoryNode> {
     return new MemoryNode(await startNode({ ...memorySettings(), ...settings }, log, new AbortController().signal), schemeOf(settings));
+  }
+
+  /** Starts a node whose services and listeners see the given memory level instead of the measured one. */
+  static async startWithPressure(memoryPressure: MemoryPressure, settings: Partial<Settings> = {}): Promise<MemoryNode> {
+    const open: OpenBackends = async (...call) => ({ ...(await openBackends(...call)), memoryPressure });
+    const node = await startNode({ ...memorySettings(), ...settings }, collectedLog, new AbortController().signal, open);
+    return new MemoryNode(node, schemeOf(settings));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

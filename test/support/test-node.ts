@@ -6,6 +6,7 @@
 import { formatRegistration, type RegistrationName } from "../../src/domain/identity/registration.ts";
 import { BACKLOG_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../src/domain/memory/memory-budgets.ts";
+import { type MemoryPressure, NO_MEMORY_PRESSURE } from "../../src/domain/memory/memory-level.ts";
 import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
 import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
@@ -37,6 +38,7 @@ export interface TestNodeOptions {
   readonly settings?: Partial<EngineSettings>;
   readonly log?: Logger;
   readonly gate?: OwnershipGate;
+  readonly memoryPressure?: MemoryPressure;
   /** @default AMPLE_BUDGETS.recoveryBatchBytes */
   readonly recoveryBatchBytes?: number;
   readonly askForConsent?: AskForConsent;
@@ -112,6 +114,7 @@ export class TestNode {
       isOwn,
       gate: options.gate ?? OPEN_GATE,
       budgets: options.settings?.budgets,
+      memoryPressure: options.memoryPressure ?? NO_MEMORY_PRESSURE,
       askForConsent: options.askForConsent,
     });
   }

@@ -14,11 +14,14 @@ import { MetadataState } from "../tables/state.ts";
 const READ_TRIES_MAX = 5;
 
 /** Returns the state at the snapshot's index, or an empty state if there is no snapshot. Throws `corrupt` or `incompatible`. */
-export async function loadState(store: SqlStore): Promise<MetadataState> {
+export async function loadState(store: SqlStore, onProgress?: (loadedShare: number) => void): Promise<MetadataState> {
   for (let tries = 1; ; tries++) {
     const state = new MetadataState();
-    const head = await store.readSnapshot((rows) => {
+    let loadedCount = 0;
+    const head = await store.readSnapshot((rows, { rowCount }) => {
       for (const { key, value } of rows) state.load(key, value, decodeRow(key, value));
+      loadedCount += rows.length;
+      onProgress?.(loadedCount / rowCount);
     });
     assertIntact(store, head, state.hash());
     state.loaded(head.index, head.rowId);

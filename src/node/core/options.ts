@@ -90,6 +90,8 @@ export interface NodeDeps extends Backends {
   readonly memory?: TrafficMeter & GarbageMeter;
   /** @default the level is always `ok` */
   readonly memoryPressure?: MemoryPressure;
+  /** The memory beyond which the process would be killed. @default null, for none that is known */
+  readonly enforcedMemoryBytes?: number | null;
   /** Compresses the blocks of data objects. @default on this thread */
   readonly codec?: BlockCodec;
   /** Reaches the owners of topic segments. @default no other node can be reached */

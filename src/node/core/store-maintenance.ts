@@ -45,7 +45,7 @@ export class StoreMaintenance {
   readonly scrubber: Scrubber;
   readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
 
-  constructor(deps: MaintenanceDeps, isServing: () => boolean, scan: ReferencesDeps["scan"]) {
+  constructor(deps: MaintenanceDeps, isServing: () => boolean, scan: ReferencesDeps["scan"], isPostponed: () => boolean) {
     const { clock, random, log, store, wal, space, metadata, deleteGuard: guard, settings, budgets, onFatal } = deps;
     const { clusterId, scrubIntervalMs: intervalMs, merging = mergeSettingsFor(budgets) } = settings;
     const isAllowed = () => metadata.isLeaseHeld && isServing();
@@ -61,7 +61,7 @@ export class StoreMaintenance {
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
     const { memory, codec } = deps;
-    this.merging = new MergeLoop({ ...common, settings: merging, budgets, memory, codec, isAllowed, isServing, onFatal });
+    this.merging = new MergeLoop({ ...common, settings: merging, budgets, memory, codec, isAllowed, isServing, isPostponed, onFatal });
     const removal = new BackgroundLoop({
       name: "removal",
       task: "deleting destroyed objects",
@@ -80,7 +80,9 @@ export class StoreMaintenance {
         intervalMs: SCRUB_POLL_MS,
         clock,
         logger: log,
-        round: async () => scrubs.poll(),
+        round: async () => {
+          if (!isPostponed()) scrubs.poll();
+        },
         onFatal,
       }),
       new BackgroundLoop({

@@ -52,6 +52,8 @@ export interface TableCommitterDeps extends MergeDeps {
   readonly tableUpkeep?: UpkeepLimits | undefined;
   /** @default AMPLE_BUDGETS */
   readonly budgets?: MemoryBudgets | undefined;
+  /** While this returns true, no merge and no step of a backfill begins. @default never */
+  readonly isMergingPostponed?: () => boolean;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly onFatal: (error: unknown) => void;
 }
@@ -159,7 +161,7 @@ export class TableCommitter {
   /** A backfill takes the place of the table's merges until it has finished. */
   #isMergeDue({ backfill, isDeleted }: Table, { nextDay, mergeAtMs, backfillAtMs }: Watch): boolean {
     const { clock, metadata } = this.deps;
-    if (this.#isMerging || isDeleted) return false;
+    if (this.#isMerging || isDeleted || this.deps.isMergingPostponed?.() === true) return false;
     if (isRunning(backfill)) return clock.monotonicMs() >= backfillAtMs;
     return nextDay !== null && metadata.databaseNowMs() >= nextDay.atMs && clock.monotonicMs() >= mergeAtMs;
   }

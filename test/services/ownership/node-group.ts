@@ -1,6 +1,7 @@
 /** Nodes that share a database and a bucket, with simulated time and no sockets. */
 
 import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
+import { type MemoryPressure, NO_MEMORY_PRESSURE } from "../../../src/domain/memory/memory-level.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
@@ -31,6 +32,8 @@ export class NodeGroup {
   readonly connections: MemorySqlStore[] = [];
   /** Applies to nodes opened from now on. */
   log = silentLog;
+  /** By node id. Applies to nodes opened from now on. */
+  readonly memories = new Map<number, MemoryPressure>();
   /** Whether messages from one node to another fail, as at a firewall. */
   isBlocked: (fromNodeId: number, toNodeId: number) => boolean = () => false;
   readonly #reachable = new Map<number, NodeCore>();
@@ -81,6 +84,7 @@ export class NodeGroup {
         wal,
         settings: coreSettings({ nodeId, ...changes }),
         incarnationLock,
+        memoryPressure: this.memories.get(nodeId) ?? NO_MEMORY_PRESSURE,
         peers: {
           send: ({ node }, message, signal) => {
             const receiver = this.isBlocked(nodeId, node.nodeId) ? undefined : this.#reachable.get(node.nodeId);

@@ -45,7 +45,7 @@ import { appendToDurableTopic, rejectTopicRead } from "./topic.ts";
 const CONTROL_PREFIX = /^\/__ds(\/|$)/;
 
 export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
-  const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
+  const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams, base.memoryPressure);
   const context: DurableStreamsContext = { ...base, liveReads };
   const { router, holds, forwarder = null, redirectSigner } = base;
   const routing = { router, holds, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;

@@ -15,7 +15,7 @@ export function openPicoContext(base: ProtocolContext): PicoContext {
   const { router, holds, forwarder = null, redirectSigner } = base;
   return {
     ...base,
-    liveReads: new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.pico),
+    liveReads: new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.pico, base.memoryPressure),
     routing: new OwnerRouting({ router, holds, forwarder, redirectSigner, listener: "pico", redirect: picoRedirect }),
   };
 }

@@ -1,5 +1,6 @@
 /** The settings and dependencies of a protocol listener. */
 
+import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import type { InvariantError } from "../../../lib/assert.ts";
 import type { WorkQueue } from "../../../lib/async/work-queue.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -62,6 +63,8 @@ export interface ProtocolContext {
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;
+  /** @default the level is always `ok` */
+  readonly memoryPressure?: MemoryPressure;
   /** @default no request waits for a failover */
   readonly holds?: Pick<RequestHolds, "begin" | "pause"> | undefined;
   /** @default no request is repeated or relayed */

@@ -1,5 +1,7 @@
 /** The Kafka listener: binds the port, follows the certificate, and admits, times out and stops connections. */
 
+import { FULL_NODE_CLIENTS_MAX } from "../../../domain/limits.ts";
+import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import { ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import type { ListenerTls } from "../../../io/tls/sources.ts";
 import { settlesWithin, type Timer } from "../../../lib/clock.ts";
@@ -24,6 +26,8 @@ export interface KafkaListenerDeps {
   readonly bind: Bind;
   /** Connections are closed until this is true, which makes clients try again or elsewhere. */
   readonly hasStarted: () => boolean;
+  /** @default the level is always `ok` */
+  readonly memoryPressure?: MemoryPressure;
   /** Lets a connection wait for the start instead. Resolves when the wait is over, or returns null if there is none. */
   readonly waitForStart?: () => Promise<void> | null;
 }
@@ -96,9 +100,11 @@ export class KafkaListener {
     const { context, stats, hasStarted, waitForStart } = this.#deps;
     const starting = hasStarted() ? null : (waitForStart?.() ?? null);
     if (starting === null && !hasStarted()) return null;
-    if (this.#connections.size >= CONNECTIONS_MAX) {
+    const isMemoryFull = this.#deps.memoryPressure?.level === "full";
+    const limit = isMemoryFull ? FULL_NODE_CLIENTS_MAX : CONNECTIONS_MAX;
+    if (this.#connections.size >= limit) {
       stats.closes.limit += 1;
-      context.notices.warn("refused a Kafka connection, because too many are open", { limit: CONNECTIONS_MAX });
+      context.notices.warn("refused a Kafka connection, because too many are open", { limit, ...(isMemoryFull && { isMemoryFull }) });
       return null;
     }
     const connection = new Connection(socket, this.#shared, ++this.#acceptedCount);

@@ -1,4 +1,6 @@
 /** Takes an append to its stream's session, enlists it in its transaction if it has one, and counts it. */
+
+import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -10,6 +12,7 @@ import { exportedEndOf } from "../../../metadata/state/file-export.ts";
 import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
 import type { RetentionTrimmer } from "../retention/trimmer.ts";
 import { decideAppend } from "../sessions/append-decision.ts";
+import type { ProducerMemory } from "../sessions/producer-memory.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { needsEnlisting } from "../sessions/transaction-rule.ts";
 import { measureRecords, type RecordsSize, type StreamStats } from "../stats/stream-stats.ts";
@@ -29,6 +32,8 @@ export interface StreamAppendsDeps {
   readonly retention: RetentionTrimmer;
   readonly transactions: StreamTransactions;
   readonly stats: StreamStats;
+  readonly producers: ProducerMemory;
+  readonly memoryPressure: MemoryPressure;
 }
 
 export class StreamAppends {
@@ -106,6 +111,7 @@ export class StreamAppends {
     // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
     this.deps.engine.space.checkStart();
     if (!this.deps.engine.isStarted) throw unavailable("this node cannot accept appends yet");
+    if (this.deps.memoryPressure.level === "full") this.deps.producers.checkRoom(session, request);
     if (this.#hasLostExported(session)) this.#skipLostExported(session);
     const scope = request.payloads === undefined ? null : this.deps.metadata.view.payloadScope(scopeIdOf(session.entry));
     const size = measureRecords(request.records);

@@ -6,7 +6,8 @@
  * streams forget the producers that have been idle longest, and the node says so. A stream never forgets one that has written to it within
  * an hour, even if the node stays over its budget.
  *
- * No append is rejected instead. That would fail only some partitions of a request, and stop producers that are already running.
+ * Rejecting an append can fail only some partitions of a request, and stop a producer that is already running. So that is the last resort,
+ * for a node whose memory is full.
  */
 import { hashKey } from "../../../domain/key-hash.ts";
 import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS } from "../../../domain/limits.ts";
@@ -14,8 +15,10 @@ import { isLastingId } from "../../../engine/records/producer-slots.ts";
 import type { ProducerState } from "../../../engine/records/tail-state.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { PicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { AppendRequest } from "../stream-service.ts";
 import type { StreamSession } from "./session.ts";
 
 const HOUR_MS = 3600 * 1000;
@@ -89,6 +92,13 @@ export class ProducerMemory {
     this.#sessions.delete(session);
   }
 
+  /** Call while the node's memory is full. Over the budget, throws `unavailable` if the append would add to a stream's many producers. */
+  checkRoom(session: StreamSession, request: AppendRequest): void {
+    if (!this.isOverBudget || !hasManyProducers(session) || !addsClientProducer(session, request)) return;
+    const message = `cannot add a producer to ${session.entry.name}, because this node's memory is full; ${REMEDY}`;
+    throw new PicoError("unavailable", message, { retryAfterSeconds: 5, subcode: "overloaded" });
+  }
+
   /** A producer that could not write only looks idle. So it gets time to retry after an outage, and after the node's start. */
   noteOutage(): void {
     this.#mayForgetAtMs = this.clock.monotonicMs() + PRODUCER_RETRY_MS;
@@ -120,6 +130,12 @@ export class ProducerMemory {
     }
     return count;
   }
+}
+
+function addsClientProducer({ tail }: StreamSession, { producer, kafka, isSettlement }: AppendRequest): boolean {
+  if (kafka !== undefined) return !tail.kafkaProducers.has(kafka.producerId);
+  if (producer === null || isSettlement === true) return false;
+  return !isLastingId(producer.producerId) && !tail.producers.has(producer.producerId);
 }
 
 /** An HTTP producer can continue after being forgotten only if it writes to a topic by key, because its sequences then have gaps anyway. */

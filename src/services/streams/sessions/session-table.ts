@@ -316,12 +316,12 @@ export class SessionTable {
   }
 
   /** Drops idle sessions. */
-  sweep(): void {
+  sweep(idleMs: number = SESSION_IDLE_MS): void {
     // An idle iterator retains the old contents of its map.
     this.#cursor = null;
     for (const session of this.#byId.values()) {
       session.releasePage();
-      if (!this.#dropIfIdle(session, SESSION_IDLE_MS)) this.producers.update(session);
+      if (!this.#dropIfIdle(session, idleMs)) this.producers.update(session);
     }
     this.#freeProducerMemory();
     if (!this.engine.isHealthy) this.producers.noteOutage();

@@ -8,7 +8,7 @@ import {
   type NextChunk,
   type ReserveBytes,
 } from "../../../../src/api/http/live/live-reads.ts";
-import { PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
+import { FULL_NODE_CLIENTS_MAX, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
 import type { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { READS_PER_TURN_MIN } from "../../../../src/lib/async/turn-queue.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
@@ -18,6 +18,7 @@ import { MIB } from "../../../../src/lib/units.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";
+import { ManualMemory } from "../../../support/manual-memory.ts";
 import { strictBudget } from "../../../support/response-budgets.ts";
 import { FakeStream } from "../fake-streams.ts";
 
@@ -526,4 +527,17 @@ describe("waits", () => {
     await Promise.all(waits);
     expect(clock.turns).toEqual([]);
   });
+});
+
+test("fewer live reads are accepted while memory is full", () => {
+  const memory = new ManualMemory();
+  const { signal } = new AbortController();
+  const reads = new LiveReads(2 * FULL_NODE_CLIENTS_MAX, signal, new ManualClock(), undefined, memory);
+  memory.measure("full");
+  for (let count = 0; count < FULL_NODE_CLIENTS_MAX; count++)
+    void reads.wait(new AbortController().signal, () => new Promise(() => {}), null, "/s");
+  expect(reads.count).toBe(FULL_NODE_CLIENTS_MAX);
+  expect(() => reads.checkCapacity(null)).toThrow("memory is full");
+  memory.measure("short");
+  expect(() => reads.checkCapacity(null)).not.toThrow();
 });

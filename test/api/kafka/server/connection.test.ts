@@ -12,10 +12,12 @@ import { NOTICE_INTERVAL_MS } from "../../../../src/api/kafka/notices.ts";
 import { LARGE_RESPONSES_MAX } from "../../../../src/api/kafka/server/pipelining.ts";
 import { ERROR_CODES, KafkaError } from "../../../../src/api/kafka/wire/errors.ts";
 import type { ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
+import { FULL_NODE_CLIENTS_MAX } from "../../../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { quiet } from "../../../support/manual-clock.ts";
+import { ManualMemory } from "../../../support/manual-memory.ts";
 import { decodeResponse } from "../support/client-frames.ts";
 import { FRAME_BYTES_MAX, fakeListener, frameOf } from "./fake-listener.ts";
 
@@ -279,6 +281,16 @@ test("connections above the limit are refused until one closes", () => {
   const sockets = Array.from({ length: CONNECTIONS_MAX }, connect);
   expect([connect().events, stats.closes.limit]).toEqual([null, 1]);
   sockets[0]?.terminate();
+  expect(connect().events).not.toBeNull();
+});
+
+test("fewer connections are accepted while memory is full", () => {
+  const memoryPressure = new ManualMemory();
+  const { connect, stats } = fakeListener({}, { memoryPressure });
+  memoryPressure.measure("full");
+  for (let count = 0; count < FULL_NODE_CLIENTS_MAX; count++) connect();
+  expect([connect().events, stats.closes.limit]).toEqual([null, 1]);
+  memoryPressure.measure("short");
   expect(connect().events).not.toBeNull();
 });
 

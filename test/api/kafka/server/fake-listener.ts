@@ -12,6 +12,7 @@ import { FrameSplitter } from "../../../../src/api/kafka/wire/frame-splitter.ts"
 import type { RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Sparse } from "../../../../src/api/kafka/wire/schema.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { type MemoryPressure, NO_MEMORY_PRESSURE } from "../../../../src/domain/memory/memory-level.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -77,11 +78,16 @@ export class FakeSocket implements ClientSocket {
 }
 
 interface ListenerOptions {
+  readonly memoryPressure?: MemoryPressure;
   readonly budgetBytes?: number;
   readonly credentials?: Credentials;
 }
 
-export function createListener(handlers: Handlers, bind: Bind, { budgetBytes = 256 * MIB, credentials = null }: ListenerOptions = {}) {
+export function createListener(
+  handlers: Handlers,
+  bind: Bind,
+  { budgetBytes = 256 * MIB, credentials = null, memoryPressure = NO_MEMORY_PRESSURE }: ListenerOptions = {},
+) {
   const clock = new ManualClock();
   const { log, lines } = noted();
   const bodies = new RequestBodies(FRAME_BYTES_MAX, { bytesInFlightMax: budgetBytes });
@@ -96,7 +102,16 @@ export function createListener(handlers: Handlers, bind: Bind, { budgetBytes = 2
     budgets: AMPLE_BUDGETS,
   };
   const context = { clock, log, notices: new Notices(clock, log), settings, onInvariantBroken: () => {} };
-  const listener = new KafkaListener({ context, createHandlers: () => handlers, credentials, bodies, stats, bind, hasStarted: () => true });
+  const listener = new KafkaListener({
+    context,
+    createHandlers: () => handlers,
+    credentials,
+    bodies,
+    stats,
+    bind,
+    memoryPressure,
+    hasStarted: () => true,
+  });
   return { listener, clock, lines, bodies, stats };
 }
 

@@ -7,6 +7,7 @@ import { emptyTailState } from "../../../../src/engine/records/tail-state-format
 import { KIB } from "../../../../src/lib/units.ts";
 import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
 import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";
+import { ManualMemory } from "../../../support/manual-memory.ts";
 import { noted } from "../../../support/noted-log.ts";
 import { TestNode } from "../../../support/test-node.ts";
 
@@ -30,12 +31,13 @@ async function append(node, name, { routed, ...stamp }) {
 async function crowded(names, stampOf, settings = {}) {
   const clock = new ManualClock();
   const { log, lines } = noted();
-  const node = await settled(new TestNode({ clock, log, settings }).start(1));
+  const memoryPressure = new ManualMemory();
+  const node = await settled(new TestNode({ clock, log, settings, memoryPressure }).start(1));
   for (const name of names) {
     await settled(node.create(name));
     await Promise.all(Array.from({ length: PRODUCER_COUNT }, (_, id) => append(node, name, stampOf(id))));
   }
-  return { clock, node, lines };
+  return { clock, node, lines, memoryPressure };
 }
 
 describe.each([
@@ -55,6 +57,31 @@ describe.each([
     await quiet();
     return { node, uploadCount: node.uploader.stats.uploadCount - uploadsBefore };
   }
+
+  test("that are new to a crowded stream are refused only while they exceed their budget and memory is full", async () => {
+    const { node, memoryPressure } = await crowded(["/crowded"], stampOf, limitedTo(KIB));
+    await settled(node.create("/quiet"));
+    memoryPressure.measure("full");
+    await expect(append(node, "/crowded", stampOf(500))).rejects.toMatchObject({ code: "unavailable" });
+    await append(node, "/crowded", stampOf(0, 1));
+    await append(node, "/crowded", plain("pico-queue-1"));
+    await append(node, "/quiet", stampOf(500));
+    memoryPressure.measure("short");
+    await append(node, "/crowded", stampOf(500));
+
+    const withinBudget = await crowded(["/crowded"], stampOf);
+    withinBudget.memoryPressure.measure("full");
+    await append(withinBudget.node, "/crowded", stampOf(500));
+  });
+
+  test("are unloaded with their briefly idle stream when memory is full, and their retries are still recognized", async () => {
+    const { clock, node, memoryPressure } = await crowded(["/crowded"], stampOf);
+    await settled(node.engine.uploadNow());
+    await clock.advance(2000);
+    memoryPressure.measure("full");
+    expect(node.streams.sessionCount).toBe(0);
+    expect(await append(node, "/crowded", stampOf(0))).toBe("duplicate");
+  });
 
   test("do not start an upload by being repeated in the WAL, and leave nothing in the backlog after one", async () => {
     const { node, uploadCount } = await afterOneAppendEach(SMALL_BACKLOG);
