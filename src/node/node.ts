@@ -246,9 +246,8 @@ class Node implements RunningNode {
     }
     void watchWalCost(this.#settings, systemClock, this.#log, () => engine.stats.wal, this.#stopping.signal);
     if (settings.memoryLimit !== undefined) {
-      const streamCount = (): number => metadata.view.streamCount;
       void watchStreamCount(
-        { clock: systemClock, log: this.#log, streamCount, stopping: this.#stopping.signal },
+        { clock: systemClock, log: this.#log, streams: metadata.view, stopping: this.#stopping.signal },
         settings.memoryLimit.bytes,
       );
     }

@@ -7,6 +7,8 @@ const nameOf = (nodeId: number) => ({ nodeId, nodeEpoch: 1 });
 const STREAMS = Array.from({ length: 60 }, (_, at) => ({ name: `/s${at}`, transfer: null }) as StreamEntry);
 
 interface Cluster {
+  /** The ids of the nodes that are short of memory. */
+  readonly short?: readonly number[];
   readonly owner?: number | null;
   readonly lost?: number;
   readonly portOf?: (nodeId: number) => number | null;
@@ -16,7 +18,10 @@ interface Cluster {
 }
 
 /** The leaders of all streams as node `self` sees them. Node 3 has no slots. Each node lists itself first. */
-function leadersAt(self: number, { owner = null, lost = 0, portOf = (nodeId) => nodeId, uptimeMs = 0, warnings = [] }: Cluster = {}) {
+function leadersAt(
+  self: number,
+  { owner = null, lost = 0, short = [], portOf = (nodeId) => nodeId, uptimeMs = 0, warnings = [] }: Cluster = {},
+) {
   let nowMs = 0;
   const clock = { monotonicMs: () => nowMs };
   const view = {
@@ -28,7 +33,12 @@ function leadersAt(self: number, { owner = null, lost = 0, portOf = (nodeId) => 
     clock,
     metadata: { view, registration: nameOf(self) } as unknown as BrokersDeps["metadata"],
     router: { isLost: ({ nodeId }) => nodeId === lost },
-    liveness: { takesStreams: () => true, isServing: () => true, zoneOf: () => null },
+    liveness: {
+      takesStreams: () => true,
+      isServing: () => true,
+      zoneOf: () => null,
+      memoryShortageOf: ({ nodeId }) => Number(short.includes(nodeId)),
+    },
     notices: new Notices(clock, { warn: (message) => void warnings.push(message) }),
     addressOf: ({ nodeId }) => {
       const port = portOf(nodeId);
@@ -43,6 +53,11 @@ test("all nodes give an unowned stream the same leader, among the responsive bro
   expect([leadersAt(2), leadersAt(3)]).toEqual([leadersAt(1), leadersAt(1)]);
   expect(new Set(leadersAt(1))).toEqual(new Set([1, 2]));
   expect(new Set(leadersAt(3, { lost: 1 }))).toEqual(new Set([2]));
+});
+
+test("an unowned stream avoids a broker that is short of memory, unless all with slots are", () => {
+  expect(new Set(leadersAt(1, { short: [1] }))).toEqual(new Set([2]));
+  expect(leadersAt(1, { short: [1, 2] })).toEqual(leadersAt(1));
 });
 
 test("a stream has no leader while its owner is lost, has no listener, or has this node's address", () => {

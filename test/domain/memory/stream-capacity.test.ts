@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { streamCapacityOf, watchStreamCount } from "../../../src/domain/memory/stream-capacity.ts";
+import { estimateStreamBytes, streamBytesMaxOf, streamCapacityOf, watchStreamCount } from "../../../src/domain/memory/stream-capacity.ts";
 import { MIB } from "../../../src/lib/units.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
@@ -12,10 +12,10 @@ async function warningsFor(counts: readonly number[]) {
   const warnings = [];
   const log = { ...silentLog, warn: (message, fields) => void warnings.push({ message, ...fields }) };
   const stopping = new AbortController();
-  let current = counts[0];
-  const watching = watchStreamCount({ clock, log, streamCount: () => current, stopping: stopping.signal }, 512 * MIB);
+  const streams = { streamCount: counts[0], streamBytes: MIB };
+  const watching = watchStreamCount({ clock, log, streams, stopping: stopping.signal }, 512 * MIB);
   for (const count of counts) {
-    current = count;
+    streams.streamCount = count;
     await clock.advance(MINUTE_MS);
   }
   stopping.abort();
@@ -38,6 +38,19 @@ test("the warning is repeated once an hour, even if the count crosses the thresh
 test("a node with less than the least supported memory has the capacity of that", () => {
   expect(streamCapacityOf(100 * MIB)).toBe(streamCapacityOf(256 * MIB));
 });
+
+test.each([256, 512, 2048, 65_536])(
+  "with %i MiB, the capacity is below the count that is refused, and only long names lower it",
+  (limitMib) => {
+    const limitBytes = limitMib * MIB;
+    const usualBytes = estimateStreamBytes("x".repeat(100), "segment");
+    const largeBytes = estimateStreamBytes("x".repeat(1000), "segment");
+    expect(streamCapacityOf(limitBytes, { streamCount: 1, streamBytes: usualBytes })).toBe(streamCapacityOf(limitBytes));
+    for (const streamBytes of [usualBytes, largeBytes]) {
+      expect(streamCapacityOf(limitBytes, { streamCount: 1, streamBytes }) * streamBytes).toBeLessThanOrEqual(streamBytesMaxOf(limitBytes));
+    }
+  },
+);
 
 test("the page on memory has the capacities", async () => {
   const page = await Bun.file(new URL("../../../docs/operate/memory.md", import.meta.url)).text();

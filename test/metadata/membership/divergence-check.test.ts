@@ -92,6 +92,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     durableNumber: null,
     isStoreFailing: null,
     contacts: null,
+    memory: null,
     storeWriteCount: null,
     traffic: null,
     kafka: null,

@@ -3,7 +3,16 @@ import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/io/sql/sqlite/limits.ts";
 import { decodeLoad, encodeLoad, REPORTED_CONTACTS_MAX } from "../../../src/metadata/membership/heartbeat-payload.ts";
 
 const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
-const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null, zone: null, contacts: null, presence: null };
+const DECODED = {
+  ...LOAD,
+  isStoreFailing: null,
+  storeWriteCount: null,
+  kafka: null,
+  zone: null,
+  contacts: null,
+  memory: null,
+  presence: null,
+};
 const EARLIER_MEMBERS = '"isServing":true,"takesStreams":true,"openStreams":3,"backlogBytes":7,"durableNumber":9';
 
 test("the report is one more member of the payload, beside those that earlier versions read", () => {

@@ -1,8 +1,8 @@
 /** What depends on time, on a manual clock. */
 import { expect, spyOn, test } from "bun:test";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
-import { LEAST_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { UNLIMITED_GROWTH } from "../../../src/domain/memory/growth-gate.ts";
+import { LEAST_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
 import type { Grant } from "../../../src/services/auth/grant.ts";

@@ -13,6 +13,7 @@ import { quiet, settled } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { record } from "../../support/test-node.ts";
 import { append, bodies, create, entryOf, NodeGroup, ownerOf, startTransfer } from "../ownership/node-group.ts";
+import { UNLIMITED_GROWTH } from "../../../src/domain/memory/growth-gate.ts";
 
 const STREAM = coordinatorStreamOf("t");
 const NO_MEMBER = { memberId: "", instanceId: null, generation: -1 };
@@ -375,7 +376,14 @@ test("ids are limited in number and expire, and their stream is trimmed", async 
   await settled(node.streams.create({ ...STATE_STREAM, name: "state", records: [] }));
   let nowMs = 0;
   const deps = {
-    ...{ clock: nodes.clock, log: silentLog, streams: node.streams, idsMax: 5, counts: { committed: 0, aborted: 0, timedOut: 0 } },
+    ...{
+      clock: nodes.clock,
+      log: silentLog,
+      streams: node.streams,
+      growth: UNLIMITED_GROWTH,
+      idsMax: 5,
+      counts: { committed: 0, aborted: 0, timedOut: 0 },
+    },
     metadata: { view: node.metadata.view, databaseNowMs: () => nowMs },
     seenCommits: new SeenCommits(),
     ...{ newProducerId: () => "7", deliver: async () => {}, onFatal: () => {} },

@@ -157,6 +157,7 @@ function coreStats(core: NodeCore): CoreStats {
   const { gc, sweeper, scrubber, merging } = core.maintenance;
   return {
     streamCount: metadata.view.streamCount,
+    streamBytes: metadata.view.streamBytes,
     openCount: streams.sessionCount,
     memory: core.memoryPressure,
     producers: streams.producerStats,

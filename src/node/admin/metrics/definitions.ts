@@ -131,10 +131,8 @@ const STREAMS: readonly MetricDefinition[] = [
     "Streams in the cluster, including the segments of topics, and deleted streams that are retained for their forks",
     ({ streamCount }) => streamCount,
   ),
-  gauge(
-    "pico_streams_capacity",
-    "Streams with which this node can still restart within its memory limit; more are not refused",
-    ({ memoryLimitBytes }) => (memoryLimitBytes === null ? null : streamCapacityOf(memoryLimitBytes)),
+  gauge("pico_streams_capacity", "Streams that fit this node's memory limit; more may be refused", ({ memoryLimitBytes, core }) =>
+    memoryLimitBytes === null ? null : streamCapacityOf(memoryLimitBytes, core),
   ),
   coreGauge("pico_open_streams", "Streams in use on this node", ({ openCount }) => openCount),
   coreGauge(

@@ -45,6 +45,7 @@ export interface TopicCounts {
 /** The statistics that exist once the metadata is loaded. */
 export interface CoreStats {
   readonly streamCount: number;
+  readonly streamBytes: number;
   /** Streams in use on this node. */
   readonly openCount: number;
   readonly memory: Pick<MemoryPressure, "level" | "usedBytes">;

@@ -133,7 +133,7 @@ export class ProducerMemory {
 }
 
 function addsClientProducer({ tail }: StreamSession, { producer, kafka, isSettlement }: AppendRequest): boolean {
-  if (kafka !== undefined) return !tail.kafkaProducers.has(kafka.producerId);
+  if (kafka !== undefined) return !tail.kafkaProducers.has(kafka.stamp.producerId);
   if (producer === null || isSettlement === true) return false;
   return !isLastingId(producer.producerId) && !tail.producers.has(producer.producerId);
 }

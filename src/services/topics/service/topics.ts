@@ -1,8 +1,8 @@
 /** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
 
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
-import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { GrowthGate } from "../../../domain/memory/growth-gate.ts";
+import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";

@@ -98,6 +98,7 @@ const STATS: NodeStats = {
     memory: { level: "full", usedBytes: 1052 },
     disks: [{ path: "/d", totalBytes: 961, freeBytes: 962, reserveBytes: 963, availableBytes: 964, isRejectingAppends: true }],
     streamCount: 110,
+    streamBytes: 30_000,
     openCount: 111,
     producers: { count: 1111, bytes: 1112, bytesMax: 1113, forgottenCount: 1114 },
     waiterCount: 112,
