@@ -15,7 +15,7 @@ const PLANNED_BYTES_PER_STREAM = KIB;
 /** What the capacity leaves for everything else, including the recovery of a WAL. */
 const PLANNED_BASE_BYTES = 128 * MIB;
 /** What the view takes for a stream, besides its name. A partition is a segment too. */
-const ENTRY_BYTES = { plain: 250, segment: 600 } as const;
+const ENTRY_BYTES = { plain: 250, segment: 700 } as const;
 /** What a node with hardly any streams uses once it has served requests. */
 const EMPTY_NODE_BYTES = 64 * MIB;
 /** The alert `PicoManyStreams` has the same threshold. */

@@ -124,7 +124,9 @@ export function applyRemoveSegment(context: ApplyContext, command: CommandOf<"re
   const topic = topicOf(state, entry);
   if (topic.status === "deleting") dropStream(state, entry, "deleted");
   else state.removeStream(entry);
-  const active = topic.active.filter((streamId) => streamId !== entry.streamId);
+  // This runs for each of up to a thousand partitions. `filter` grows its result step by step, and leaves several times the garbage.
+  const position = topic.active.indexOf(entry.streamId);
+  const active = position < 0 ? topic.active : topic.active.toSpliced(position, 1);
   state.putTopic({ ...topic, active, removedRecords: topic.removedRecords + (entry.segment.seal?.finalOffset ?? 0) });
   releaseTopic(state, topic.topicId);
   return done();

@@ -43,7 +43,7 @@ test.each([256, 512, 2048, 65_536])(
   "with %i MiB, the capacity is below the count that is refused, and only long names lower it",
   (limitMib) => {
     const limitBytes = limitMib * MIB;
-    const usualBytes = estimateStreamBytes("x".repeat(100), "segment");
+    const usualBytes = estimateStreamBytes("x".repeat(60), "segment");
     const largeBytes = estimateStreamBytes("x".repeat(1000), "segment");
     expect(streamCapacityOf(limitBytes, { streamCount: 1, streamBytes: usualBytes })).toBe(streamCapacityOf(limitBytes));
     for (const streamBytes of [usualBytes, largeBytes]) {

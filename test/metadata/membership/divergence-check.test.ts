@@ -75,9 +75,11 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
   const state = { index: 64, hash: "ff-3" };
   const load = { isServing: false, takesStreams: false, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
   const probes = { isStoreFailing: true, storeWriteCount: 4, contacts: { isReachable: false, reached: ["2@1"], failed: ["3@1"] } };
-  expect(decodeLoad(encodeLoad({ ...load, ...probes }, state))).toEqual({
+  const memory = { level: "short", limitBytes: 1024 } as const;
+  expect(decodeLoad(encodeLoad({ ...load, ...probes, memory }, state))).toEqual({
     ...load,
     ...probes,
+    memory,
     traffic: null,
     kafka: null,
     zone: null,
@@ -103,4 +105,5 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
   for (const text of ["", "{}", "null", "7", '{"isServing":1}', '{"openStreams":-1,"stateIndex":3}', '{"stateHash":"a"}']) {
     expect(decodeLoad(text)).toEqual(nothing);
   }
+  expect(decodeLoad('{"memory":{"level":"other","limitBytes":1}}')).toEqual(nothing);
 });
