@@ -6,6 +6,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { KNOWN_DAYS } from "../test/e2e/bad-days/known-days.ts";
 import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
 import { asPath, check, program, type Stage, type Step, testsOfTier, tuned } from "./test-step.ts";
 
@@ -46,6 +47,13 @@ const BALANCED_CHAOS = "test/e2e/cluster/load-balancer/chaos.ts";
 /** Behind nginx, an append without a producer can fail as a node closes its port. */
 const NGINX_LOADS = ["officialProducer", "singleReads", "group", "jobs", "python"].flatMap((name) => ["--load", name]);
 
+const BAD_DAYS = "test/e2e/bad-days/run.ts";
+const SHORT_BAD_DAYS = [KNOWN_DAYS.manyBacklogs, KNOWN_DAYS.largeJobs, KNOWN_DAYS.endlessTopics];
+
+function seedFlags(seeds: readonly number[]): string[] {
+  return seeds.flatMap((seed) => ["--seed", String(seed)]);
+}
+
 /** Accidents, and the ways back from them. */
 const ACCIDENT_FOLDERS = ["test/e2e/cluster/backup", "test/e2e/cluster/full-disk", "test/e2e/cluster/wal-meta"];
 const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster/topics", ...ACCIDENT_FOLDERS];
@@ -69,6 +77,7 @@ const processes: Stage = [
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 25),
   secondTierTests("slower tests of the node and its stores", ["test/node", "test/io"], 500, 40),
   secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 25),
+  program("bad days with 256 MiB", BAD_DAYS, seedFlags(SHORT_BAD_DAYS), 3, 15),
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 480, 10)),
@@ -118,6 +127,7 @@ const processes: Stage = [
   program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
   tuned(program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 8, 8)),
   secondTierTests("executable, its archive and its wheel", ["test/e2e/binary", "test/e2e/release"], 1, 6),
+  secondTierTests("plans and checks of bad days", ["test/e2e/bad-days"], 10, 3),
 ];
 
 /** These run in the background of `processes`, so each simulator step uses a single process. */
@@ -206,6 +216,8 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [longTierTests("backups from a directory to a cluster and back", ["test/e2e/cluster/backup"], 1, 15)],
     [longTierTests("outputs beside a node of the floor release", ["test/services/queues/storage"], 1, 10)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
+    [program("known bad days", BAD_DAYS, [...seedFlags(Object.values(KNOWN_DAYS)), "--memory", "256,512"], 14, 40)],
+    [program("bad days, 40 minutes", BAD_DAYS, ["--minutes", "40", "--memory", "256,512"], 2, 60)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],
     [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 105, 60)],

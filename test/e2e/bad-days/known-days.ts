@@ -1,0 +1,10 @@
+/** Seeds whose days are known to be hard for a node with 256 MiB. `plan.test.ts` says what each must contain. */
+export const KNOWN_DAYS = {
+  manyBacklogs: 758641,
+  moreBacklogs: 344155,
+  largeJobs: 687243,
+  longBackoff: 19231,
+  largeReceives: 989705,
+  endlessTopics: 6554,
+  topicsAtCapacity: 8893,
+} as const;

@@ -1,0 +1,20 @@
+/** If a change to the plans fails these tests, find new seeds with `run.ts --plan`. */
+import { expect, test } from "bun:test";
+import { KNOWN_DAYS } from "./known-days.ts";
+import { planOf } from "./plan.ts";
+
+type Name = keyof typeof KNOWN_DAYS;
+
+const CONTENTS: Readonly<Record<Name, object>> = {
+  manyBacklogs: { queues: [{ count: 80, recordsEach: 10_000, fault: "absent", isDescribed: true }] },
+  moreBacklogs: { queues: [{ count: 150, recordsEach: 10_000, fault: "absent", isDescribed: true }] },
+  largeJobs: { queues: [{ count: 80, recordsEach: 100, recordBytes: 50_000, fault: "absent", isDescribed: true }] },
+  longBackoff: { queues: [{ count: 12, recordsEach: 36_000, fault: "retry in an hour" }] },
+  largeReceives: { queues: [{ count: 40, recordBytes: 100_000, workers: 64, jobsPerReceive: 32 }] },
+  endlessTopics: { runaways: [{ kind: "topics", countMax: 20_000, partitions: 100 }] },
+  topicsAtCapacity: { runaways: [{ kind: "topics", countMax: 1310, partitions: 100 }] },
+};
+
+test.each(Object.keys(KNOWN_DAYS) as Name[])("the seed of %s still gives that day", (name) => {
+  expect(planOf(KNOWN_DAYS[name])).toMatchObject({ queues: [], streams: [], runaways: [], ...CONTENTS[name] });
+});
