@@ -160,6 +160,7 @@ function coreStats(core: NodeCore): CoreStats {
     streamBytes: metadata.view.streamBytes,
     openCount: streams.sessionCount,
     memory: core.memoryPressure,
+    unloadCount: core.coordinators.unloadCount,
     producers: streams.producerStats,
     waiterCount: streams.waiterCount,
     heldCount: core.holds.count,

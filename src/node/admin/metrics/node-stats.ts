@@ -49,6 +49,7 @@ export interface CoreStats {
   /** Streams in use on this node. */
   readonly openCount: number;
   readonly memory: Pick<MemoryPressure, "level" | "usedBytes">;
+  readonly unloadCount: number;
   readonly producers: ProducerStats;
   /** Live reads waiting for a record. */
   readonly waiterCount: number;
