@@ -339,7 +339,7 @@ groups:
           severity: warning
         annotations:
           summary: "The queue {{ $labels.queue }} has used {{ $value | humanizePercentage }} of its room for jobs that sleep or wait for a retry."
-          remedy: At the limit it starts no new jobs. Give the nodes more memory. If they already have 2 GiB, also spread new jobs over several queues.
+          remedy: At the limit it starts no new jobs. Give the nodes more memory. If they already have 2 GiB, also send new jobs to a queue on another node.
           runbook: docs/operate/recovery/delivery-alerts.md#picoqueuemanysleepers
 
       - alert: PicoQueueBehind

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { budgetsFor, type MemoryBudgets } from "../../src/domain/memory/memory-budgets.ts";
+import { boundsOf } from "../../src/domain/memory/memory-level.ts";
 import { MIB } from "../../src/lib/units.ts";
 
 const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
@@ -12,6 +13,7 @@ const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
   "a data object": "objectBytes",
   "the cache of recent records": "logCacheBytes",
   "the cache of data objects": "blockCacheBytes",
+  "the records of jobs that all queues read, deliver or cache": "queueRecordsBytes",
   "an exported file": "fileBytes",
   "remembered [producers](#producers)": "producersBytesMax",
 };
@@ -24,10 +26,14 @@ const COUNTS: typeof ROWS = {
 };
 
 test("the page on memory has the sizes of the budgets", async () => {
-  const page = await Bun.file(new URL("../../docs/operate/memory.md", import.meta.url)).text();
+  const page = await Bun.file(new URL("../../docs/reference/memory.md", import.meta.url)).text();
   for (const [row, name] of Object.entries(ROWS)) {
     const sizes = [256, 512, 2048].map((limitMib) => budgetsFor(limitMib * MIB)[name] / MIB);
     expect(page).toContain(`| ${row} | ${sizes.join(" | ")} |`);
+  }
+  for (const level of ["short", "full"] as const) {
+    const starts = [256, 512, 2048].map((limitMib) => `${(boundsOf(level, limitMib * MIB).beginBytes / MIB).toLocaleString("en-US")} MiB`);
+    expect(page).toContain(`| \`${level}\` | ${starts.join(" | ")} |`);
   }
   for (const [row, name] of Object.entries(COUNTS)) {
     const counts = [256, 512, 2048].map((limitMib) => budgetsFor(limitMib * MIB)[name].toLocaleString("en-US"));

@@ -12,7 +12,7 @@ import { printLines } from "../output/stream-lines.ts";
 import { openQueueClient, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { describeQueueSettings } from "./setting-flags.ts";
 
-const MORE_ROOM = "give the node more memory, or use several queues";
+const MORE_ROOM = "give the node more memory, or shorten the queue's window for duplicates";
 
 export const QUEUE_LS_COMMAND: CommandDefinition = {
   name: "ls",

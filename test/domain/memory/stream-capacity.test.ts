@@ -53,7 +53,7 @@ test.each([256, 512, 2048, 65_536])(
 );
 
 test("the page on memory has the capacities", async () => {
-  const page = await Bun.file(new URL("../../../docs/operate/memory.md", import.meta.url)).text();
+  const page = await Bun.file(new URL("../../../docs/reference/memory.md", import.meta.url)).text();
   for (const limitMib of [256, 512, 2048]) {
     const capacity = streamCapacityOf(limitMib * MIB);
     expect(page).toContain(`| ${capacity.toLocaleString("en-US")} | ${Math.ceil(0.7 * capacity).toLocaleString("en-US")} |`);

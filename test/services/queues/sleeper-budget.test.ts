@@ -120,7 +120,7 @@ test("with ample memory, the stall advises several queues", async () => {
   cluster.budgets = { ...cluster.budgets, queueSleepers: 1 };
   const queue = await JobRequests.create(cluster);
   await addSleepers(queue, 1);
-  expect((await queue.describe()).stalled).toContain("use several queues");
+  expect((await queue.describe()).stalled).toContain("a queue on another node");
 });
 
 test.each([

@@ -65,7 +65,7 @@ export class Upkeep {
     this.progress.hasLoggedForgottenIds = true;
     const { deduplicationMs } = state.config.settings;
     const keptMs = ids.keptMs(deduplicationMs, this.parts.intake.ingestedUntilMs);
-    const message = "a queue forgot ids or unique names early, so duplicates may run; give the node more memory, or use several queues";
+    const message = "a queue forgot ids or unique names early, so duplicates may run; give the node more memory, or lower deduplicationMs";
     this.deps.log.warn(message, { queue, ids: ids.forgottenEarly, names: uniques.forgottenEarly, deduplicationMs, keptMs });
   }
 

@@ -72,6 +72,11 @@ export class QueueHost implements UnloadedQueueHost {
     deps.stopping.addEventListener("abort", unsubscribe, { once: true });
   }
 
+  /** Includes the queues that have stand-ins. */
+  get size(): number {
+    return this.loaded.running.size + this.#unloaded.size;
+  }
+
   standInFor(queueId: number): UnloadedQueue | undefined {
     return this.#unloaded.get(queueId);
   }

@@ -44,7 +44,7 @@ export function describeLackOfRoom(state: QueueState): string | null {
     return `${problem}; they will still run, but to start new jobs before then, ${adviceForMoreRoom(state)}`;
   }
   return blocks.size >= QUEUE_BLOCKS_MAX
-    ? "the queue has reached its limit of delayed messages; wait for them, or use several queues"
+    ? "the queue has reached its limit of delayed messages; wait for them, or send new ones to a queue on another node"
     : null;
 }
 
@@ -53,7 +53,7 @@ export function describeFullNode({ entries }: QueueState): string {
   return `${problem}; they will still run, but to start new jobs before then, give the node more memory`;
 }
 
-/** The budgets stop growing once memory is ample. More memory then helps only together with further queues. */
+/** The budgets stop growing once memory is ample. */
 export function adviceForMoreRoom({ isMemoryScarce }: QueueState): string {
-  return isMemoryScarce ? "give the node more memory" : "use several queues, and give the nodes more memory for them";
+  return isMemoryScarce ? "give the node more memory" : "send new jobs to a queue on another node";
 }

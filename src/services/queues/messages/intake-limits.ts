@@ -15,7 +15,8 @@ export type Purpose = "show" | "change";
 export class IntakeLimits {
   constructor(
     private readonly pressure: Pick<MemoryPressure, "level">,
-    private readonly loadedQueueCount: () => number,
+    /** The queues in use on this node, whether they are in memory or not. */
+    private readonly queueCount: () => number,
   ) {}
 
   /** It is true at `full` too. */
@@ -31,6 +32,6 @@ export class IntakeLimits {
   /** Whether the queue must ingest nothing. Its share always allows one whole receive, so that children can free their parents. */
   isAboveShare({ entries, entriesMax, sleepersMax }: QueueState): boolean {
     if (this.pressure.level !== "full") return false;
-    return entries.size > Math.max(QUEUE_RECEIVE_MAX, (entriesMax + sleepersMax) / Math.max(2, this.loadedQueueCount()));
+    return entries.size > Math.max(QUEUE_RECEIVE_MAX, (entriesMax + sleepersMax) / Math.max(2, this.queueCount()));
   }
 }

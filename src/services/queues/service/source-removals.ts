@@ -55,7 +55,7 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
   });
 }
 
-/** The view suffices, because a queue stays in memory for as long as its jobs have records that it does not show. */
+/** The view suffices, because a queue gets its upkeep for as long as its jobs have records that it does not show. */
 function hasOutputOrSteps(view: View, queue: StreamEntry): boolean {
   const { streamId } = queue;
   return (

@@ -1,0 +1,118 @@
+/** What the queues of a node read and hold at each level of its memory. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { budgetsFor } from "../../../../src/domain/memory/memory-budgets.ts";
+import { MIB } from "../../../../src/lib/units.ts";
+import { textHeader } from "../../../../src/services/queues/message-format.ts";
+import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { MESSAGE_HEADERS } from "../../../../src/wire/queue-settings.ts";
+import { quiet, settled } from "../../../support/manual-clock.ts";
+import { ManualMemory } from "../../../support/manual-memory.ts";
+import { record } from "../../../support/test-node.ts";
+import { NodeGroup } from "../../ownership/node-group.ts";
+
+const BUDGETS = { ...budgetsFor(256 * MIB), queueEntries: 2500, queueSleepers: 2500, queueRecordsBytes: MIB };
+const HOUR_MS = 3_600_000;
+
+let nodes;
+let node;
+let memory;
+
+beforeEach(async () => {
+  nodes = new NodeGroup();
+  memory = new ManualMemory();
+  nodes.memories.set(1, memory);
+  node = await nodes.start(1, { budgets: BUDGETS });
+});
+
+afterEach(() => nodes[Symbol.dispose]());
+
+async function fill(queue, count, job = record("job")) {
+  await settled(node.queues.create(queue, {}));
+  await settled(node.queues.send(queue, Array(count).fill(job)));
+}
+
+const receive = (queue, max, waitMs = 0) => node.queues.receive(queue, { max, waitMs, leaseMs: null }, new AbortController().signal);
+const describe = (queue) => settled(node.queues.describe(queue));
+const jobsInMemory = (queue) => node.queues.loadedMemory().find(({ name }) => name === queue).jobs;
+
+/** Lets time pass until the request has ended. */
+async function outcomeOf(request) {
+  let outcome = null;
+  void Promise.allSettled([request]).then((outcomes) => ([outcome] = outcomes));
+  await nodes.until("the request has ended", () => outcome !== null);
+  return outcome;
+}
+
+test("at short, a description reads few jobs, knows their age, and says that it estimates", async () => {
+  await fill("long", 2000);
+  await fill("brief", 5);
+  memory.measure("short");
+  await nodes.clock.advance(5000);
+  for (let count = 0; count < 3; count++) expect(await describe("long")).toMatchObject({ ready: 2000, oldestAgeMs: 5000, estimated: true });
+  expect(jobsInMemory("long")).toBe(100);
+  expect(await describe("brief")).not.toHaveProperty("estimated");
+  memory.measure("ok");
+  expect(await describe("long")).not.toHaveProperty("estimated");
+});
+
+test("at short, a receive ingests what it asks for", async () => {
+  await fill("jobs", 2000);
+  memory.measure("short");
+  expect((await settled(receive("jobs", 300))).messages).toHaveLength(300);
+  expect(jobsInMemory("jobs")).toBe(300);
+});
+
+test("at short, a purge still tells jobs from their duplicates", async () => {
+  await fill("jobs", 500, { ...record("job"), headers: [textHeader(MESSAGE_HEADERS.messageId, "same")] });
+  memory.measure("short");
+  expect(await settled(node.queues.purge("jobs", "messages"))).toBe(1);
+});
+
+test("at full, a queue above its share stalls while the others go on, and its waiting worker is served once there is room", async () => {
+  await fill("failing", 2001);
+  for (const queue of ["a", "b"]) await fill(queue, 1);
+  for (let count = 0; count < 2; count++) {
+    const { messages } = await settled(receive("failing", 1000));
+    await settled(node.queues.settle("failing", { snooze: messages.map(({ receipt }) => ({ receipt, delayMs: HOUR_MS })) }));
+  }
+  memory.measure("full");
+  expect((await describe("failing")).stalled).toContain("the node's memory is full");
+  expect((await settled(receive("failing", 1))).messages).toEqual([]);
+  expect((await settled(receive("a", 1))).messages).toHaveLength(1);
+  const waiting = receive("failing", 1, 20_000);
+  await nodes.clock.advance(1000);
+  memory.measure("short");
+  expect((await settled(waiting)).messages).toHaveLength(1);
+});
+
+test("while the WAL is slow, the receives of all queues hold no more records than their budget", async () => {
+  const queues = ["a", "b", "c", "d", "e", "f"];
+  for (const queue of queues) await fill(queue, 4, record("x".repeat(100_000)));
+  for (const queue of queues) await describe(queue);
+  // This drops the cached records.
+  memory.measure("short");
+  const slowWrite = Promise.withResolvers();
+  const append = node.streams.append.bind(node.streams);
+  using _appends = spyOn(node.streams, "append").mockImplementation((request) => slowWrite.promise.then(() => append(request)));
+  using reads = spyOn(node.cluster, "readRange");
+  const receives = Promise.all(queues.map((queue) => receive(queue, 4)));
+  await nodes.clock.advance(3000);
+  expect(reads).toHaveBeenCalledTimes(2);
+  slowWrite.resolve();
+  expect((await settled(receives)).flatMap(({ messages }) => messages)).toHaveLength(24);
+});
+
+test("a queue that does not fit alone says what it needs, and can be deleted without its source", async () => {
+  await fill("huge", 1);
+  await nodes.clock.advance(120_000);
+  const real = Object.getOwnPropertyDescriptor(QueueState.prototype, "estimatedBytes");
+  using restore = new DisposableStack();
+  restore.defer(() => Object.defineProperty(QueueState.prototype, "estimatedBytes", real));
+  Object.defineProperty(QueueState.prototype, "estimatedBytes", { get: () => 120 * MIB });
+  memory.measure("full", 220 * MIB);
+  await quiet();
+  expect((await outcomeOf(receive("huge", 1))).reason.message).toContain("give the node at least 512.0 MiB");
+  expect(await outcomeOf(node.queues.delete("huge"))).toMatchObject({ status: "fulfilled" });
+  expect((await settled(node.queues.list("", null, 10))).queues).toEqual([]);
+  expect(node.cluster.exists("/huge")).toBe(true);
+});
