@@ -13,7 +13,9 @@
 
 import { fencedError } from "../domain/identity/fenced-error.ts";
 import { type RegistrationName, sameRegistration } from "../domain/identity/registration.ts";
+import type { TrafficMeter } from "../domain/memory/memory-governor.ts";
 import type { Lease, SqlStore } from "../io/sql/sql-store.ts";
+import { SNAPSHOT_PAGE_ROWS } from "../io/sql/sqlite/limits.ts";
 import { assert } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -23,6 +25,7 @@ import { type Random, randomHex } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
+import { KIB } from "../lib/units.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
 import { featureOf } from "./commands/command-format.ts";
@@ -30,7 +33,7 @@ import { olderNodeError, olderNodeId } from "./commands/features.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
 import type { FenceMark, Proposer } from "./log/proposer.ts";
-import { loadState } from "./log/snapshot-loader.ts";
+import { loadState, type SnapshotProgress } from "./log/snapshot-loader.ts";
 import { type SnapshotStats, Snapshotter } from "./log/snapshotter.ts";
 import { LogTailer } from "./log/tailer.ts";
 import { DatabaseClock } from "./membership/database-clock.ts";
@@ -57,8 +60,10 @@ export interface MetadataLogOptions {
   readonly isRetentionPaused?: boolean;
   /** See `Metadata.needsConsentToExpire`. @default no stream needs it */
   readonly needsConsentToExpire?: (view: View, entry: StreamEntry) => boolean;
-  /** Called after each page of the snapshot, with the share of its rows that is loaded. If it throws, so does `open`. */
-  readonly onLoadProgress?: (loadedShare: number) => void;
+  /** Hears of loaded and changed rows. While the database responds quickly, the memory guard's own timer may not get a turn. */
+  readonly memory?: TrafficMeter | undefined;
+  /** Called after each page of the snapshot, and with null after each replayed row of the log. If it throws, so does `open`. */
+  readonly onLoadProgress?: (progress: SnapshotProgress | null) => void;
   /** Called if this node is fenced, or the log or state cannot be trusted. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -87,6 +92,8 @@ const NO_PROPOSALS = new DurationHistogram();
 
 /** Attempts that `open` makes if the log keeps being truncated past the snapshot it just loaded. */
 const OPEN_TRIES_MAX = 5;
+/** A generous estimate of what it allocates to load or change a stream's row, including garbage. */
+const ALLOCATED_BYTES_PER_ROW = 4 * KIB;
 
 export class MetadataLog implements Metadata {
   /** Exists before this node registers, so that the time spent watching its predecessor counts. */
@@ -113,8 +120,12 @@ export class MetadataLog implements Metadata {
   static async open(options: MetadataLogOptions): Promise<MetadataLog> {
     const { store, random } = options;
     const { clusterIdentity } = await store.open(randomHex(random, 16));
+    const onPage = (progress: SnapshotProgress): void => {
+      options.memory?.noteTraffic(SNAPSHOT_PAGE_ROWS * ALLOCATED_BYTES_PER_ROW);
+      options.onLoadProgress?.(progress);
+    };
     for (let tries = 1; ; tries++) {
-      const log = new MetadataLog(options, await loadState(store, options.onLoadProgress), clusterIdentity);
+      const log = new MetadataLog(options, await loadState(store, onPage), clusterIdentity);
       try {
         await log.#begin();
         return log;
@@ -186,6 +197,10 @@ export class MetadataLog implements Metadata {
 
   databaseTimeAgoMs(ageMs: number): number {
     return this.#databaseClock.timeAgoMs(ageMs);
+  }
+
+  get isSnapshotBehind(): boolean {
+    return this.isLeaseHeld && this.#snapshotter.isBehind;
   }
 
   get isProposalOverdue(): boolean {
@@ -435,6 +450,8 @@ export class MetadataLog implements Metadata {
   #handleRow(row: CommandRow, outcomes: readonly Outcome[]): void {
     const membership = this.#membership;
     this.#lastAppliedMs = this.#options.clock.monotonicMs();
+    this.#options.memory?.noteTraffic(this.#state.changes().length * ALLOCATED_BYTES_PER_ROW);
+    if (!this.#isOpen) this.#options.onLoadProgress?.(null);
     this.#snapshotter.noteApplied(row.commands.length);
     if (membership !== null && sameRegistration(row.proposer, membership.name)) membership.proposer.settle(row.batch, row.rowId, outcomes);
     membership?.noteApplied();

@@ -21,6 +21,7 @@ export class DirectMetadata implements Metadata {
   databaseSteppedAtMs = 0;
   isLeaseHeld = false;
   isProposalOverdue = false;
+  readonly isSnapshotBehind = false;
   viewAgeMs = 0;
   lastHeartbeat: ClockReading | null = null;
   /** The WAL location that registrations report. */

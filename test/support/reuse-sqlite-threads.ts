@@ -38,10 +38,10 @@ class BorrowedThread extends EventTarget {
     };
   }
 
-  postMessage(request: SqliteRequest): void {
+  postMessage(request: SqliteRequest, moved: ArrayBuffer[]): void {
     this.#lastRequest = request;
     this.#hasStopped = false;
-    this.#thread?.postMessage(request);
+    this.#thread?.postMessage(request, moved);
   }
 
   terminate(): void {

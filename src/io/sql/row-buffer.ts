@@ -31,10 +31,24 @@ export class RowBuffer implements SnapshotRows {
     this.#openChunk.length = 0;
   }
 
-  *[Symbol.iterator](): Generator<SnapshotRow> {
-    for (const chunk of [...this.#chunks, this.#openChunk.copy()]) {
-      const reader = new ByteReader(chunk, 0, chunk.length, "buffered snapshot rows");
-      while (reader.remaining > 0) yield { key: reader.text(), value: reader.lengthPrefixed() };
-    }
+  /** Returns the rows in arrays that the caller owns, for `rowsOfChunk`. */
+  copyChunks(): Uint8Array<ArrayBuffer>[] {
+    return [...this.#chunks, this.#openChunk.written()].map((chunk) => new Uint8Array(chunk));
   }
+
+  *[Symbol.iterator](): Generator<SnapshotRow> {
+    for (const chunk of [...this.#chunks, this.#openChunk.copy()]) yield* rowsOfChunk(chunk);
+  }
+}
+
+export function toRowBuffer(rows: SnapshotRows): RowBuffer {
+  if (rows instanceof RowBuffer) return rows;
+  const buffer = new RowBuffer();
+  for (const { key, value } of rows) buffer.add(key, value);
+  return buffer;
+}
+
+export function* rowsOfChunk(chunk: Uint8Array): Generator<SnapshotRow> {
+  const reader = new ByteReader(chunk, 0, chunk.length, "buffered snapshot rows");
+  while (reader.remaining > 0) yield { key: reader.text(), value: reader.lengthPrefixed() };
 }

@@ -48,6 +48,8 @@ export interface Metadata {
   readonly isLeaseHeld: boolean;
   /** True if a batch has been in flight for unusually long, so further proposals may be slow too. */
   readonly isProposalOverdue: boolean;
+  /** Whether this node writes the snapshots, and many changed rows are waiting for one. */
+  readonly isSnapshotBehind: boolean;
   /** When the last accepted heartbeat was sent, or null before the first. */
   readonly lastHeartbeat: ClockReading | null;
   propose(command: Command): Proposal;

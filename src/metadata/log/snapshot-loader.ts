@@ -13,15 +13,20 @@ import { MetadataState } from "../tables/state.ts";
 /** Attempts to load a snapshot while other nodes keep replacing it and truncating the log. */
 const READ_TRIES_MAX = 5;
 
+export interface SnapshotProgress {
+  readonly loadedCount: number;
+  readonly rowCount: number;
+}
+
 /** Returns the state at the snapshot's index, or an empty state if there is no snapshot. Throws `corrupt` or `incompatible`. */
-export async function loadState(store: SqlStore, onProgress?: (loadedShare: number) => void): Promise<MetadataState> {
+export async function loadState(store: SqlStore, onProgress?: (progress: SnapshotProgress) => void): Promise<MetadataState> {
   for (let tries = 1; ; tries++) {
     const state = new MetadataState();
     let loadedCount = 0;
     const head = await store.readSnapshot((rows, { rowCount }) => {
       for (const { key, value } of rows) state.load(key, value, decodeRow(key, value));
       loadedCount += rows.length;
-      onProgress?.(loadedCount / rowCount);
+      onProgress?.({ loadedCount, rowCount });
     });
     assertIntact(store, head, state.hash());
     state.loaded(head.index, head.rowId);

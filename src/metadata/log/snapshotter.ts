@@ -93,6 +93,11 @@ export class Snapshotter {
     return hasManyRows || this.#unsavedCommands >= SNAPSHOT_EVERY_COMMANDS;
   }
 
+  /** Whether rows have been changing faster than they are stored. */
+  get isBehind(): boolean {
+    return this.#options.state.dirtyRows.size >= 3 * SNAPSHOT_EVERY_ROWS;
+  }
+
   /** Whether a node that leaves snapshots to a peer should call `followPeer`. */
   get isFollowDue(): boolean {
     return this.#options.state.dirtyRows.size >= this.#followedRowCount + SNAPSHOT_EVERY_ROWS;

@@ -24,7 +24,7 @@ export interface LogTailerOptions {
   readonly store: SqlStore;
   readonly state: MetadataState;
   readonly clock: Clock;
-  /** Called after each applied row, unless the row duplicates a batch. Must not throw. */
+  /** Called after each applied row, unless the row duplicates a batch. An error from it is fatal. */
   readonly onApplied: (row: CommandRow, outcomes: readonly Outcome[]) => void;
   /** Called once everything that was in the log at monotonic time `atMs` has been applied. Must not throw. */
   readonly onRead: (atMs: number) => void;

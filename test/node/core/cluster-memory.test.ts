@@ -1,10 +1,10 @@
 /** How the memory of each node affects the growth of its cluster, and where streams go. */
-import { expect, setDefaultTimeout, test } from "bun:test";
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { streamBytesMaxOf } from "../../../src/domain/memory/stream-capacity.ts";
 import { MIB } from "../../../src/lib/units.ts";
 import { type NodeCore, UPKEEP_POSTPONED_MS_MAX } from "../../../src/node/core/node-core.ts";
 import { append, bodies, create, NodeGroup, ownerOf, propose } from "../../services/ownership/node-group.ts";
-import { settled } from "../../support/manual-clock.ts";
+import { quiet, settled } from "../../support/manual-clock.ts";
 import { ManualMemory } from "../../support/manual-memory.ts";
 
 setDefaultTimeout(120_000);
@@ -57,6 +57,20 @@ test("a burst of large topics stops near the limit of the smallest node, without
   await settled(deleted);
   expect(view.streamBytes).toBe(earlierBytes);
   expect((await create(large, "/new")).isNew).toBe(true);
+});
+
+test("a burst of large topics waits for the snapshots, and has the memory measured as it goes", async () => {
+  using group = new NodeGroup();
+  const [node, memory] = await startNode(group, 1);
+  const noteTraffic = spyOn(memory, "noteTraffic");
+  const { topics } = node.metadata.view;
+  const created = Promise.all(Array.from({ length: 20 }, (_, at) => createTopic(node, `/${at}`, 1000)));
+  // No snapshot can finish until time passes.
+  await quiet();
+  expect(topics.size).toBeWithin(1, 16);
+  expect(noteTraffic.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeGreaterThan(node.metadata.view.streamBytes);
+  await group.until("the creates", () => topics.size === 20);
+  await settled(created);
 });
 
 test("the partitions of a large topic are deleted without waiting for polls", async () => {

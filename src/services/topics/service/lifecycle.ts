@@ -4,7 +4,7 @@ import type { RegistrationName } from "../../../domain/identity/registration.ts"
 import { PROPOSAL_WAIT_MS } from "../../../domain/limits.ts";
 import type { GrowthGate } from "../../../domain/memory/growth-gate.ts";
 import { Semaphore } from "../../../lib/async/semaphore.ts";
-import type { Clock } from "../../../lib/clock.ts";
+import { type Clock, sleep } from "../../../lib/clock.ts";
 import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Command, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
@@ -46,6 +46,8 @@ export const DEFAULT_POLICY = byName(SCALING_SETTINGS, (setting) => setting.defa
 const OWNERS_WAIT_MS = 20_000;
 /** A small request can add a thousand segments, which count as memory in use only once it is applied. So further requests wait. */
 const PROPOSED_SEGMENTS_MAX = 2048;
+const SNAPSHOT_WAIT_MS_MAX = 2000;
+const SNAPSHOT_POLL_MS = 10;
 
 export interface TopicLifecycleDeps {
   readonly clock: Clock;
@@ -228,11 +230,19 @@ export class TopicLifecycle {
     timer.cancel();
     if (!hasTurn) throw unavailable(`cannot add ${what} now, because many other partitions are being created`);
     try {
+      await this.#awaitSnapshot();
       growth.check(what);
       return await propose(await this.#place(count));
     } finally {
       this.#proposedSegments.release(count);
     }
+  }
+
+  /** Otherwise each snapshot of a burst would be larger than the last. The wait is bounded, so that failing snapshots stop no create. */
+  async #awaitSnapshot(): Promise<void> {
+    const { clock, metadata } = this.deps;
+    const untilMs = clock.monotonicMs() + SNAPSHOT_WAIT_MS_MAX;
+    while (metadata.isSnapshotBehind && clock.monotonicMs() < untilMs) await sleep(clock, SNAPSHOT_POLL_MS);
   }
 
   /** Uses only the nodes that are least short of memory. This node takes the segments if no node takes streams. */
