@@ -3,7 +3,7 @@
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
  * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--transactions`,
  * `--sleepers`, `--children`, `--outputs`, `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
- * every seed has that feature.
+ * every seed has that feature. With `--memory`, the nodes of every seed are short of memory.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
@@ -78,6 +78,7 @@ interface Arguments {
   readonly hasCopies: boolean;
   /** Give every seed compacted streams. */
   readonly hasCompaction: boolean;
+  readonly isShortOfMemory: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;
   /** Set in a worker process, which runs every `jobs`th seed and prints one line of JSON per seed for its parent. */
@@ -120,6 +121,7 @@ function readArguments(argv: readonly string[]): Arguments {
       transactions: { type: "boolean", default: false },
       outbox: { type: "boolean", default: false },
       copies: { type: "boolean", default: false },
+      memory: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       verbose: { type: "boolean", default: false },
       worker: { type: "string" },
@@ -145,6 +147,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasOutbox: values.outbox,
     hasCopies: values.copies,
     hasCompaction: values.compaction,
+    isShortOfMemory: values.memory,
     jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
     worker: values.worker === undefined ? null : parseCount(values.worker, "--worker"),
@@ -271,6 +274,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (args.hasTransactions) flags.push("--transactions");
   if (args.hasOutbox) flags.push("--outbox");
   if (args.hasCopies) flags.push("--copies");
+  if (args.isShortOfMemory) flags.push("--memory");
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
     env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
     stdout: "pipe",
@@ -296,7 +300,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasSleepers ? " --sleepers" : ""}${args.hasChildren ? " --children" : ""}${args.hasOutputs ? " --outputs" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.isShortOfMemory ? " --memory" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

@@ -2,7 +2,7 @@
  * Checks what the senders and workers of a queue see:
  * - An acknowledged message is never delivered again, and a duplicate or a second dead letter of it is never delivered at all.
  * - A message has one lease at a time, and so has a key if the queue is ordered.
- * - The workers never hold more leases than the limits allow, in all and for each key.
+ * - The workers never hold more leases than the limits allow, in all and for each key, and get no more messages than the rate.
  * - The messages of a key are delivered in order, a delayed message is not delivered early, and attempts are counted.
  * - Each tick of the schedule is one message, which is not sent early. Any tick that the schedule has reported is sent.
  * - A cancelled message is not delivered to a later receive, and only one that was acknowledged or cancelled is reported as done.
@@ -47,6 +47,7 @@ export interface Delivery {
   readonly place: string;
   readonly isRedriven: boolean;
   /** True times. The worker has the lease until `heldUntilMs` at least. */
+  readonly requestedMs: number;
   readonly receivedMs: number;
   heldUntilMs: number;
   isReleased: boolean;
@@ -157,6 +158,7 @@ export class QueueChecker {
       leaseId: receipt.leaseId,
       place: `${receipt.streamId}:${receipt.offset}`,
       isRedriven: isDeadLetterStream(receipt.streamId),
+      requestedMs,
       receivedMs: world.nowMs,
       heldUntilMs: requestedMs + message.leaseMs,
       isReleased: false,
@@ -171,6 +173,7 @@ export class QueueChecker {
     for (const other of sent.deliveries) this.#checkSameMessage(...inOrder(other, delivery));
     sent.deliveries.push(delivery);
     this.#checkLimits(sent);
+    this.#checkRate();
     if (!settings.ordered || sent.key === null || delivery.isRedriven) return delivery;
     const ofKey = this.#byKey.get(sent.key) ?? [];
     for (const other of ofKey) if (other.sent !== sent) this.#checkSameKey(...inOrder(other, delivery));
@@ -213,6 +216,17 @@ export class QueueChecker {
     const ofKey = held.filter((other) => key !== null && other.key === key).length;
     world.check(held.length <= (settings.concurrencyMax ?? held.length), () => `the workers hold ${held.length} leases`);
     world.check(ofKey <= (settings.keyConcurrencyMax ?? ofKey), () => `the workers hold ${ofKey} leases of key ${key}`);
+  }
+
+  /** A lease was granted between its request and its response, so this counts those for which both lie within the last period. */
+  #checkRate(): void {
+    const { world, settings, clockErrorMs } = this.deps;
+    const { rateMax = null, ratePeriodMs = 0 } = settings;
+    if (rateMax === null) return;
+    const sinceMs = world.nowMs - ratePeriodMs + clockErrorMs();
+    const count = this.messages.flatMap(({ deliveries }) => deliveries).filter(({ requestedMs }) => requestedMs > sinceMs).length;
+    if (count === rateMax) world.trace.count("queue reaches its rate");
+    world.check(count <= rateMax, () => `the workers got ${count} messages within ${ratePeriodMs} ms, and the limit is ${rateMax}`);
   }
 
   #checkDelay({ message, sent }: Delivery): void {

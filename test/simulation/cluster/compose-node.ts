@@ -29,6 +29,7 @@ import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots, hastenStateSnapshots } from "./hasten-snapshots.ts";
 import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
+import { MemoryShortage } from "./memory-shortage.ts";
 import { openSharedAppend, type ServeSharedAppend } from "./shared-append-route.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
@@ -78,7 +79,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       settings: { allowedPrefixes: [OUTBOX_PREFIX], pollMs: OUTBOX_POLL_MS },
       requestBytesMax: REQUEST_BYTES_DEFAULT,
     };
+    const shortage = options.memory && new MemoryShortage(world, clock, world.prng.branch(`memory of ${process.name}`), options.memory);
     const base = {
+      memoryPressure: shortage?.pressure,
       space,
       clock,
       random,
@@ -125,6 +128,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
+      shortage?.start(core.coordinators);
       sharedAppend = openSharedAppend(core, clock, environment);
       if (cluster.segmentObservers !== null) watchSegments(core, environment, cluster.segmentObservers);
       void core.failed.then((error) => stopped.resolve({ error }));

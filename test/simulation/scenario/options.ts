@@ -11,6 +11,7 @@ import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
+import type { MemoryOptions } from "./memory-options.ts";
 import type { OutputOptions } from "./output-options.ts";
 import type { PayloadOptions } from "./payload-options.ts";
 import type { QueueOptions } from "./queue-options.ts";
@@ -35,6 +36,8 @@ export interface SimulationOptions {
   readonly sleepers?: SleeperOptions;
   /** Absent for a run without the outputs of jobs. */
   readonly outputs?: OutputOptions;
+  /** Absent for a run whose nodes have enough memory. */
+  readonly memory?: MemoryOptions;
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;

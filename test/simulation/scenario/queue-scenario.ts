@@ -61,9 +61,9 @@ export class QueueScenario {
     const patienceMs = (): number => STUCK_MS + this.#clockErrorMs();
     this.#steps = new StepScenario(deps, options, this.#requests, patienceMs);
     this.#families = options.hasChildren === true ? new FamilyScenario(new FamilyStage(deps, options, this.#requests), patienceMs) : null;
-    const restoreLoad = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
+    const restoreLoad = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName, loadOptions) => {
       if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
-      const coordinator = await load(coordinatorDeps, streamName);
+      const coordinator = await load(coordinatorDeps, streamName, loadOptions);
       coordinator.log.snapshotAfterBytes = options.snapshotAfterBytes;
       return coordinator;
     });

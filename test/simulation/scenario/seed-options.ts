@@ -5,6 +5,7 @@ import { withCompaction } from "./compaction-options.ts";
 import { withFiles } from "./file-options.ts";
 import { withVolume } from "./full-volume.ts";
 import { withGroups } from "./group-options.ts";
+import { withMemoryShortage } from "./memory-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { withOutputs } from "./output-options.ts";
 import { withPayloads } from "./payload-options.ts";
@@ -57,6 +58,9 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["outputs"],
 ];
 
+/** Every other seed with one of these is short of memory. They have the coordinators that a node can unload. */
+const FEATURES_WITH_COORDINATORS: readonly Feature[] = ["groups", "queues", "children", "outputs", "sleepers", "kafka", "transactions"];
+
 export interface RunKind {
   readonly isCluster: boolean;
   /** If false, the seed decides. */
@@ -73,13 +77,16 @@ export interface RunKind {
   readonly hasChildren?: boolean;
   readonly hasOutputs?: boolean;
   readonly hasSleepers?: boolean;
+  readonly isShortOfMemory?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
   // A seed that is not a number has no share.
   const [share, files] = SHARES[Number(seed) % SHARES.length] ?? ["plain"];
   const feature = chooseFeature(share, kind);
-  const drawn = drawWithFeature(seed, feature, kind.isCluster, fixed);
+  const isShortOfMemory = kind.isShortOfMemory === true || (FEATURES_WITH_COORDINATORS.includes(feature) && Number(seed) % 2 === 0);
+  const ample = drawWithFeature(seed, feature, kind.isCluster, fixed);
+  const drawn = isShortOfMemory ? withMemoryShortage(ample) : ample;
   // A steady load allows no other traffic, and the subscriptions of `groups` would follow the copies, which their model lacks.
   const hasCopies = kind.hasCopies === true ? feature !== "steady" && feature !== "groups" : feature === "outbox";
   const options = hasCopies ? { ...drawn, hasCopies } : drawn;
