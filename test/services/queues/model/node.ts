@@ -5,6 +5,7 @@ import { REQUEST_BYTES_DEFAULT } from "../../../../src/domain/limits.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { PicoError, unavailable } from "../../../../src/lib/errors.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings } from "../../../../src/node/core/options.ts";
@@ -13,6 +14,7 @@ import { MemoryDatabase, MemorySqlStore } from "../../../metadata/memory-sql-sto
 import { WalStoreWrapper } from "../../../simulation/variants/wal-store-wrapper.ts";
 import { coreSettings, NO_ADDRESSES } from "../../../support/core-settings.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";
+import { ManualMemory } from "../../../support/manual-memory.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { testContext } from "../../../support/test-listener.ts";
@@ -21,6 +23,10 @@ import { StoredInlineStreams } from "./outputs/stored-inline-streams.ts";
 /** No request of the model waits on purpose, so one that takes this long is stuck. */
 const REQUEST_MS_MAX = 60_000;
 const START_MS = 100;
+/** All coordinators fit at any level, so only a test unloads them. */
+const MEMORY_BYTES = 65_536 * MIB;
+/** The pauses after the attempts to unload. A queue may first have to store its changes, or wait until its finished jobs are appended. */
+const UNLOAD_PAUSES_MS = [0, 0, 250, 0];
 
 /** Thrown by a request that a crash has left without a response. */
 export class Crashed extends Error {}
@@ -71,6 +77,7 @@ export class ModelNode {
   isWalStalled = false;
   /** The queues' appends to this `stream` fail, also after a restart. With `isStored`, they do so after the records are stored. */
   failingAppends = null;
+  readonly #memory = new ManualMemory(MEMORY_BYTES);
   readonly #inline = new StoredInlineStreams();
   #edges = 0;
   #core;
@@ -114,6 +121,7 @@ export class ModelNode {
       settings: coreSettings(this.settings),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: site.peers,
+      memoryPressure: this.#memory,
     });
     this.#core = core;
     this.#interceptAppends(core.cluster);
@@ -169,6 +177,25 @@ export class ModelNode {
     return `steps ${streamId.toString(36)}${ref.slice(ref.indexOf("-"))}`;
   }
 
+  /** The level also holds after a restart. */
+  setMemoryLevel(level) {
+    this.#memory.measure(level);
+  }
+
+  /** Unloads the queues and groups that allow it, and returns how many those were. */
+  async unload() {
+    await this.settle();
+    const loaded = this.#core.coordinators.all();
+    const remaining = () => loaded.filter(({ ended, unloadOrder }) => !ended.aborted && unloadOrder !== "never");
+    for (const pauseMs of UNLOAD_PAUSES_MS) {
+      for (const coordinator of remaining()) coordinator.tryUnload();
+      if (remaining().length === 0) break;
+      await this.jump(pauseMs);
+    }
+    await this.settle();
+    return loaded.filter(({ ended }) => ended.aborted).length;
+  }
+
   async upload() {
     await this.finish(this.#core.engine.uploadNow());
   }
@@ -188,7 +215,14 @@ export class ModelNode {
   /** Returns the status, the headers, and the body if it is JSON. A body that is not a string is sent as JSON. */
   async request(method, path, body = undefined, headers = {}, listener = "pico") {
     if (this.isDown) throw new Crashed();
-    return await this.finish(this.begin(method, path, body, headers, listener));
+    // A full node refuses to create things, which the model does not know.
+    const needsRoom = this.#memory.level === "full" && (method === "PUT" || path.startsWith("/_groups/"));
+    if (needsRoom) this.setMemoryLevel("short");
+    try {
+      return await this.finish(this.begin(method, path, body, headers, listener));
+    } finally {
+      if (needsRoom) this.setMemoryLevel("full");
+    }
   }
 
   /** Like `request`, but lets no time pass, so that other requests can run meanwhile. */

@@ -1,26 +1,27 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals] [--no-table | --half-table | --every-set-up]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals] [--memory] [--no-table | --half-table | --every-set-up]
  *
  * The table runs in two set-ups, or in six with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.
  *
  * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, three nodes,
- * or limits and waiting workers.
+ * or limits and waiting workers. Some seeds are short of memory, and unload their queues between steps. With `--memory`, all sequences do.
  */
 import { parseArgs } from "node:util";
 import { closeSuite } from "../../../support/test-report.ts";
 import { FAMILY_ENDINGS, WITH_CALLS } from "./calls/endings.ts";
 import { RESTORE_SET_UPS, restoreSequences } from "./cluster/restores.ts";
 import { MORE_SET_UPS, placesAndEndings, SET_UPS } from "./places.ts";
-import { coverage, formatFailure, runSeed, runSteps, shorten } from "./search.ts";
+import { coverage, formatFailure, runSeed, runSteps, shortageOf, shorten } from "./search.ts";
 
 const { values } = parseArgs({
   options: {
     seeds: { type: "string", default: "300" },
     from: { type: "string", default: "1" },
     with: { type: "string" },
+    memory: { type: "boolean" },
     "no-table": { type: "boolean" },
     "half-table": { type: "boolean" },
     "every-set-up": { type: "boolean" },
@@ -29,6 +30,8 @@ const { values } = parseArgs({
 
 /** From this many seeds on, the run fails unless a source is thinned. */
 const SEEDS_FOR_THINNING = 40;
+/** One seed in this many is short of memory. */
+const SEEDS_PER_SHORTAGE = 3;
 
 let passed = 0;
 let failed = 0;
@@ -46,26 +49,31 @@ async function judge(name, failure) {
   console.log(`FAILED ${name}\n${formatFailure(await shorten(failure))}\n`);
 }
 
+async function runFromTable(name, setUp, steps) {
+  await judge(name, await runSteps(values.memory ? { ...setUp, memory: "short", unloadsEvery: 1 } : setUp, steps));
+}
+
 const setUps = values["no-table"] ? [] : values["every-set-up"] ? [...SET_UPS, ...MORE_SET_UPS] : SET_UPS;
 for (const [setUpIndex, setUp] of setUps.entries()) {
   const isInTurn = (_, index) => index % 2 === (Math.floor(index / 2) + setUpIndex) % 2;
   const table = [...placesAndEndings(setUp)];
-  for (const { name, steps } of values["half-table"] ? table.filter(isInTurn) : table) await judge(name, await runSteps(setUp, steps));
+  for (const { name, steps } of values["half-table"] ? table.filter(isInTurn) : table) await runFromTable(name, setUp, steps);
 }
 if (values["every-set-up"]) {
-  for (const { name, steps } of FAMILY_ENDINGS.flat()) await judge(name, await runSteps(WITH_CALLS, steps));
+  for (const { name, steps } of FAMILY_ENDINGS.flat()) await runFromTable(name, WITH_CALLS, steps);
   for (const setUp of RESTORE_SET_UPS) {
-    for (const { name, steps } of restoreSequences()) await judge(name, await runSteps(setUp, steps));
+    for (const { name, steps } of restoreSequences()) await runFromTable(name, setUp, steps);
   }
 }
 const withFlag = values.with === undefined ? "" : ` --with ${values.with}`;
+const memoryFlag = values.memory ? " --memory" : "";
 const first = Number(values.from);
 for (let seed = first; seed < first + Number(values.seeds); seed++) {
   await judge(
-    `seed ${seed}; repeat it with: bun test/services/queues/model/run.ts --no-table --from ${seed} --seeds 1${withFlag}`,
-    await runSeed(seed, values.with),
+    `seed ${seed}; repeat it with: bun test/services/queues/model/run.ts --no-table --from ${seed} --seeds 1${withFlag}${memoryFlag}`,
+    await runSeed(seed, values.with, values.memory || seed % SEEDS_PER_SHORTAGE === 0 ? shortageOf(seed) : {}),
   );
 }
-console.log(`the source was thinned in ${coverage.thinnedCount} sequences`);
+console.log(`the source was thinned in ${coverage.thinnedCount} sequences, and ${coverage.unloadCount} coordinators were unloaded`);
 if (values.with === undefined && Number(values.seeds) >= SEEDS_FOR_THINNING && coverage.thinnedCount === 0) failed += 1;
 process.exit(closeSuite(passed, failed));

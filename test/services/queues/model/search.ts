@@ -19,9 +19,11 @@ const SEEDS_PER_CLUSTER = 20;
 const REMOVAL_SEED = 10;
 /** Three times as many have priorities and turns. */
 const FAIR_SEEDS = [5, 12, 15];
+/** A shortage has its own generator, so that a seed has the same set-up with and without it. */
+const SHORTAGE_SEED_OFFSET = 1_000_003;
 
-/** Counts the sequences of this process in which thinning has removed a record. */
-export const coverage = { thinnedCount: 0 };
+/** Counts the sequences of this process in which thinning has removed a record, and the coordinators that were unloaded. */
+export const coverage = { thinnedCount: 0, unloadCount: 0 };
 
 /** Returns null, or the failure: the `setUp`, the `steps` up to it, the `law` that is broken and a `message`. */
 export function runSteps(setUp, steps) {
@@ -29,20 +31,29 @@ export function runSteps(setUp, steps) {
   return run(setUp, () => () => left.shift());
 }
 
+/**
+ * Returns what a set-up needs to be short of memory: the level as `memory`, and `unloadsEvery` for the number of steps after which all
+ * coordinators are unloaded.
+ */
+export function shortageOf(seed) {
+  const random = new SeededRandom(seed + SHORTAGE_SEED_OFFSET);
+  return { memory: random.pick(["short", "full"]), unloadsEvery: random.pick([1, 1, 2, 5]) };
+}
+
 /** `wanted` is "finished", "calls" or "fair" for a set-up with that feature, "cluster" for three nodes, or "removals" for waiting workers. */
-export function runSeed(seed, wanted = undefined) {
+export function runSeed(seed, wanted = undefined, shortage = {}) {
   const random = new SeededRandom(seed);
   if (wanted === "cluster" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === 0)) {
     const { setUp, steps } = randomClusterSequence(random);
-    return runSteps(setUp, steps);
+    return runSteps({ ...setUp, ...shortage }, steps);
   }
   if (wanted === "removals" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === REMOVAL_SEED)) {
-    return runRandomSteps(random, randomRemovalSetUp(random), RandomRemovalSteps);
+    return runRandomSteps(random, { ...randomRemovalSetUp(random), ...shortage }, RandomRemovalSteps);
   }
   if (wanted === "fair" || (wanted === undefined && FAIR_SEEDS.includes(seed % SEEDS_PER_CLUSTER))) {
-    return runRandomSteps(random, randomFairSetUp(random), RandomFairSteps);
+    return runRandomSteps(random, { ...randomFairSetUp(random), ...shortage }, RandomFairSteps);
   }
-  return runRandomSteps(random, randomSetUp(random, wanted), RandomSteps);
+  return runRandomSteps(random, { ...randomSetUp(random, wanted), ...shortage }, RandomSteps);
 }
 
 function runRandomSteps(random, setUp, Steps) {
@@ -66,10 +77,12 @@ async function run(setUp, sourceOf) {
   const steps = [];
   try {
     await session.start();
+    if (setUp.memory !== undefined) session.node.setMemoryLevel(setUp.memory);
     for (let step = nextStep(); step !== undefined; step = nextStep()) {
       steps.push(step);
       await session.run(step);
       invariants.throwIfBroken();
+      if (setUp.unloadsEvery !== undefined && steps.length % setUp.unloadsEvery === 0) coverage.unloadCount += await session.node.unload();
     }
     await session.finish();
     invariants.throwIfBroken();

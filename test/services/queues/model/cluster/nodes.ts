@@ -56,6 +56,16 @@ export class Nodes {
     for (const node of this.#nodes) if (!node.isDown) node.crash();
   }
 
+  setMemoryLevel(level) {
+    for (const node of this.#nodes) node.setMemoryLevel(level);
+  }
+
+  async unload() {
+    let count = 0;
+    for (const node of this.#nodes) if (!node.isDown) count += await node.unload();
+    return count;
+  }
+
   async pass(durationMs) {
     for (let leftMs = durationMs; leftMs > 0; leftMs -= TICK_MS) await this.byId(1).jump(Math.min(leftMs, TICK_MS));
     for (const node of this.#nodes) await node.settle();

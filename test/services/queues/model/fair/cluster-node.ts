@@ -36,6 +36,14 @@ export class ClusterNode {
     this.#nodes.crash();
   }
 
+  setMemoryLevel(level) {
+    this.#nodes.setMemoryLevel(level);
+  }
+
+  unload() {
+    return this.#nodes.unload();
+  }
+
   settle() {
     return this.#nodes.pass(0);
   }
