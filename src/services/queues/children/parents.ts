@@ -48,6 +48,12 @@ interface ParentsDeps extends MessageDeps {
   readonly streams: StepStreams;
 }
 
+/** A scan counts as work. So a queue that scanned after each turn in memory would keep its must-run flag, and be loaded forever. */
+export interface ParentsProgress {
+  readonly hasWork: boolean;
+  readonly busyUntilMs: number;
+}
+
 export class Parents implements CallKeeper {
   readonly #tracked: TrackedCalls;
   readonly #scan: ParentScan;
@@ -58,6 +64,7 @@ export class Parents implements CallKeeper {
   readonly #withholding = new Set<string>();
   /** A monotonic time. */
   #busyUntilMs = Number.NEGATIVE_INFINITY;
+  #needsFirstScan = true;
 
   constructor(
     private readonly context: QueueContext,
@@ -75,8 +82,21 @@ export class Parents implements CallKeeper {
 
   /** Whether the queue must run even without workers. A child's output expires after its end, so its result cannot wait for one. */
   get isBusy(): boolean {
-    const hasWork = !this.#tracked.isEmpty || this.#scan.isPending || this.#cancelling.size > 0;
-    return hasWork || this.context.clock.monotonicMs() < this.#busyUntilMs;
+    return this.hasWork || this.context.clock.monotonicMs() < this.#busyUntilMs;
+  }
+
+  get hasWork(): boolean {
+    return !this.#tracked.isEmpty || this.#scan.isPending || this.#cancelling.size > 0;
+  }
+
+  get progress(): ParentsProgress {
+    return { hasWork: this.hasWork, busyUntilMs: this.#busyUntilMs };
+  }
+
+  /** Call it before `start`. */
+  resume({ hasWork, busyUntilMs }: ParentsProgress): void {
+    this.#needsFirstScan = hasWork;
+    this.#busyUntilMs = busyUntilMs;
   }
 
   get stall(): string | null {
@@ -88,7 +108,7 @@ export class Parents implements CallKeeper {
 
   start(): void {
     const { state, view, queueId, inBackground } = this.context;
-    if (!state.config.hasCalls) return;
+    if (!state.config.hasCalls || !this.#needsFirstScan) return;
     // A restore may have lost the flag.
     if (mustRun(view.streamById(queueId)) || state.entries.all().some(({ traits }) => traits?.call !== undefined)) this.#scan.request();
     inBackground(this.#scan.runIfDue());

@@ -18,6 +18,10 @@ export class WatchList {
   /** The offsets of the jobs that have ended since `beginCheck`. Null between checks. */
   #endedDuringCheck: Set<number> | "any" | null = null;
 
+  get isEmpty(): boolean {
+    return this.due.size === 0 && this.#waiting.size === 0;
+  }
+
   add(childId: number, { segmentId, offset, timestampMs }: JobOrigin): void {
     this.due.add({ childId, segmentId, offset, timestampMs, isRedriven: false, original: null, next: null });
   }

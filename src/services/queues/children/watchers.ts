@@ -48,11 +48,28 @@ interface WatchersDeps {
 export class Watchers {
   /** By the id of the parents' queue. */
   readonly #watchers = new Map<number, Watcher>();
+  /** The queues that had sessions before this one made room. Their children are unknown, so the next end of any job is news to them. */
+  readonly #earlierParentIds = new Set<number>();
 
   constructor(
     private readonly context: QueueContext,
     private readonly deps: WatchersDeps,
   ) {}
+
+  /** The ids of the queues whose jobs wait for children in this one. */
+  get parentQueueIds(): number[] {
+    const waiting = this.#watchers.entries().filter(([, { children }]) => !children.isEmpty);
+    return [...this.#earlierParentIds, ...waiting.map(([parentQueueId]) => parentQueueId)];
+  }
+
+  resume(parentQueueIds: readonly number[]): void {
+    for (const parentQueueId of parentQueueIds) this.#earlierParentIds.add(parentQueueId);
+    this.#updateTracking();
+  }
+
+  #updateTracking(): void {
+    this.context.state.watchedEnds.setTracking(this.#watchers.size + this.#earlierParentIds.size > 0);
+  }
 
   /** Adds children to a session, and returns some of its ends. Pass null to start a session. */
   async collect(parentQueueId: number, session: number | null, added: readonly NamedChild[]): Promise<CollectedEnds> {
@@ -88,7 +105,8 @@ export class Watchers {
       needsNotification: false,
     };
     this.#watchers.set(parentQueueId, watcher);
-    this.context.state.watchedEnds.setTracking(true);
+    this.#earlierParentIds.delete(parentQueueId);
+    this.#updateTracking();
     return watcher;
   }
 
@@ -141,6 +159,8 @@ export class Watchers {
     const { state, queueId, inBackground } = this.context;
     if (state.watchedEnds.isEmpty) return;
     const { offsets, hasUnknown } = state.watchedEnds.take();
+    for (const parentQueueId of this.#earlierParentIds) inBackground(this.deps.childMessages.notifyParents(parentQueueId, [queueId]));
+    this.#earlierParentIds.clear();
     for (const [parentQueueId, watcher] of this.#watchers) {
       for (const offset of offsets) watcher.children.noteEnd(offset);
       if (hasUnknown) watcher.children.noteEnds((child) => this.#hasLeftSource(child));
@@ -152,10 +172,10 @@ export class Watchers {
 
   /** Forgets the queues that have stopped asking. */
   keepUp(): void {
-    const { state, clock } = this.context;
+    const { clock } = this.context;
     for (const [parentQueueId, { askedAtMs }] of this.#watchers) {
       if (clock.monotonicMs() - askedAtMs > SILENCE_MS_MAX) this.#watchers.delete(parentQueueId);
     }
-    state.watchedEnds.setTracking(this.#watchers.size > 0);
+    this.#updateTracking();
   }
 }

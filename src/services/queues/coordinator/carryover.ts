@@ -4,8 +4,10 @@
  */
 import type { SnapshotProgress } from "../../coordination/state-log.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
+import type { ParentsProgress } from "../children/parents.ts";
 import type { QueueWarnings } from "../messages/warnings.ts";
-import type { StepEnd } from "../state/ended/step-ends.ts";
+import type { DeliveryTurns } from "../state/entries/entries.ts";
+import type { CleanupProgress } from "../steps/step-cleaner.ts";
 import type { TrimProgress } from "../trimming/trimmer.ts";
 import type { WorkerActivity } from "./receivers.ts";
 import { QUEUE_TASKS, type QueueParts } from "./tasks.ts";
@@ -22,8 +24,42 @@ export interface Carryover {
   readonly trims: TrimProgress;
   readonly activity: WorkerActivity;
   readonly warnings: QueueWarnings;
-  readonly stepEnds: readonly StepEnd[];
   readonly largestRecordBytes: number | null;
+  readonly progress: PartsProgress;
+}
+
+/** What the parts take over once all of them have been built. */
+interface PartsProgress {
+  readonly turns: DeliveryTurns;
+  readonly cleanup: CleanupProgress;
+  readonly parents: ParentsProgress;
+  readonly parentQueueIds: readonly number[];
+  /** An overdue upkeep comes before the first read, and could let no id expire without these. */
+  readonly ingestedTimes: ReadonlyMap<number, number>;
+  readonly forgottenIdCount: number;
+  readonly forgottenNameCount: number;
+}
+
+export function progressOf({ context: { state }, stepCleaner, parents, watchers, intake }: QueueParts): PartsProgress {
+  return {
+    turns: state.entries.saveTurns(),
+    cleanup: stepCleaner.progress,
+    parents: parents.progress,
+    parentQueueIds: watchers.parentQueueIds,
+    ingestedTimes: intake.ingestedTimes,
+    forgottenIdCount: state.ids.forgottenEarly,
+    forgottenNameCount: state.uniques.forgottenEarly,
+  };
+}
+
+export function resumeParts({ context: { state }, stepCleaner, parents, watchers, intake }: QueueParts, progress: PartsProgress): void {
+  state.entries.resumeTurns(progress.turns);
+  stepCleaner.resume(progress.cleanup);
+  parents.resume(progress.parents);
+  watchers.resume(progress.parentQueueIds);
+  intake.resume(progress.ingestedTimes);
+  state.ids.resumeForgottenEarly(progress.forgottenIdCount);
+  state.uniques.resumeForgottenEarly(progress.forgottenNameCount);
 }
 
 /** When the queue must be loaded again. The times are monotonic, and infinite for never. */

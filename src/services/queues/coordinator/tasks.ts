@@ -93,7 +93,8 @@ const deleteSteps: Task = {
   isRunning: ({ stepCleaner }) => stepCleaner.isBusy,
   react: withoutTimer(({ stepCleaner }) => stepCleaner.react()),
   keepUp: ({ context, stepCleaner }) => context.inBackground(stepCleaner.keepUp()),
-  needsUpkeepWhileUnloaded: ({ context: { state } }, hasChanged) => state.stepEnds.hasEnded || (hasChanged && state.stepEnds.isTracking),
+  needsUpkeepWhileUnloaded: ({ context, stepCleaner }, hasChanged) =>
+    stepCleaner.isDue || (hasChanged && context.state.stepEnds.isTracking),
 };
 
 const moveInlineRecords: Task = {
@@ -121,7 +122,11 @@ const trackChildren: Task = {
   needs: ({ parents }) => (parents.isBusy ? "loadAtStart" : "nothing"),
   stall: ({ parents }) => parents.stall,
   keepUp: ({ parents }) => parents.keepUp(),
-  dueWhileUnloaded: ({ parents }) => (parents.isBusy ? REVISIT_MS : NEVER),
+  dueWhileUnloaded({ context, parents }) {
+    const mayHaveFailedCancels = parents.isBusy && context.state.stepEnds.hasEnded;
+    return parents.hasWork || mayHaveFailedCancels ? REVISIT_MS : NEVER;
+  },
+  needsUpkeepWhileUnloaded: ({ parents }) => parents.isBusy,
 };
 
 const appendFinishedJobs: Task = {

@@ -2,7 +2,7 @@
 import { sleep } from "../../../lib/clock.ts";
 import { KIB } from "../../../lib/units.ts";
 import { LEAVE_MS_MAX, type Unloadable } from "../../coordination/loaded-coordinators.ts";
-import { type Carryover, type Unloaded, wakeConditionsOf } from "./carryover.ts";
+import { type Carryover, progressOf, type Unloaded, wakeConditionsOf } from "./carryover.ts";
 import type { LoadedQueue } from "./load.ts";
 import { anyTaskNeeds, QUEUE_TASKS, type QueueParts } from "./tasks.ts";
 import type { UpkeepProgress } from "./upkeep.ts";
@@ -113,8 +113,8 @@ export class Unloader implements Unloadable {
       trims: trimmer.progress,
       activity: receivers.workers,
       warnings: context.warnings,
-      stepEnds: context.state.stepEnds.takeEnded(),
       largestRecordBytes: context.records.largestBytes,
+      progress: progressOf(this.parts),
     };
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Stands in for a queue that has been unloaded to make room. It loads the queue again when that has work to do, and lets requests wait
- * without it. A queue's state changes only while it is loaded, so until then only the time or an append can bring a job.
+ * without it. A queue's state changes only while it is loaded, so until then only the time, an append or a trim can bring a job.
  */
 
 import { sharedAbortController } from "../../../lib/async/shared-abort.ts";
@@ -89,6 +89,7 @@ export class UnloadedQueue {
     const untilMs = clock.monotonicMs() + waitMs;
     const mayHaveJob = (): boolean => clock.monotonicMs() + 1 >= this.#readyAtMs;
     this.#usedAtMs = clock.monotonicMs();
+    if (this.#hasClockStepped) this.noteNews();
     // A long poll may not have reported a job yet whose send was acknowledged before this call.
     if (!mayHaveJob()) await this.#checkTails(this.#wake.positions);
     const leftMs = Math.min(untilMs, this.#readyAtMs) - clock.monotonicMs();
@@ -154,14 +155,22 @@ export class UnloadedQueue {
     this.#timer = clock.schedule(Math.min(dueInMs, UPKEEP_MS), () => this.#onTimer(), dueInMs > UPKEEP_MS ? "poll" : undefined);
   }
 
-  #onTimer(): void {
+  /** Ticks and delayed jobs are due at times of the cluster's clock, so a step of that makes the conditions wrong. */
+  get #hasClockStepped(): boolean {
     const { clock, metadata } = this.deps;
+    return Math.abs(metadata.databaseNowMs() - clock.monotonicMs() - this.carryover.clockOffsetMs) >= STEP_MS_MIN;
+  }
+
+  #onTimer(): void {
+    const { clock } = this.deps;
     const { dueAtMs, upkeepAtMs } = this.#wake;
     const nowMs = clock.monotonicMs();
     const hasWork = Number.isFinite(Math.min(dueAtMs, upkeepAtMs));
-    if (!hasWork && this.#waiters.size === 0 && nowMs - this.#usedAtMs >= IDLE_MS) return this.host.forget(this);
-    // Ticks and delayed jobs are due at times of the cluster's clock, so a step of that makes the conditions wrong.
-    const hasClockStepped = Math.abs(metadata.databaseNowMs() - nowMs - this.carryover.clockOffsetMs) >= STEP_MS_MIN;
+    if (!hasWork && this.#waiters.size === 0 && nowMs - this.#usedAtMs >= IDLE_MS) {
+      this.host.forget(this);
+      return;
+    }
+    const hasClockStepped = this.#hasClockStepped;
     if (hasClockStepped) this.noteNews();
     if (nowMs >= dueAtMs || (hasClockStepped && Number.isFinite(dueAtMs))) this.#load("due");
     else if (nowMs >= upkeepAtMs) this.#load("upkeep");

@@ -5,6 +5,8 @@
  * - A job has an output stream. A browser that follows it would keep waiting for a job that is gone.
  * - A job has steps, which would never be deleted.
  * - The stream of dead letters is deleted. The queue must stop counting them before a new stream takes that name.
+ *
+ * A queue that has made room may have waiting workers too. Its stand-in is told, because a removed job frees its key.
  */
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
@@ -16,12 +18,17 @@ import type { View } from "../../../metadata/state/view.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { letterSendersOf, queuesOf, sourceOfQueue } from "../directory.ts";
+import type { QueueHost } from "../hosting/queue-host.ts";
 import { listOutputs } from "../output-streams.ts";
 import { stepStreamPrefix } from "../steps/step-format.ts";
 
 type RemovalDeps = Pick<CoordinatorDeps, "metadata" | "clock" | "log" | "onFatal">;
 
-export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, followSource: OwnerCall<[], void>): void {
+export function followRemovals(
+  { metadata, clock, log, onFatal }: RemovalDeps,
+  host: Pick<QueueHost, "standInFor">,
+  followSource: OwnerCall<[], void>,
+): void {
   const { view } = metadata;
   /** The ids of the queues that are about to be told. One command may trim a thousand partitions, and their queue is told only once. */
   const due = new Set<number>();
@@ -47,6 +54,7 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
     const isDelete = event.type === "stream_changed";
     for (const queue of affectedQueues(view, event)) {
       const { streamId } = queue;
+      host.standInFor(streamId)?.noteNews();
       if (due.has(streamId) || !isResponsibleFor(queue)) continue;
       if (!isDelete && !hasOutputOrSteps(view, queue)) continue;
       due.add(streamId);

@@ -75,6 +75,11 @@ export class MessageIds implements StateTable {
     return this.#forgottenEarly;
   }
 
+  /** Goes on with the count from before the queue had to make room. */
+  resumeForgottenEarly(count: number): void {
+    this.#forgottenEarly = count;
+  }
+
   get size(): number {
     return this.#rows.size;
   }

@@ -38,6 +38,11 @@ export class UniqueNames implements StateTable {
     return this.#forgottenEarly;
   }
 
+  /** Goes on with the count from before the queue had to make room. */
+  resumeForgottenEarly(count: number): void {
+    this.#forgottenEarly = count;
+  }
+
   get size(): number {
     return this.#undelivered.size + this.#delivered.size;
   }

@@ -4,7 +4,7 @@
  *
  * If it is not known which jobs have ended, the cleaner sweeps all jobs that have steps. It keeps those that it finds in
  * the queue or among the dead letters, and deletes the steps of the rest. Nothing here is stored, because a new coordinator begins with a
- * sweep.
+ * sweep, unless it takes over the `PendingStepEnds` of one that had to make room.
  */
 import { formatRef, type JobOrigin } from "../../../../wire/jobs.ts";
 import type { Entry } from "../entries/entry.ts";
@@ -20,6 +20,13 @@ export interface StepEnd {
   readonly endedAtMs: number;
   /** Its endings have lower sequence numbers among the finished jobs. Their records need its steps, or a summary of them. */
   readonly finishedBelow: number;
+}
+
+export interface PendingStepEnds {
+  readonly ended: readonly StepEnd[];
+  readonly needsSweep: boolean;
+  readonly sweepRequestedAtMs: number;
+  readonly deletionCandidates: readonly JobOrigin[];
 }
 
 export class StepEnds {
@@ -48,6 +55,22 @@ export class StepEnds {
 
   get hasDeletionCandidates(): boolean {
     return this.#deletionCandidates.size > 0;
+  }
+
+  get pending(): PendingStepEnds {
+    return {
+      ended: [...this.#ended, ...this.#urgent],
+      needsSweep: this.#needsSweep,
+      sweepRequestedAtMs: this.#sweepRequestedAtMs,
+      deletionCandidates: [...this.#deletionCandidates.values()],
+    };
+  }
+
+  resume({ ended, needsSweep, sweepRequestedAtMs, deletionCandidates }: PendingStepEnds): void {
+    this.#needsSweep = needsSweep;
+    this.#sweepRequestedAtMs = sweepRequestedAtMs;
+    for (const end of ended) this.postpone(end);
+    for (const first of deletionCandidates) this.addDeletionCandidate(first);
   }
 
   setTracking(isTracking: boolean): void {

@@ -25,7 +25,7 @@ import { KeyLocks } from "./key-locks.ts";
 import { KeySlots } from "./key-slots.ts";
 import { KeyTurns } from "./key-turns.ts";
 import { OffsetIndex } from "./offset-index.ts";
-import { ArrivalOrder, type ReadyOrder } from "./ready-order.ts";
+import { ArrivalOrder, type ReadyOrder, type Turns } from "./ready-order.ts";
 
 /** Once the lease of a running suspect has been extended by this much, the next suspect may start, because the handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
@@ -49,6 +49,10 @@ const WAKES_PER_ADVANCE_MAX = 10_000;
 export const LEASE_EXPIRED = "the lease expired";
 
 type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
+
+export interface DeliveryTurns extends Turns {
+  readonly isOthersTurn: boolean;
+}
 
 export class EntryTable {
   /** How many more entries the queue's limits allow to be reserved now. */
@@ -500,6 +504,16 @@ export class EntryTable {
       const head = entry.state === "leased" ? headOf(entry) : entry;
       if (head !== entry && head.state === "ready") this.#move(head, "blocked");
     }
+  }
+
+  saveTurns(): DeliveryTurns {
+    return { ...this.#order.saveTurns(), isOthersTurn: this.#isOthersTurn };
+  }
+
+  /** Call it after `limitKeys`, which changes the turns. */
+  resumeTurns(turns: DeliveryTurns): void {
+    this.#order.resumeTurns(turns);
+    this.#isOthersTurn = turns.isOthersTurn;
   }
 
   /** Before the queue becomes fair, every entry must have its key and its priority. */

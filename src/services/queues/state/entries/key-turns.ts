@@ -10,7 +10,7 @@ import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
 import { JOB_PRIORITY_MAX } from "../../../../wire/jobs.ts";
 import { type Entry, priorityOf } from "./entry.ts";
 import { KeyLane, urgencyRankOf } from "./key-lane.ts";
-import { isRetry, type ReadyOrder } from "./ready-order.ts";
+import { isRetry, type ReadyOrder, type Turns } from "./ready-order.ts";
 
 /** A lane's priority, running jobs and turn are combined into one number of at most 53 bits. Keys that run more jobs than this are equal. */
 const RUNNING_MAX = 2 ** 14 - 1;
@@ -102,6 +102,27 @@ export class KeyTurns implements ReadyOrder {
 
   noteReceive(): void {}
 
+  saveTurns(): Turns {
+    const line = this.#lanesInTurn().map(([key]) => key);
+    return { line, lastServedKey: this.#lastServedKey, freshKeys: line.filter((key) => this.#byKey.get(key)?.isFreshTurn) };
+  }
+
+  resumeTurns({ line, lastServedKey, freshKeys }: Turns): void {
+    const firstTurn = this.#nextTurn;
+    for (const key of line) this.#sendToBack(key);
+    // The delays of these keys' jobs have ended meanwhile.
+    const newcomers = [...this.#byKey.entries().filter(([, lane]) => lane.turn < firstTurn)];
+    for (const [key] of newcomers) this.#sendToBack(key);
+    if (newcomers.length > 0 && lastServedKey !== null) this.#sendToBack(lastServedKey);
+    this.#lastServedKey = lastServedKey;
+    const fresh = new Set(freshKeys);
+    for (const [key, lane] of this.#byKey) lane.isFreshTurn = fresh.has(key);
+  }
+
+  #lanesInTurn(): [key: number, lane: KeyLane][] {
+    return [...this.#byKey].sort(([, left], [, right]) => left.turn - right.turn);
+  }
+
   #sendToBack(key: number): void {
     const lane = this.#byKey.get(key);
     if (lane === undefined) return;
@@ -111,7 +132,7 @@ export class KeyTurns implements ReadyOrder {
   }
 
   #renumberTurns(): void {
-    const inTurn = [...this.#byKey].sort(([, left], [, right]) => left.turn - right.turn);
+    const inTurn = this.#lanesInTurn();
     for (const [turn, [key, lane]] of inTurn.entries()) {
       lane.turn = turn;
       this.#place(key, lane);

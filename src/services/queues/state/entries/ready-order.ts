@@ -2,6 +2,15 @@
 import { IndexedHeap } from "../../../../lib/collections/indexed-heap.ts";
 import type { Entry } from "./entry.ts";
 
+/** Whose turn it is. It is not stored. In a queue without `fair`, all jobs count as key 0. */
+export interface Turns {
+  /** The keys that have a ready entry, from the front of the line to its back. */
+  readonly line: readonly number[];
+  readonly lastServedKey: number | null;
+  /** The keys whose first attempts go before their retries next time. */
+  readonly freshKeys: readonly number[];
+}
+
 /** It holds the ready entries, except those that are suspected of crashing their workers. */
 export interface ReadyOrder {
   readonly size: number;
@@ -18,6 +27,9 @@ export interface ReadyOrder {
   noteEnd(entry: Entry): void;
   /** Call it after a receive of up to `max` entries has reserved some. */
   noteReceive(reserved: readonly Entry[], max: number): void;
+  saveTurns(): Turns;
+  /** Call it after a load has added all entries. */
+  resumeTurns(turns: Turns): void;
 }
 
 export function isRetry({ attempts }: Entry): boolean {
@@ -61,6 +73,14 @@ export class ArrivalOrder implements ReadyOrder {
 
   noteReceive(reserved: readonly Entry[], max: number): void {
     this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
+  }
+
+  saveTurns(): Turns {
+    return { line: [], lastServedKey: null, freshKeys: this.#isFreshTurn ? [0] : [] };
+  }
+
+  resumeTurns({ freshKeys }: Turns): void {
+    this.#isFreshTurn = freshKeys.length > 0;
   }
 
   #heapOf(entry: Entry): IndexedHeap<Entry> {
