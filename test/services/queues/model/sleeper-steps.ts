@@ -51,6 +51,8 @@ export async function checkSourceIsThinned(session) {
   const { world } = session;
   const queues = queuesOfSource(world);
   if (!queues.some(({ settings }) => settings.trim)) return;
+  // A full node postpones thinning for a while after its start.
+  if (session.setUp.memory === "full") session.node.setMemoryLevel("short");
   for (const queue of queues) await session.run({ do: "describe", queue: queue.name });
   for (let round = 0; ; round++) {
     const left = world.streams.get("/jobs").parts.flatMap(({ segment }) => overdueIn(world, segment));
