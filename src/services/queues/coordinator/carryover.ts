@@ -38,9 +38,14 @@ interface PartsProgress {
   readonly ingestedTimes: ReadonlyMap<number, number>;
   readonly forgottenIdCount: number;
   readonly forgottenNameCount: number;
+  /** Without these two, each load could cost a command that removes the must-run flag, and one that sets it. */
+  readonly isFlagSet: boolean;
+  readonly flaggedUntilMs: number;
 }
 
-export function progressOf({ context: { state }, stepCleaner, parents, watchers, intake }: QueueParts): PartsProgress {
+export function progressOf(parts: QueueParts): PartsProgress {
+  const { stepCleaner, parents, watchers, intake, finished } = parts;
+  const { state, mustRunFlag } = parts.context;
   return {
     turns: state.entries.saveTurns(),
     cleanup: stepCleaner.progress,
@@ -49,10 +54,14 @@ export function progressOf({ context: { state }, stepCleaner, parents, watchers,
     ingestedTimes: intake.ingestedTimes,
     forgottenIdCount: state.ids.forgottenEarly,
     forgottenNameCount: state.uniques.forgottenEarly,
+    isFlagSet: mustRunFlag.isSet,
+    flaggedUntilMs: finished.flaggedUntilMs,
   };
 }
 
-export function resumeParts({ context: { state }, stepCleaner, parents, watchers, intake }: QueueParts, progress: PartsProgress): void {
+export function resumeParts(parts: QueueParts, progress: PartsProgress): void {
+  const { stepCleaner, parents, watchers, intake, finished } = parts;
+  const { state, mustRunFlag } = parts.context;
   state.entries.resumeTurns(progress.turns);
   stepCleaner.resume(progress.cleanup);
   parents.resume(progress.parents);
@@ -60,6 +69,8 @@ export function resumeParts({ context: { state }, stepCleaner, parents, watchers
   intake.resume(progress.ingestedTimes);
   state.ids.resumeForgottenEarly(progress.forgottenIdCount);
   state.uniques.resumeForgottenEarly(progress.forgottenNameCount);
+  if (progress.isFlagSet) mustRunFlag.resumeAsSet();
+  finished.resume(progress.flaggedUntilMs);
 }
 
 /** When the queue must be loaded again. The times are monotonic, and infinite for never. */

@@ -57,6 +57,14 @@ export class FinishedAppender extends BatchAppender<FinishedBatch> {
     return state.finished.size > 0 || clock.monotonicMs() < this.#flaggedUntilMs;
   }
 
+  get flaggedUntilMs(): number {
+    return this.#flaggedUntilMs;
+  }
+
+  resume(flaggedUntilMs: number): void {
+    this.#flaggedUntilMs = flaggedUntilMs;
+  }
+
   /** Resolves once the flag is set, or after a short wait, since jobs must end without the database too. Null unless it is being set. */
   get settingFlag(): Promise<unknown> | null {
     return this.#settingFlag;

@@ -60,6 +60,16 @@ export class MustRunFlag {
     return this.#pendingCount > 0 || this.#isShown;
   }
 
+  /** Whether `setFor` needs no further command. */
+  get isSet(): boolean {
+    return this.#setting !== null;
+  }
+
+  /** Takes over the flag of a coordinator that had to make room, and so had no command in flight. */
+  resumeAsSet(): void {
+    if (this.#isShown) this.#setting = Promise.resolve();
+  }
+
   /** Whether `keepUp` has something to do. */
   get isOutdated(): boolean {
     return this.#isNeeded !== this.#isShown;

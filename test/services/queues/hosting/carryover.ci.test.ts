@@ -1,6 +1,7 @@
 /** A queue that takes turns in memory goes on with what it does not store. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { MUST_RUN_OPTION } from "../../../../src/services/queues/directory.ts";
 import { LEASE_GRACE_MS, UPKEEP_MS } from "../model/set-ups.ts";
 import { Stage, type TestQueue } from "./stage.ts";
 
@@ -52,6 +53,18 @@ test("the count of ids and names that were forgotten early goes on", async () =>
   expect(await queue.call("GET", "")).toMatchObject({ forgottenIds: 3 });
   await stage.unloadAll();
   expect(await queue.call("GET", "")).toMatchObject({ forgottenIds: 3 });
+});
+
+test("a queue that records its finished jobs sets its must-run flag once, and not at each load", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create({ finishedJobs: "/finished" });
+  using proposals = spyOn(stage.node.core.metadata, "propose");
+  for (let round = 0; round < 4; round++) {
+    await queue.send();
+    await work(stage, queue, 1);
+    await stage.pass(UPKEEP_MS);
+  }
+  expect(proposals.mock.calls.filter(([{ options = {} }]) => MUST_RUN_OPTION in options)).toHaveLength(1);
 });
 
 test("old ids expire, although each upkeep comes before its coordinator's first read", async () => {
