@@ -28,7 +28,7 @@ const UNCHECKED_BYTES_MAX = 4 * MIB;
  * or later if the pauses would otherwise take more than their share of the time.
  */
 const REPEAT_MS_MIN = 1000;
-const PAUSED_SHARE_MAX = { short: 1 / 50, full: 1 / 10 } as const;
+const PAUSED_SHARE_MAX = { short: 1 / 50, full: 1 / 20 } as const;
 /** Collecting a larger heap would pause the node for so long that its peers might take it for dead. */
 const COLLECTED_HEAP_BYTES_MAX = 2048 * MIB;
 

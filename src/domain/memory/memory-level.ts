@@ -56,9 +56,9 @@ export function boundsOf(level: Exclude<MemoryLevel, "ok">, limitBytes: number):
   return { beginBytes: usableBytes * share, endBytes: usableBytes * (share - MARGIN_SHARE) };
 }
 
-/** From here on, work that would take much more memory is abandoned, even if it serves a request that is never refused otherwise. */
-export function criticalBytesOf(limitBytes: number): number {
-  return usableBytesOf(limitBytes) * (1 - MARGIN_SHARE);
+/** Whether the margin above `full` is nearly used up, so that even work which is never refused otherwise must wait. */
+export function isCritical(memory: MemoryPressure): boolean {
+  return memory.level === "full" && memory.usedBytes >= usableBytesOf(memory.limitBytes) * (1 - MARGIN_SHARE);
 }
 
 function usableBytesOf(limitBytes: number): number {

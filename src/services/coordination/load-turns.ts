@@ -6,7 +6,7 @@
  * - No load waits for the level `ok`, and each wait for room is bounded. The coordinators in memory may be waiting for this very load.
  * - A load holds its turn only while it reads its own stream, and not while it calls anything else.
  */
-import { criticalBytesOf, type MemoryPressure } from "../../domain/memory/memory-level.ts";
+import { isCritical, type MemoryPressure } from "../../domain/memory/memory-level.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { type Clock, sleep, type Timer } from "../../lib/clock.ts";
 import { isPicoError, nodeStopping, type PicoError, unavailable } from "../../lib/errors.ts";
@@ -17,6 +17,9 @@ import { type LoadedCoordinators, REVIEW_INTERVAL_MS } from "./loaded-coordinato
 /** If no room has been made for this long, one load goes ahead without it. That is longer at `full`. */
 const ROOM_WAIT_MS = 1000;
 const FULL_ROOM_WAIT_MS = 5000;
+/** Loads that hang, as when the bucket is down, must not stop those that need no bucket. So one more begins after this long, up to a limit. */
+const SLOW_LOAD_MS = 1000;
+const SLOW_LOADS_FACTOR = 4;
 /** A load lets other work run after this much growth, so that the memory is measured and room is made. */
 const STEP_BYTES = MIB;
 /** At `ok`, a load counts as large from this share of the limit, and otherwise from its first step. */
@@ -56,6 +59,8 @@ export class LoadTurns {
   readonly #urgentNames = new Set<string>();
   readonly #largeLoads = new Semaphore(1);
   #activeCount = 0;
+  /** Monotonic. */
+  #lastStartMs = 0;
   /** The monotonic time since which the first load has lacked only room. */
   #blockedSinceMs: number | null = null;
   #timer: Timer | null = null;
@@ -98,16 +103,26 @@ export class LoadTurns {
   }
 
   #startLoads(): void {
-    while (this.#activeCount < this.activeCountMax) {
+    for (;;) {
       const urgent = this.#urgentNames.values().find((name) => this.#waiting.has(name));
       const name = urgent ?? this.#waiting.keys().next().value;
       if (name === undefined) return;
-      if (urgent === undefined && this.#mustWaitForRoom()) return this.#checkAgainSoon();
+      const needsRoom = urgent === undefined || isCritical(this.deps.memoryPressure);
+      if (!this.#hasFreeTurn || (needsRoom && this.#mustWaitForRoom())) {
+        this.#checkAgainSoon();
+        return;
+      }
+      this.#lastStartMs = this.deps.clock.monotonicMs();
       this.#blockedSinceMs = null;
       this.#activeCount += 1;
       this.#waiting.get(name)?.();
       this.#waiting.delete(name);
     }
+  }
+
+  get #hasFreeTurn(): boolean {
+    const areAllSlow = this.deps.clock.monotonicMs() - this.#lastStartMs >= SLOW_LOAD_MS;
+    return this.#activeCount < this.activeCountMax * (areAllSlow ? SLOW_LOADS_FACTOR : 1) || this.deps.stopping.aborted;
   }
 
   #mustWaitForRoom(): boolean {
@@ -123,7 +138,7 @@ export class LoadTurns {
   }
 
   #checkAgainSoon(): void {
-    this.#timer ??= this.deps.clock.schedule(REVIEW_INTERVAL_MS / 4, () => {
+    this.#timer ??= this.deps.clock.schedule(REVIEW_INTERVAL_MS / 2, () => {
       this.#timer = null;
       this.#startLoads();
     });
@@ -141,16 +156,11 @@ export class LoadTurns {
     await new Promise<void>((resolve) => clock.soon(resolve));
     // Others are being unloaded meanwhile. The load waits for that only if the margin below the limit is nearly used up.
     const untilMs = clock.monotonicMs() + FULL_ROOM_WAIT_MS;
-    while (this.#isCritical) {
+    while (isCritical(memoryPressure)) {
       if (clock.monotonicMs() >= untilMs || stopping.aborted) throw this.#doesNotFit(progress);
       await sleep(clock, REVIEW_INTERVAL_MS, stopping);
     }
     progress.waitedMs += clock.monotonicMs() - startedMs;
-  }
-
-  get #isCritical(): boolean {
-    const { memoryPressure } = this.deps;
-    return memoryPressure.level === "full" && memoryPressure.usedBytes >= criticalBytesOf(memoryPressure.limitBytes);
   }
 
   #doesNotFit({ streamName, sizeBytes }: Progress): PicoError {

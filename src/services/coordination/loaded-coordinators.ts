@@ -21,7 +21,7 @@ const STAY_MS_MAX = 10_000;
 export const LEAVE_MS_MAX = 1000;
 export const REVIEW_INTERVAL_MS = 20;
 /** Other things may have filled the memory. The largest coordinator in use may stay even then, and others in this share of the limit. */
-const GUARANTEED_SHARE = 1 / 16;
+const GUARANTEED_SHARES = { short: 1 / 16, full: 1 / 32 } as const;
 const IN_USE_MS = 5000;
 /** A review frees this share of the limit more than it must, so that the next few loads need none. */
 const HEADROOM_SHARE = 1 / 128;
@@ -117,7 +117,7 @@ export class LoadedCoordinators {
   get #excessBytes(): number {
     const { level, limitBytes } = this.deps.memoryPressure;
     if (level === "ok") return 0;
-    return this.#totalBytes - Math.max(this.#budgetBytes, this.#largestInUseBytes + GUARANTEED_SHARE * limitBytes);
+    return this.#totalBytes - Math.max(this.#budgetBytes, this.#largestInUseBytes + GUARANTEED_SHARES[level] * limitBytes);
   }
 
   #setBudget(): void {

@@ -102,6 +102,13 @@ describe("loads", () => {
     expect([...begun.keys()]).toEqual(["a"]);
   });
 
+  test("those that hang let a limited number of others begin", async () => {
+    const { clock, begin, begun } = smallNode();
+    for (let name = 0; name < 20; name++) void begin(String(name));
+    await clock.advance(10_000);
+    expect(begun.size).toBe(8);
+  });
+
   test("large ones run singly", async () => {
     const { clock, begin, begun } = smallNode();
     await Promise.all([begin("a"), begin("b")]);

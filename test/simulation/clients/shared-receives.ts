@@ -3,8 +3,9 @@
  * - No more jobs come than the worker has slots for, and one that must run alone comes first.
  * - Only receipts of the request are reported as stale or failed.
  */
+
+import { receiptsIn } from "../../../src/services/queues/endings/split-settlement.ts";
 import type { ReceivedFromMany, Settlement, SharedReceiveRequest } from "../../../src/services/queues/queue-service.ts";
-import { receiptsIn } from "../../../src/services/queues/receiving/split-settlement.ts";
 import type { Delivery } from "../checkers/queue-checker.ts";
 import type { World } from "../world/world.ts";
 import type { Client } from "./client.ts";

@@ -118,7 +118,8 @@ export class ParentScan {
     const { tracked } = this.deps;
     const untilMs = clock.monotonicMs() + TURN_MS;
     const lacksRoom = (): boolean => this.hasWaitingList && tracked.isFull;
-    while (lacksRoom() && clock.monotonicMs() < untilMs && !ended.aborted) await sleep(clock, ROOM_POLL_MS, ended);
+    while (lacksRoom() && clock.monotonicMs() < untilMs && !ended.aborted)
+      await this.context.work.except(sleep(clock, ROOM_POLL_MS, ended));
     if (lacksRoom()) for (const stream of tracked.dropParentsWithManyChildren()) this.joinWaitingList(stream);
   }
 }

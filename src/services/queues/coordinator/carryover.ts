@@ -2,10 +2,11 @@
  * What a queue leaves behind when it is unloaded to make room. None of it is stored: after a crash or a move, a queue does without. But a
  * queue that takes turns in memory starts again every few seconds, and would then never get to the work that takes longer.
  */
+import { deserialize, serialize } from "bun:jsc";
 import type { SnapshotProgress } from "../../coordination/state-log.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
 import type { ParentsProgress } from "../children/parents.ts";
-import type { QueueWarnings } from "../messages/warnings.ts";
+import type { Warning } from "../messages/warnings.ts";
 import type { DeliveryTurns } from "../state/entries/entries.ts";
 import type { CleanupProgress } from "../steps/step-cleaner.ts";
 import type { TrimProgress } from "../trimming/trimmer.ts";
@@ -16,16 +17,33 @@ import { UPKEEP_MS, type UpkeepProgress } from "./upkeep.ts";
 /** An unloaded queue gets its upkeep after this long, because each one costs a load. */
 const UNLOADED_UPKEEP_MS = 60_000;
 
-/** What the queue's next coordinator goes on with. No member may refer to the queue's state, which would then stay in memory. */
+/** What the queue's next coordinator goes on with. Apart from `activity`, it must be plain data. */
 export interface Carryover {
   readonly clockOffsetMs: number;
   readonly snapshots: SnapshotProgress;
   readonly upkeep: UpkeepProgress;
   readonly trims: TrimProgress;
   readonly activity: WorkerActivity;
-  readonly warnings: QueueWarnings;
+  readonly loggedWarnings: readonly Warning[];
   readonly largestRecordBytes: number | null;
   readonly progress: PartsProgress;
+}
+
+/**
+ * A carryover while its queue is unloaded. As dozens of small objects, those of thousands of queues would be scattered over the pages that
+ * their coordinators have freed, and keep those from being returned to the system.
+ */
+export interface PackedCarryover extends Pick<Carryover, "clockOffsetMs" | "activity"> {
+  /** A string, because a buffer takes several objects. */
+  readonly rest: string;
+}
+
+export function packCarryover({ clockOffsetMs, activity, ...rest }: Carryover): PackedCarryover {
+  return { clockOffsetMs, activity, rest: serialize(rest, { binaryType: "nodebuffer" }).toString("latin1") };
+}
+
+export function unpackCarryover({ rest, ...unpacked }: PackedCarryover): Carryover {
+  return { ...deserialize(Buffer.from(rest, "latin1")), ...unpacked };
 }
 
 /** What the parts take over once all of them have been built. */
@@ -84,7 +102,7 @@ export interface WakeConditions {
 }
 
 export interface Unloaded {
-  readonly carryover: Carryover;
+  readonly carryover: PackedCarryover;
   readonly wake: WakeConditions;
 }
 

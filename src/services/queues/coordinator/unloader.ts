@@ -2,7 +2,7 @@
 import { sleep } from "../../../lib/clock.ts";
 import { KIB } from "../../../lib/units.ts";
 import { LEAVE_MS_MAX, type Unloadable } from "../../coordination/loaded-coordinators.ts";
-import { type Carryover, progressOf, type Unloaded, wakeConditionsOf } from "./carryover.ts";
+import { type Carryover, packCarryover, progressOf, type Unloaded, wakeConditionsOf } from "./carryover.ts";
 import type { LoadedQueue } from "./load.ts";
 import { anyTaskNeeds, QUEUE_TASKS, type QueueParts } from "./tasks.ts";
 import type { UpkeepProgress } from "./upkeep.ts";
@@ -88,7 +88,7 @@ export class Unloader implements Unloadable {
     // This follows the view, which may change the state.
     const wake = this.#isQuiet ? wakeConditionsOf(this.parts, this.deps.upkeep) : null;
     if (wake !== null && this.#isQuiet) {
-      this.#unloaded = { wake, carryover: this.#carryover() };
+      this.#unloaded = { wake, carryover: packCarryover(this.#carryover()) };
       this.deps.end();
       return;
     }
@@ -112,7 +112,7 @@ export class Unloader implements Unloadable {
       upkeep: this.deps.upkeep,
       trims: trimmer.progress,
       activity: receivers.workers,
-      warnings: context.warnings,
+      loggedWarnings: context.warnings.logged,
       largestRecordBytes: context.records.largestBytes,
       progress: progressOf(this.parts),
     };

@@ -16,14 +16,17 @@ interface UpkeepDeps {
 }
 
 /** What one upkeep leaves for the next. Its times are monotonic. */
-export class UpkeepProgress {
+export interface UpkeepProgress {
+  lastRunMs: number;
   /** Whether the queue's state may have changed since the last run. */
-  isOwed = true;
-  lastStall: string | null = null;
-  hasLoggedForgottenIds = false;
-  nextSleepersWarningMs = Number.NEGATIVE_INFINITY;
+  isOwed: boolean;
+  lastStall: string | null;
+  hasLoggedForgottenIds: boolean;
+  nextSleepersWarningMs: number;
+}
 
-  constructor(public lastRunMs: number) {}
+export function firstUpkeepProgress(nowMs: number): UpkeepProgress {
+  return { lastRunMs: nowMs, isOwed: true, lastStall: null, hasLoggedForgottenIds: false, nextSleepersWarningMs: nowMs };
 }
 
 export class Upkeep {

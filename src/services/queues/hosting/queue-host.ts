@@ -1,6 +1,7 @@
 /**
  * Holds the queues that this node coordinates. Each is loaded, or has an `UnloadedQueue` that stands in for it, or is idle and has neither.
  */
+
 import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import { Semaphore } from "../../../lib/async/semaphore.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
@@ -13,6 +14,7 @@ import { CoordinatorHost, type HostDeps, onCoordinationEnd } from "../../coordin
 import { isTooLargeToLoad, LoadTurns, type LoadTurnsDeps } from "../../coordination/load-turns.ts";
 import type { LoadedCoordinators } from "../../coordination/loaded-coordinators.ts";
 import { changed } from "../../coordination/state-log.ts";
+import { unpackCarryover } from "../coordinator/carryover.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
 import type { LoadOptions } from "../coordinator/load.ts";
 import { queuesOf } from "../directory.ts";
@@ -124,7 +126,8 @@ export class QueueHost implements UnloadedQueueHost {
     const earlierFailure = this.#tooLarge.get(queueId);
     if (earlierFailure !== undefined) throw earlierFailure;
     try {
-      return await this.options.load(streamName, { turns: this.#turns, carryover: this.#unloaded.get(queueId)?.carryover ?? null });
+      const packed = this.#unloaded.get(queueId)?.carryover;
+      return await this.options.load(streamName, { turns: this.#turns, carryover: packed === undefined ? null : unpackCarryover(packed) });
     } catch (error) {
       if (isTooLargeToLoad(error)) {
         log.warn("a queue is too large for this node", { queue: queueOfStream(streamName), reason: error.message });

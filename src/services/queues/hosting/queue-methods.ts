@@ -73,8 +73,8 @@ class QueueMethod<Values, Result> {
     const leftMs = (): number => Math.max(0, untilMs - clock.monotonicMs());
     for (;;) {
       // Workers that keep asking would otherwise never let the queue make room.
-      const leaving = options.asJobPoll === undefined ? null : host.loaded.running.get(entry.streamId)?.unloader.leaving;
-      if (leaving) await leaving;
+      const leaving = host.loaded.running.get(entry.streamId)?.unloader.leaving;
+      if (leaving && options.asJobPoll?.(values)) await leaving;
       const standIn = host.standInFor(entry.streamId);
       const poll = standIn && options.asJobPoll?.(values);
       if (standIn !== undefined && poll) {

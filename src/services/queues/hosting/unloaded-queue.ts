@@ -10,7 +10,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { IDLE_MS } from "../../coordination/base-coordinator.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import type { Carryover, Unloaded, WakeConditions } from "../coordinator/carryover.ts";
+import type { PackedCarryover, Unloaded, WakeConditions } from "../coordinator/carryover.ts";
 import { STEP_MS_MIN } from "../coordinator/queue-time.ts";
 import { UPKEEP_MS } from "../coordinator/upkeep.ts";
 import { LONG_POLL_MS, LONG_POLL_OVERDUE_MS } from "../messages/intake.ts";
@@ -39,7 +39,7 @@ interface Waiter {
 }
 
 export class UnloadedQueue {
-  readonly carryover: Carryover;
+  readonly carryover: PackedCarryover;
   readonly #wake: WakeConditions;
   readonly #waiters = new Set<Waiter>();
   readonly #loadReasons = new Set<LoadReason>();

@@ -1,5 +1,5 @@
 /** What the node's memory level means for the jobs that its queues ingest. */
-import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
+import { isCritical, type MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import { QUEUE_LOOKAHEAD, QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import type { QueueState } from "../state/state.ts";
 
@@ -9,12 +9,15 @@ import type { QueueState } from "../state/state.ts";
  */
 export const SHORT_PAGE_RECORDS = 100;
 
+/** Further queues take turns in memory, so they do not make each share smaller. */
+const SHARES_MAX = 15;
+
 /** Whether a request only shows jobs, or changes them. */
 export type Purpose = "show" | "change";
 
 export class IntakeLimits {
   constructor(
-    private readonly pressure: Pick<MemoryPressure, "level">,
+    private readonly pressure: MemoryPressure,
     /** The queues in use on this node, whether they are in memory or not. */
     private readonly queueCount: () => number,
   ) {}
@@ -26,12 +29,16 @@ export class IntakeLimits {
 
   /** Returns how many waiting jobs a request should find ingested. */
   lookaheadFor(purpose: Purpose): number {
-    return purpose === "show" && this.isShort ? SHORT_PAGE_RECORDS : QUEUE_LOOKAHEAD;
+    if (purpose === "show" && this.isShort) return SHORT_PAGE_RECORDS;
+    return this.pressure.level === "full" ? QUEUE_RECEIVE_MAX : QUEUE_LOOKAHEAD;
   }
 
-  /** Whether the queue must ingest nothing. Its share always allows one whole receive, so that children can free their parents. */
-  isAboveShare({ entries, entriesMax, sleepersMax }: QueueState): boolean {
-    if (this.pressure.level !== "full") return false;
-    return entries.size > Math.max(QUEUE_RECEIVE_MAX, (entriesMax + sleepersMax) / Math.max(2, this.queueCount()));
+  /** Whether the queue must ingest nothing. Its share always allows one whole receive. */
+  isAboveShare({ entries, entriesMax, sleepersMax, config }: QueueState): boolean {
+    if (this.pressure.level !== "full" || entries.size <= QUEUE_RECEIVE_MAX) return false;
+    if (isCritical(this.pressure)) return true;
+    // Parents may wait for children in their own queue, and only those can free them.
+    if (config.hasCalls) return false;
+    return entries.size > (entriesMax + sleepersMax) / Math.min(SHARES_MAX, Math.max(2, this.queueCount()));
   }
 }

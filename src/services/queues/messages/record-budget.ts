@@ -2,19 +2,26 @@
  * Limits the bytes of records that all queues of a node read or hold together. A reader reserves before it reads, and waits in order.
  *
  * Invariants:
- * - A reservation of any size is granted if no other is held.
+ * - A reservation of any size is granted if no other of its line is held.
  * - No caller waits for a reservation while it holds one.
- * - Cached records take at most half of the budget, because nothing can wait for a cache to empty.
+ * - Cached records take at most a quarter of the budget, because nothing can wait for a cache to empty.
  */
+
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
+import { KIB } from "../../../lib/units.ts";
 
-const CACHED_SHARE_MAX = 1 / 2;
+const CACHED_SHARE_MAX = 1 / 4;
+/** Small reads have a part of the budget and a line of their own, so that large jobs which are stuck do not stop the queues of small ones. */
+const SMALL_BYTES_MAX = 384 * KIB;
+const SMALL_SHARE = 1 / 4;
 /**
  * A read that takes longer than this stops counting until its records arrive. Its store or its owner may be down, and that must not stop the
  * queues that depend on neither.
  */
 const SLOW_READ_MS = 1000;
+/** They may all arrive together, so only this multiple of the budget stops counting. */
+const SLOW_READS_FACTOR = 2;
 
 export interface Reservation extends Disposable {
   /** Replaces the reserved size with the size that has been read, even if that exceeds the budget. */
@@ -23,29 +30,28 @@ export interface Reservation extends Disposable {
 
 interface Claim {
   bytes: number;
+  discountedBytes: number;
   /** Monotonic. Infinite once the records have arrived. */
   slowAtMs: number;
 }
 
 export class RecordBudget {
-  readonly #claims = new Set<Claim>();
-  /** In order of arrival. */
-  readonly #waiting = new Set<{ readonly bytes: number; readonly grant: (reservation: Reservation) => void }>();
-  #reservedBytes = 0;
+  readonly #small: Line;
+  readonly #large: Line;
   #cachedBytes = 0;
-  #timer: Timer | null = null;
 
+  /** `onReleased` gets the size of the records of each reservation that ends, which are garbage from then on. */
   constructor(
-    private readonly clock: Clock,
+    clock: Clock,
     private readonly bytesMax: number,
-    /** Gets the size of the records of each reservation that ends, which are garbage from then on. */
-    private readonly onReleased: (bytes: number) => void = () => {},
-  ) {}
+    onReleased: (bytes: number) => void = () => {},
+  ) {
+    this.#small = new Line(clock, () => bytesMax * SMALL_SHARE, onReleased);
+    this.#large = new Line(clock, () => bytesMax * (1 - SMALL_SHARE) - this.#cachedBytes, onReleased);
+  }
 
   reserve(bytes: number): MaybePromise<Reservation> {
-    if (this.#waiting.size === 0 && this.#fits(bytes)) return this.#grant(bytes);
-    this.#timer ??= this.clock.schedule(SLOW_READ_MS, () => this.#discountSlowReads());
-    return new Promise((grant) => this.#waiting.add({ bytes, grant }));
+    return (bytes <= SMALL_BYTES_MAX ? this.#small : this.#large).reserve(bytes);
   }
 
   /** Returns false if there is no room to cache this much. */
@@ -58,17 +64,38 @@ export class RecordBudget {
   removeCached(bytes: number): void {
     this.#cachedBytes -= bytes;
   }
+}
+
+class Line {
+  readonly #claims = new Set<Claim>();
+  /** In order of arrival. */
+  readonly #waiting = new Set<{ readonly bytes: number; readonly grant: (reservation: Reservation) => void }>();
+  #reservedBytes = 0;
+  #timer: Timer | null = null;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly bytesMax: () => number,
+    private readonly onReleased: (bytes: number) => void,
+  ) {}
+
+  reserve(bytes: number): MaybePromise<Reservation> {
+    if (this.#waiting.size === 0 && this.#fits(bytes)) return this.#grant(bytes);
+    this.#timer ??= this.clock.schedule(SLOW_READ_MS, () => this.#discountSlowReads());
+    return new Promise((grant) => this.#waiting.add({ bytes, grant }));
+  }
 
   #fits(bytes: number): boolean {
-    return this.#reservedBytes === 0 || this.#reservedBytes + this.#cachedBytes + bytes <= this.bytesMax;
+    return this.#reservedBytes === 0 || this.#reservedBytes + bytes <= this.bytesMax();
   }
 
   #grant(bytes: number): Reservation {
-    const claim: Claim = { bytes, slowAtMs: this.clock.monotonicMs() + SLOW_READ_MS };
+    const claim: Claim = { bytes, discountedBytes: 0, slowAtMs: this.clock.monotonicMs() + SLOW_READ_MS };
     this.#claims.add(claim);
     this.#reservedBytes += bytes;
     return {
       noteRead: (readBytes) => {
+        claim.discountedBytes = 0;
         claim.slowAtMs = Number.POSITIVE_INFINITY;
         if (this.#claims.has(claim)) this.#resize(claim, readBytes);
       },
@@ -92,7 +119,13 @@ export class RecordBudget {
 
   #discountSlowReads(): void {
     const nowMs = this.clock.monotonicMs();
-    for (const claim of this.#claims) if (claim.slowAtMs <= nowMs) this.#resize(claim, 0);
+    let discountedBytes = this.#claims.values().reduce((sum, claim) => sum + claim.discountedBytes, 0);
+    for (const claim of this.#claims) {
+      if (claim.slowAtMs > nowMs || discountedBytes >= SLOW_READS_FACTOR * this.bytesMax()) continue;
+      discountedBytes += claim.bytes;
+      claim.discountedBytes += claim.bytes;
+      this.#resize(claim, 0);
+    }
     this.#timer = this.#waiting.size === 0 ? null : this.clock.schedule(SLOW_READ_MS, () => this.#discountSlowReads());
   }
 }

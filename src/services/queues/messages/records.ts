@@ -62,13 +62,18 @@ export class Records {
 
   /** Reserves room for a read of this many records, which stops at `bytesMax`. */
   reserve(count: number, bytesMax: number): MaybePromise<Reservation> {
+    return this.budget.reserve(this.#expectedBytes(count, bytesMax));
+  }
+
+  #expectedBytes(count: number, bytesMax: number): number {
     const eachBytes = (this.largestBytes ?? PAGE_BYTES) + RECORD_OVERHEAD_BYTES;
-    return this.budget.reserve(Math.min(count * eachBytes, Math.max(bytesMax, eachBytes)));
+    return Math.min(count * eachBytes, Math.max(bytesMax, eachBytes));
   }
 
   /** Like `ClusterStreams.read`. The caller must not keep the records beyond its next await. */
   async readPages(parts: readonly ReadPart[], recordsMax: number, bytesMax: number): Promise<(SourcePage | PicoError)[]> {
-    using reservation = await this.reserve(recordsMax, bytesMax);
+    // New jobs may be far larger than any before them.
+    using reservation = await this.budget.reserve(Math.max(this.#expectedBytes(recordsMax, bytesMax), bytesMax / 4));
     const pages = await this.cluster.read(parts, recordsMax, bytesMax);
     reservation.noteRead(pages.reduce((sum, page) => sum + (page instanceof PicoError ? 0 : this.#measure(page.records)), 0));
     return pages;

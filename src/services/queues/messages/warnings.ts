@@ -20,16 +20,25 @@ const WARNINGS = {
   letterNotWithdrawn: "failed to take a retried job out of the dead-letter queue, so it may run there too; cancel it in that queue",
 } as const;
 
+export type Warning = keyof typeof WARNINGS;
+
 export class QueueWarnings {
-  readonly #logged = new Set<keyof typeof WARNINGS>();
+  readonly #logged: Set<Warning>;
 
   constructor(
     private readonly log: Pick<Logger, "warn">,
     private readonly queue: string,
-  ) {}
+    logged: readonly Warning[] = [],
+  ) {
+    this.#logged = new Set(logged);
+  }
+
+  get logged(): Warning[] {
+    return [...this.#logged];
+  }
 
   /** Logs the warning, unless it has been logged since the queue was loaded. */
-  logOnce(warning: keyof typeof WARNINGS): void {
+  logOnce(warning: Warning): void {
     if (this.#logged.has(warning)) return;
     this.#logged.add(warning);
     this.log.warn(WARNINGS[warning], { queue: this.queue });

@@ -8,8 +8,8 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, readOnly } from "../../cluster/owner-calls.ts";
+import { shortestExtensionMs } from "../endings/split-settlement.ts";
 import type { Message, SharedReceiveRequest } from "../queue-service.ts";
-import { shortestExtensionMs } from "./split-settlement.ts";
 
 const QUEUES_MAX = 20_000;
 /** A report covers this much more than the lease, so that a node sends only one for each queue in this time. */

@@ -4,10 +4,10 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { sourceOfQueue } from "../directory.ts";
 import { unknownReceipt } from "../endings/settlement.ts";
+import { receiptsIn, splitSettlement } from "../endings/split-settlement.ts";
 import type { QueueAccess } from "../queue-access.ts";
 import { noSuchQueue, queueStreamName, type Settlement } from "../queue-service.ts";
 import type { ListedQueues } from "./shared-receive.ts";
-import { receiptsIn, splitSettlement } from "./split-settlement.ts";
 
 type ViewSource = Pick<Metadata, "view" | "registration" | "catchUp">;
 

@@ -12,6 +12,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { QUEUE_RECEIVE_BYTES, QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
+import { countOutcomes, receiptsIn, shortestExtensionMs } from "../endings/split-settlement.ts";
 import type {
   CountRequest,
   Message,
@@ -28,7 +29,6 @@ import type { EmptyQueues } from "./empty-queues.ts";
 import type { Interrupts } from "./interrupts.ts";
 import { awaitUnlessLate } from "./late-calls.ts";
 import { divideEvenly, divideInOrder, type Offer, type Shares } from "./slot-shares.ts";
-import { countOutcomes, receiptsIn, shortestExtensionMs } from "./split-settlement.ts";
 
 /** The queues share the size of a response, so more of them would leave each too little. The worker's next request fills its other slots. */
 const QUEUES_PER_RESPONSE_MAX = 64;

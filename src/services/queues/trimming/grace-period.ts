@@ -7,9 +7,18 @@ const GRACE_PERIOD_MS = 3_600_000;
 
 export class GracePeriod {
   /** By the `sinceMs` of each overdue lag, the monotonic time at which its grace period ends. */
-  #ends = new Map<number, number>();
+  #ends: ReadonlyMap<number, number>;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(
+    private readonly clock: Clock,
+    ends: ReadonlyMap<number, number> = new Map(),
+  ) {
+    this.#ends = ends;
+  }
+
+  get ends(): ReadonlyMap<number, number> {
+    return this.#ends;
+  }
 
   /** Starts the hour of each lag that has become overdue. Returns the latest `sinceMs` whose hour has ended, or -Infinity. */
   update(lags: readonly ReaderLag[], nowMs: number): number {

@@ -34,7 +34,7 @@ export function mayNeedTrim({ state, view }: QueueContext): boolean {
 export interface TrimProgress {
   readonly lags: readonly ReaderLag[];
   readonly unreachableIds: ReadonlySet<number>;
-  readonly gracePeriod: GracePeriod;
+  readonly graceEnds: GracePeriod["ends"];
   readonly mustStayLoaded: boolean;
 }
 
@@ -57,7 +57,7 @@ export class Trimmer {
     this.#lags = earlier?.lags ?? lagsOf(view.streamById(queueId)).filter((lag) => !isVoid(view, lag));
     this.#unreachableIds = earlier?.unreachableIds ?? new Set();
     this.#mustStayLoaded = earlier?.mustStayLoaded ?? false;
-    this.#gracePeriod = earlier?.gracePeriod ?? new GracePeriod(clock);
+    this.#gracePeriod = new GracePeriod(clock, earlier?.graceEnds);
     this.#thinning = new ThinningRequests(context, deps);
     ended.addEventListener("abort", () => this.#logUnreadAtDelete());
   }
@@ -73,7 +73,12 @@ export class Trimmer {
   }
 
   get progress(): TrimProgress {
-    return { lags: this.#lags, unreachableIds: this.#unreachableIds, gracePeriod: this.#gracePeriod, mustStayLoaded: this.#mustStayLoaded };
+    return {
+      lags: this.#lags,
+      unreachableIds: this.#unreachableIds,
+      graceEnds: this.#gracePeriod.ends,
+      mustStayLoaded: this.#mustStayLoaded,
+    };
   }
 
   get isTrimming(): boolean {

@@ -1,16 +1,19 @@
 /** What the queues of a node read and hold at each level of its memory. */
+
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { budgetsFor } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { textHeader } from "../../../../src/services/queues/message-format.ts";
+import { IntakeLimits } from "../../../../src/services/queues/messages/intake-limits.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../../src/wire/queue-settings.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
 import { ManualMemory } from "../../../support/manual-memory.ts";
 import { record } from "../../../support/test-node.ts";
 import { NodeGroup } from "../../ownership/node-group.ts";
 
-const BUDGETS = { ...budgetsFor(256 * MIB), queueEntries: 2500, queueSleepers: 2500, queueRecordsBytes: MIB };
+const BUDGETS = { ...budgetsFor(256 * MIB), queueEntries: 2500, queueSleepers: 2500, queueRecordsBytes: 1.25 * MIB };
 const HOUR_MS = 3_600_000;
 
 let nodes;
@@ -115,4 +118,37 @@ test("a queue that does not fit alone says what it needs, and can be deleted wit
   expect(await outcomeOf(node.queues.delete("huge"))).toMatchObject({ status: "fulfilled" });
   expect((await settled(node.queues.list("", null, 10))).queues).toEqual([]);
   expect(node.cluster.exists("/huge")).toBe(true);
+});
+
+test("at full, parents and a few sleepers stall their queue only just below the limit", () => {
+  const limits = new IntakeLimits(memory, () => 1000);
+  const queueOf = (size, hasCalls) => ({ entries: { size }, entriesMax: 50_000, sleepersMax: 100_000, config: { hasCalls } });
+  const stalls = () => [queueOf(5000, false), queueOf(20_000, true), queueOf(20_000, false)].map((queue) => limits.isAboveShare(queue));
+  memory.measure("full");
+  expect(stalls()).toEqual([false, false, true]);
+  memory.measure("full", 215 * MIB);
+  expect(stalls()).toEqual([true, true, true]);
+});
+
+test("at full, following the output of a waiting job adds no stream", async () => {
+  await settled(node.queues.create("jobs", {}));
+  const sent = await settled(node.queues.send("jobs", [{ ...record("job"), headers: [textHeader(JOB_HEADERS.output, "true")] }]));
+  const open = () => settled(node.queues.jobs("jobs").openOutput(formatRef(refPrefixOf("jobs"), { segmentId: 0, ...sent })));
+  memory.measure("full");
+  await expect(open()).rejects.toThrow("is full");
+  memory.measure("short");
+  const name = await open();
+  memory.measure("full");
+  expect(await open()).toEqual(name);
+});
+
+test("a queue that is about to make room applies the outcomes in a receive at once", async () => {
+  await fill("jobs", 2);
+  const [{ receipt }] = (await settled(receive("jobs", 1))).messages;
+  const [unloader] = node.coordinators.all();
+  void unloader.during(new Promise(() => {}));
+  unloader.tryUnload();
+  const request = { max: 1, waitMs: 0, leaseMs: null, settle: { ack: [receipt] } };
+  expect(await settled(node.queues.receive("jobs", request, new AbortController().signal))).toEqual({ messages: [], stale: [] });
+  expect(await describe("jobs")).toMatchObject({ succeeded: 1, ready: 1 });
 });

@@ -20,7 +20,7 @@ function budgetOf(bytesMax) {
 }
 
 test("readers wait in order, and one of any size runs alone", async () => {
-  const { reserve, release, holders } = budgetOf(100);
+  const { reserve, release, holders } = budgetOf(400);
   await reserve("first", 60);
   await reserve("huge", 500);
   await reserve("small", 10);
@@ -32,7 +32,7 @@ test("readers wait in order, and one of any size runs alone", async () => {
 });
 
 test("a read that is smaller than its reservation lets the next one begin", async () => {
-  const { reserve, granted, holders } = budgetOf(100);
+  const { reserve, granted, holders } = budgetOf(400);
   await reserve("first", 90);
   await reserve("second", 90);
   granted.get("first").noteRead(5);
@@ -41,7 +41,7 @@ test("a read that is smaller than its reservation lets the next one begin", asyn
 });
 
 test("a read that hangs holds the others up only briefly, but records that have arrived count until they are released", async () => {
-  const { clock, reserve, granted, holders } = budgetOf(100);
+  const { clock, reserve, granted, holders } = budgetOf(400);
   await reserve("hanging", 90);
   await reserve("healthy", 90);
   await reserve("third", 90);
@@ -51,8 +51,8 @@ test("a read that hangs holds the others up only briefly, but records that have 
   expect(holders()).toEqual(["hanging", "healthy"]);
 });
 
-test("the caches of all queues take at most half, and one that ends gives its part back", () => {
-  const { budget } = budgetOf(20_000);
+test("the caches of all queues take at most a quarter, and one that ends gives its part back", () => {
+  const { budget } = budgetOf(40_000);
   const ended = new AbortController();
   const records = new Records(null, budget, ended.signal);
   const remember = () => records.remember({}, { key: null, headers: [], body: new Uint8Array(4000) });
@@ -73,4 +73,12 @@ test("large delayed jobs become entries without their bodies, and are delivered 
   expect([...found.values()].map((record) => `${record.key} ${record.body.length}`)).toEqual(["0 0", "1 0", "2 2000000"]);
   for (const [position, record] of found) records.remember(position, record);
   expect((await records.load([positions[0]], 1)).get(positions[0]).body).toHaveLength(2_000_000);
+});
+
+test("a store that hangs for long gets only a few budgets of reads, and small reads do not wait for large ones", async () => {
+  const { clock, reserve, holders } = budgetOf(4_000_000);
+  for (let name = 0; name < 20; name++) await reserve(name, 3_000_000);
+  await clock.advance(60_000);
+  await reserve("small", 1000);
+  expect(holders()).toEqual([0, 1, 2, "small"]);
 });
