@@ -1,5 +1,6 @@
 /** The budgets reach the components of a whole node. `bench/memory-limit` shows that they are small enough. */
 
+import { ManualMemory } from "../support/manual-memory.ts";
 import { expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { PAGE_BYTES_MAX } from "../../src/domain/limits.ts";
@@ -53,7 +54,8 @@ test("a queue keeps to its budgets of ids and of leased jobs", async () => {
 });
 
 test("with little memory, a listener's pages shrink after a few requests", async () => {
-  await using node = await MemoryNode.start({ memoryLimit: { bytes: 256 * MIB, source: "flag" } });
+  // The node would otherwise measure this whole process, with all the tests before this one.
+  await using node = await MemoryNode.startWithPressure(new ManualMemory(), { memoryLimit: { bytes: 256 * MIB, source: "flag" } });
   const url = `${node.pico}/a`;
   const body = new Uint8Array(MIB / 2);
   for (let count = 0; count < 8; count++) await fetch(url, { method: "POST", headers: { "Pico-Create": "true" }, body });

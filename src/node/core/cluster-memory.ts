@@ -2,8 +2,11 @@
 import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { MemoryReport, NodeMemory } from "../../domain/memory/growth-gate.ts";
-import type { MemoryLevel } from "../../domain/memory/memory-level.ts";
+import { MEMORY_LEVELS, type MemoryLevel } from "../../domain/memory/memory-level.ts";
 import type { NodeContext } from "./components.ts";
+
+/** The command version from which nodes report their levels. */
+const LEVELS_SINCE = 15;
 
 export class ClusterMemory {
   constructor(private readonly deps: Pick<NodeContext, "metadata" | "memoryPressure" | "settings">) {}
@@ -21,6 +24,16 @@ export class ClusterMemory {
     const peer = metadata.heartbeatMonitor?.node(name) ?? null;
     if (peer === null || peer.stalledMs >= OWNER_SILENCE_MS) return "ok";
     return peer.reported.memory?.level ?? "ok";
+  }
+
+  /**
+   * See `OwnerLiveness.memoryShortageOf`. A node of 0.8.0 reports no level, and is killed if it gets too much. So it must not seem to have
+   * more room than any other.
+   */
+  shortageOf(name: RegistrationName): number {
+    const isOlder = (this.deps.metadata.view.registration(name)?.commandVersion ?? LEVELS_SINCE) < LEVELS_SINCE;
+    const levels = isOlder ? Array.from(this.nodes(), ({ level }) => level) : [this.levelOf(name)];
+    return Math.max(0, ...levels.map((level) => MEMORY_LEVELS.indexOf(level)));
   }
 
   /** The nodes whose limits are known, beginning with this one. */

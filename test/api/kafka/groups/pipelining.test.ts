@@ -1,4 +1,5 @@
 /** Requests that a client sends to its coordinator without waiting for the responses, on a node whose WAL is slow. */
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { expect, test } from "bun:test";
 import { groupHandlers } from "../../../../src/api/kafka/groups/handlers.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
@@ -46,7 +47,7 @@ async function start(nodes: NodeGroup) {
     log: silentLog,
     auditor: NO_AUDITOR,
     notices: new Notices(clock, silentLog),
-    settings: { clusterId: "test", rebalanceDelayMs: 0, sessionTimeoutMs: 45_000 },
+    settings: { budgets: AMPLE_BUDGETS, clusterId: "test", rebalanceDelayMs: 0, sessionTimeoutMs: 45_000 },
     responses: { shareBytes: MIB },
     partitions: new Partitions({ clock, metadata, router, gate }),
     brokers: { list: () => [], coordinatorOf: () => ({ registration: metadata.registration }) },

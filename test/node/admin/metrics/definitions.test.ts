@@ -96,6 +96,7 @@ const STATS: NodeStats = {
   },
   core: {
     memory: { level: "full", usedBytes: 1052 },
+    unloadCount: 1053,
     disks: [{ path: "/d", totalBytes: 961, freeBytes: 962, reserveBytes: 963, availableBytes: 964, isRejectingAppends: true }],
     streamCount: 110,
     streamBytes: 30_000,
@@ -240,6 +241,7 @@ const EXPECTED = {
   pico_memory_heap_bytes: 1051,
   pico_memory_used_bytes: 1052,
   pico_memory_level: 2,
+  pico_memory_unloads_total: 1053,
   process_cpu_seconds_total: 106.5,
   process_open_fds: 107,
   process_start_time_seconds: 1_760_000_000.5,
