@@ -16,7 +16,11 @@ import { type LoadedCoordinators, REVIEW_INTERVAL_MS } from "./loaded-coordinato
 
 /** If no room has been made for this long, one load goes ahead without it. That is longer at `full`. */
 const ROOM_WAIT_MS = 1000;
-const FULL_ROOM_WAIT_MS = 5000;
+const URGENT_ROOM_WAIT_MS = 100;
+const FULL_WAIT_FACTOR = 5;
+const CRITICAL_WAIT_MS = 5000;
+/** The load that has waited longest gets its turn after this many urgent ones. */
+const OVERTAKES_MAX = 16;
 /** Loads that hang, as when the bucket is down, must not stop those that need no bucket. So one more begins after this long, up to a limit. */
 const SLOW_LOAD_MS = 1000;
 const SLOW_LOADS_FACTOR = 4;
@@ -30,7 +34,7 @@ const TOO_LARGE_SHARE_MIN = 1 / 8;
 export interface LoadTurnsDeps {
   readonly clock: Clock;
   readonly memoryPressure: MemoryPressure;
-  readonly coordinators: Pick<LoadedCoordinators, "isOverBudget" | "noteGrowth" | "totalBytes">;
+  readonly coordinators: Pick<LoadedCoordinators, "isOverBudget" | "noteGrowth" | "totalBytes" | "duringUrgentLoad">;
   readonly stopping: AbortSignal;
 }
 
@@ -59,6 +63,7 @@ export class LoadTurns {
   readonly #urgentNames = new Set<string>();
   readonly #largeLoads = new Semaphore(1);
   #activeCount = 0;
+  #overtakenCount = 0;
   /** Monotonic. */
   #lastStartMs = 0;
   /** The monotonic time since which the first load has lacked only room. */
@@ -70,12 +75,12 @@ export class LoadTurns {
     private readonly activeCountMax: number,
   ) {}
 
-  /** Puts the stream's load ahead of the others until `loading` settles. Its caller is a coordinator, which cannot make room meanwhile. */
+  /** Puts the stream's load ahead of the others until `loading` settles. */
   async hurry<Result>(streamName: string, loading: Promise<Result>): Promise<Result> {
     this.#urgentNames.add(streamName);
     this.#startLoads();
     try {
-      return await loading;
+      return await this.deps.coordinators.duringUrgentLoad(loading);
     } finally {
       this.#urgentNames.delete(streamName);
     }
@@ -104,15 +109,17 @@ export class LoadTurns {
 
   #startLoads(): void {
     for (;;) {
+      const [oldest] = this.#waiting.keys();
+      if (oldest === undefined) return;
       const urgent = this.#urgentNames.values().find((name) => this.#waiting.has(name));
-      const name = urgent ?? this.#waiting.keys().next().value;
-      if (name === undefined) return;
-      const needsRoom = urgent === undefined || isCritical(this.deps.memoryPressure);
-      if (!this.#hasFreeTurn || (needsRoom && this.#mustWaitForRoom())) {
+      if (!this.#hasFreeTurn || this.#mustWaitForRoom(urgent === undefined ? ROOM_WAIT_MS : URGENT_ROOM_WAIT_MS)) {
         this.#checkAgainSoon();
         return;
       }
-      this.#lastStartMs = this.deps.clock.monotonicMs();
+      const nowMs = this.deps.clock.monotonicMs();
+      const name = urgent !== undefined && this.#overtakenCount < OVERTAKES_MAX ? urgent : oldest;
+      this.#overtakenCount = name === oldest ? 0 : this.#overtakenCount + 1;
+      this.#lastStartMs = nowMs;
       this.#blockedSinceMs = null;
       this.#activeCount += 1;
       this.#waiting.get(name)?.();
@@ -125,16 +132,13 @@ export class LoadTurns {
     return this.#activeCount < this.activeCountMax * (areAllSlow ? SLOW_LOADS_FACTOR : 1) || this.deps.stopping.aborted;
   }
 
-  #mustWaitForRoom(): boolean {
-    const nowMs = this.deps.clock.monotonicMs();
+  #mustWaitForRoom(waitMsAtShort: number): boolean {
+    const { clock, coordinators, memoryPressure, stopping } = this.deps;
+    const nowMs = clock.monotonicMs();
     this.#blockedSinceMs ??= nowMs;
-    return this.#lacksRoomAfter(nowMs - this.#blockedSinceMs);
-  }
-
-  #lacksRoomAfter(waitedMs: number): boolean {
-    const { coordinators, memoryPressure, stopping } = this.deps;
-    const waitMsMax = memoryPressure.level === "full" ? FULL_ROOM_WAIT_MS : ROOM_WAIT_MS;
-    return coordinators.isOverBudget && waitedMs < waitMsMax && !stopping.aborted;
+    const waitMsAtFull = isCritical(memoryPressure) ? CRITICAL_WAIT_MS : FULL_WAIT_FACTOR * waitMsAtShort;
+    const waitMsMax = memoryPressure.level === "full" ? waitMsAtFull : waitMsAtShort;
+    return coordinators.isOverBudget && nowMs - this.#blockedSinceMs < waitMsMax && !stopping.aborted;
   }
 
   #checkAgainSoon(): void {
@@ -155,7 +159,7 @@ export class LoadTurns {
     }
     await new Promise<void>((resolve) => clock.soon(resolve));
     // Others are being unloaded meanwhile. The load waits for that only if the margin below the limit is nearly used up.
-    const untilMs = clock.monotonicMs() + FULL_ROOM_WAIT_MS;
+    const untilMs = clock.monotonicMs() + CRITICAL_WAIT_MS;
     while (isCritical(memoryPressure)) {
       if (clock.monotonicMs() >= untilMs || stopping.aborted) throw this.#doesNotFit(progress);
       await sleep(clock, REVIEW_INTERVAL_MS, stopping);

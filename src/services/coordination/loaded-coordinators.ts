@@ -7,7 +7,8 @@
  *
  * Invariants:
  * - Nothing is unloaded at `ok`.
- * - A coordinator stays for ten times as long as its load took, within bounds, so that the node does more than load.
+ * - A coordinator stays for ten times as long as its load took, within bounds, so that the node does more than load. Only an urgent
+ *   load cuts that short.
  * - Coordinators are unloaded only from a timer. So a request that has just found one can begin in it.
  */
 import { boundsOf, type MemoryPressure } from "../../domain/memory/memory-level.ts";
@@ -43,8 +44,9 @@ interface Stay {
   readonly coordinator: Unloadable;
   /** As of the last review. */
   sizeBytes: number;
-  /** Both are monotonic. */
+  /** All three are monotonic. The first holds even against an urgent load. */
   untilMs: number;
+  readonly preferredUntilMs: number;
   leavingSinceMs: number | null;
 }
 
@@ -62,6 +64,7 @@ export class LoadedCoordinators {
   #largestInUseBytes = 0;
   #budgetBytes = 0;
   #unloadCount = 0;
+  #urgentLoadCount = 0;
   #lastUnloadMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | null = null;
 
@@ -98,14 +101,30 @@ export class LoadedCoordinators {
   }
 
   add(streamName: string, coordinator: Unloadable, loadMs: number): void {
-    const untilMs = this.deps.clock.monotonicMs() + Math.min(STAY_MS_MAX, Math.max(STAY_MS_MIN, STAY_FACTOR * loadMs));
-    const stay: Stay = { coordinator, sizeBytes: coordinator.sizeBytes, untilMs, leavingSinceMs: null };
+    const nowMs = this.deps.clock.monotonicMs();
+    const preferredUntilMs = nowMs + Math.min(STAY_MS_MAX, STAY_FACTOR * loadMs);
+    const stay: Stay = {
+      coordinator,
+      sizeBytes: coordinator.sizeBytes,
+      untilMs: nowMs + STAY_MS_MIN,
+      preferredUntilMs,
+      leavingSinceMs: null,
+    };
     this.#stays.set(streamName, stay);
     coordinator.ended.addEventListener("abort", () => {
       this.#stays.delete(streamName);
       this.#totalBytes -= stay.sizeBytes;
     });
     this.noteGrowth(stay.sizeBytes);
+  }
+
+  async duringUrgentLoad<Result>(loading: Promise<Result>): Promise<Result> {
+    this.#urgentLoadCount += 1;
+    try {
+      return await loading;
+    } finally {
+      this.#urgentLoadCount -= 1;
+    }
   }
 
   /** For a load in progress, which must pass the negative sum when it ends. */
@@ -173,7 +192,9 @@ export class LoadedCoordinators {
         stay.leavingSinceMs = null;
         stay.untilMs = nowMs + LEAVE_MS_MAX;
       }
-      const order = nowMs < stay.untilMs ? "never" : stay.coordinator.unloadOrder;
+      const mayCutShort = this.#urgentLoadCount > 0 || stay.leavingSinceMs !== null;
+      const mustStay = nowMs < stay.untilMs || (nowMs < stay.preferredUntilMs && !mayCutShort);
+      const order = mustStay ? "never" : stay.coordinator.unloadOrder;
       if (order !== "never") ranked.push({ stay, rank: RANKS[stay.leavingSinceMs === null ? order : "leaving"] });
     }
     ranked.sort((left, right) => left.rank - right.rank || left.stay.coordinator.lastUsedMs - right.stay.coordinator.lastUsedMs);

@@ -102,6 +102,16 @@ describe("loads", () => {
     expect([...begun.keys()]).toEqual(["a"]);
   });
 
+  test("an urgent one cuts the stays of others short", async () => {
+    const { clock, memory, turns, add, begin, begun, loaded } = smallNode();
+    for (const name of ["x", "y"]) add(name, 30, { loadMs: 1000 });
+    memory.measure("full");
+    await clock.advance(500);
+    void turns.hurry("urgent", begin("urgent"));
+    await clock.advance(50);
+    expect([loaded(), [...begun.keys()]]).toEqual([["y"], ["urgent"]]);
+  });
+
   test("those that hang let a limited number of others begin", async () => {
     const { clock, begin, begun } = smallNode();
     for (let name = 0; name < 20; name++) void begin(String(name));

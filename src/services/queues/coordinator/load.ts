@@ -58,8 +58,7 @@ export interface LoadedQueue {
   readonly time: QueueTime;
   /** How long it took to read the state. */
   readonly loadMs: number;
-  /** The time until the leases end that the load has prolonged, or 0 if there are none. */
-  readonly leaseGraceMs: number;
+  readonly hadOverdueLease: boolean;
 }
 
 /** Resolves once the state is durable, with any repair that a restore has called for. */
@@ -71,9 +70,9 @@ export async function loadQueue(deps: LoadDeps, streamName: string, options: Loa
   if (carryover === null) time.followStepBack();
   else log.resume(carryover.snapshots);
   const graceMs = Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs);
-  const graceEndMs = time.nowMs() + graceMs;
-  const leaseGraceMs = state.entries.firstLeaseEndMs < graceEndMs ? graceMs : 0;
-  state.entries.prolongLeases(graceEndMs);
+  const nowMs = time.nowMs();
+  const hadOverdueLease = state.entries.firstLeaseEndMs <= nowMs;
+  state.entries.prolongLeases(nowMs + graceMs);
   const ledger = new LetterLedger(state, log.lastWrittenAtMs);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
   const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);
@@ -93,7 +92,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string, options: Loa
     for (const _ of wakeAll(state, time.nowMs())) await store();
   }
   await store();
-  return { log, state, ledger, time, loadMs, leaseGraceMs };
+  return { log, state, ledger, time, loadMs, hadOverdueLease };
 }
 
 async function readState(

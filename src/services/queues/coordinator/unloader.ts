@@ -12,7 +12,7 @@ const COORDINATOR_BYTES = 40 * KIB;
 /** A delete takes several calls, which rely on what the earlier ones have told the coordinator. One that takes longer has failed. */
 const DELETE_MS_MAX = 60_000;
 
-interface UnloaderDeps extends Pick<LoadedQueue, "log" | "time" | "loadMs" | "leaseGraceMs"> {
+interface UnloaderDeps extends Pick<LoadedQueue, "log" | "time" | "loadMs" | "hadOverdueLease"> {
   readonly upkeep: UpkeepProgress;
   readonly end: () => void;
 }
@@ -20,7 +20,9 @@ interface UnloaderDeps extends Pick<LoadedQueue, "log" | "time" | "loadMs" | "le
 export class Unloader implements Unloadable {
   #lastUsedMs: number;
   /** Monotonic. */
-  #staysUntilMs: number;
+  #staysUntilMs = 0;
+  /** In the cluster's time. */
+  readonly #graceEndMs: number;
   #leaving: Promise<void> | null = null;
   #unloaded: Unloaded | null = null;
 
@@ -29,8 +31,7 @@ export class Unloader implements Unloadable {
     private readonly deps: UnloaderDeps,
   ) {
     this.#lastUsedMs = parts.context.clock.monotonicMs();
-    // Each load prolongs the leases that are about to end. If the queue left before that is over, those of a dead worker would never end.
-    this.#staysUntilMs = this.#lastUsedMs + deps.leaseGraceMs;
+    this.#graceEndMs = deps.hadOverdueLease ? parts.context.state.entries.firstLeaseEndMs : 0;
   }
 
   get ended(): AbortSignal {
@@ -52,8 +53,14 @@ export class Unloader implements Unloadable {
   get unloadOrder(): Unloadable["unloadOrder"] {
     const { parts } = this;
     const { clock, withheld } = parts.context;
-    if (clock.monotonicMs() < this.#staysUntilMs || withheld.isActive) return "never";
+    if (clock.monotonicMs() < this.#staysUntilMs || withheld.isActive || this.#hasOverdueLease) return "never";
     return anyTaskNeeds(parts, "memory") ? "last" : "first";
+  }
+
+  /** Each load prolongs such a lease. If the queue left before it is extended or has expired, that of a dead worker would never end. */
+  get #hasOverdueLease(): boolean {
+    const { state, nowMs } = this.parts.context;
+    return nowMs() < this.#graceEndMs && state.entries.firstLeaseEndMs <= this.#graceEndMs;
   }
 
   /** Resolves when the queue has been unloaded, or has given that up. New receives wait for it. It is null if the queue is not leaving. */

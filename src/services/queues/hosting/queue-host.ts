@@ -91,7 +91,7 @@ export class QueueHost implements UnloadedQueueHost {
     return coordinator;
   }
 
-  /** Like `get`, for a call from the coordinator of another queue. */
+  /** Like `get`, but ahead of other loads. */
   getUrgently(entry: StreamEntry): Promise<Coordinator> {
     return this.loaded.running.has(entry.streamId) ? this.get(entry) : this.#turns.hurry(entry.name, this.get(entry));
   }
@@ -103,7 +103,7 @@ export class QueueHost implements UnloadedQueueHost {
     try {
       const entry = liveEntry(metadata.view, queue.queueId);
       if (entry === null) this.forget(queue);
-      else if (!queue.hasEnded) await this.get(entry);
+      else if (!queue.hasEnded) await (reason === "due" ? this.getUrgently(entry) : this.get(entry));
     } catch (error) {
       if (!isPicoError(error)) throw error;
       if (error.details.ownedElsewhere !== undefined) this.forget(queue);

@@ -18,11 +18,14 @@ export interface JobPoll<Result> {
 }
 
 export interface QueueMethodOptions<Values, Result> extends CallOptions {
-  /** The caller is the coordinator of another queue, which stays in memory until it has the result. */
-  readonly isBetweenQueues?: boolean;
+  /**
+   * Its load goes ahead of others. That is for a worker, which gives a job up if it cannot extend the lease in time, and for the coordinator
+   * of another queue, which stays in memory until it has the result.
+   */
+  readonly isUrgent?: boolean;
   /** For a call that can wait. Its handler gets the part of this time that is left. */
   readonly waitMsOf?: (values: Values) => number;
-  /** For a call that asks for jobs. It returns null if the request does more than that. */
+  /** For a call that asks for jobs. It returns null if the request settles jobs too, which makes it urgent. */
   readonly asJobPoll?: (values: Values) => JobPoll<Result> | null;
 }
 
@@ -62,8 +65,10 @@ class QueueMethod<Values, Result> {
   /** Loads the queue before the call begins, unless the call can do without it. */
   prepare(entry: StreamEntry, values: Values): Promise<unknown> | null {
     const { host, options } = this;
-    if (host.standInFor(entry.streamId) !== undefined && options.asJobPoll?.(values)) return null;
-    return options.isBetweenQueues === true ? host.getUrgently(entry) : host.get(entry);
+    const poll = options.asJobPoll?.(values);
+    if (poll && host.standInFor(entry.streamId) !== undefined) return null;
+    const settlesJobs = poll === null;
+    return options.isUrgent === true || settlesJobs ? host.getUrgently(entry) : host.get(entry);
   }
 
   async run(entry: StreamEntry, values: Values, signal: AbortSignal): Promise<Result> {

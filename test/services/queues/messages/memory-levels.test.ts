@@ -3,6 +3,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { budgetsFor } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
+import { LoadTurns } from "../../../../src/services/coordination/load-turns.ts";
 import { textHeader } from "../../../../src/services/queues/message-format.ts";
 import { IntakeLimits } from "../../../../src/services/queues/messages/intake-limits.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
@@ -151,4 +152,19 @@ test("a queue that is about to make room applies the outcomes in a receive at on
   const request = { max: 1, waitMs: 0, leaseMs: null, settle: { ack: [receipt] } };
   expect(await settled(node.queues.receive("jobs", request, new AbortController().signal))).toEqual({ messages: [], stale: [] });
   expect(await describe("jobs")).toMatchObject({ succeeded: 1, ready: 1 });
+});
+
+test("the loads for an extension and for a tick go ahead of those for new jobs", async () => {
+  for (const queue of ["running", "waiting", "scheduled"]) await fill(queue, 1);
+  await settled(node.queues.putSchedule("scheduled", { name: "tick", timing: { everyMs: 5000 }, record: record("tick") }));
+  const [{ receipt }] = (await settled(receive("running", 1))).messages;
+  await nodes.until("all have left", () => {
+    for (const unloader of node.coordinators.all()) unloader.tryUnload();
+    return node.coordinators.all().length === 0;
+  });
+  using hurried = spyOn(LoadTurns.prototype, "hurry");
+  await settled(receive("waiting", 1));
+  await settled(node.queues.settle("running", { extend: [{ receipt, leaseMs: 30_000 }] }));
+  await nodes.clock.advance(6000);
+  expect(hurried.mock.calls.map(([name]) => name)).toEqual(["queue running", "queue scheduled"]);
 });
