@@ -8,6 +8,8 @@
  * - A queue that counts as empty is being watched.
  * - A queue for which receives wait is being watched, or one of them has been woken and will call `passOn`.
  */
+import { KIB } from "../../../lib/units.ts";
+import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
@@ -18,9 +20,16 @@ const WATCH_MS = 20_000;
 /** The pause before a watch is repeated if it has failed or ended early, as it does while its queue moves. It doubles within these bounds. */
 const PAUSE_MS_MIN = 20;
 const PAUSE_MS_MAX = 500;
+/**
+ * A call that waits takes several kilobytes, even if its queue is unloaded. So a node that is short of memory lets only one wait for this
+ * much of its limit. The other watches ask again and again instead, at this rate together.
+ */
+const LIMIT_BYTES_PER_WAIT = 256 * KIB;
+const POLLS_PER_MS = 1;
 
 export interface EmptyQueuesDeps {
   readonly clock: Clock;
+  readonly memoryPressure: Pick<MemoryPressure, "level" | "limitBytes">;
   readonly countReady: OwnerCall<[CountRequest], ReadyCount>;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
@@ -47,6 +56,7 @@ interface WatchedQueue {
 
 export class EmptyQueues {
   readonly #byId = new Map<number, WatchedQueue>();
+  #waitingCount = 0;
 
   constructor(private readonly deps: EmptyQueuesDeps) {}
 
@@ -135,9 +145,11 @@ export class EmptyQueues {
       const startedMs = clock.monotonicMs();
       const unusedMs = queue.waiters.size > 0 ? 0 : startedMs - queue.usedAtMs;
       if (unusedMs >= WATCH_MS) break;
-      const readyCount = await this.#count(queueId, queue, unusedMs);
+      const mayWait = this.#hasRoomToWait;
+      const readyCount = await this.#count(queueId, queue, unusedMs, mayWait);
       if (readyCount > 0) return readyCount;
-      if (clock.monotonicMs() - startedMs >= PAUSE_MS_MAX) pauseMs = PAUSE_MS_MIN;
+      if (!mayWait) await sleep(clock, Math.max(PAUSE_MS_MAX, (this.#byId.size - this.#waitingCount) / POLLS_PER_MS), stopping);
+      else if (clock.monotonicMs() - startedMs >= PAUSE_MS_MAX) pauseMs = PAUSE_MS_MIN;
       else {
         await sleep(clock, pauseMs, stopping);
         pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX);
@@ -146,9 +158,15 @@ export class EmptyQueues {
     return 0;
   }
 
-  async #count(queueId: number, queue: WatchedQueue, unusedMs: number): Promise<number> {
+  get #hasRoomToWait(): boolean {
+    const { level, limitBytes } = this.deps.memoryPressure;
+    return level === "ok" || this.#waitingCount < limitBytes / LIMIT_BYTES_PER_WAIT;
+  }
+
+  async #count(queueId: number, queue: WatchedQueue, unusedMs: number, mayWait: boolean): Promise<number> {
     // After a failure the call does not wait, so that its success ends the failure at once.
-    const waitMs = queue.failure === null ? WATCH_MS : 0;
+    const waitMs = mayWait && queue.failure === null ? WATCH_MS : 0;
+    if (mayWait) this.#waitingCount += 1;
     try {
       const done = await this.deps.countReady(queueId, [{ max: QUEUE_RECEIVE_MAX, waitMs, askedAgoMs: unusedMs }]);
       queue.failure = null;
@@ -158,6 +176,8 @@ export class EmptyQueues {
       if (!isPicoError(error)) throw error;
       queue.failure = error;
       return 0;
+    } finally {
+      if (mayWait) this.#waitingCount -= 1;
     }
   }
 
