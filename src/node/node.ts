@@ -25,6 +25,7 @@ import { makeOriginPolicy } from "../api/http/server/origin-policy.ts";
 import { RequestBodies } from "../api/http/server/request-body.ts";
 import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
+import { logMemoryLevels } from "../domain/memory/level-log.ts";
 import { type GarbageMeter, MemoryGovernor, systemHeap } from "../domain/memory/memory-governor.ts";
 import { MemoryGuard } from "../domain/memory/memory-guard.ts";
 import { watchStreamCount } from "../domain/memory/stream-capacity.ts";
@@ -205,6 +206,7 @@ class Node implements RunningNode {
     // It covers the recovery at the start, and the last upload at the end.
     const guard = new MemoryGuard(systemClock, systemMemory, settings.memoryLimit?.bytes ?? null);
     this.#memoryGuard = guard;
+    logMemoryLevels(systemClock, this.#log, guard);
     if (settings.tls !== undefined) await this.#openTls(settings.tls);
     this.#startGate.close();
     this.#startAdmin();

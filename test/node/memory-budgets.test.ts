@@ -1,6 +1,5 @@
 /** The budgets reach the components of a whole node. `bench/memory-limit` shows that they are small enough. */
 
-import { ManualMemory } from "../support/manual-memory.ts";
 import { expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { PAGE_BYTES_MAX } from "../../src/domain/limits.ts";
@@ -11,6 +10,7 @@ import { append, create, NodeGroup } from "../services/ownership/node-group.ts";
 import { PayloadCluster } from "../services/payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests } from "../services/queues/queue-requests.ts";
 import { settled } from "../support/manual-clock.ts";
+import { ManualMemory } from "../support/manual-memory.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 const OBJECT_BYTES = 200 * KIB;

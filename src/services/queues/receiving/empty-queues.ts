@@ -8,10 +8,11 @@
  * - A queue that counts as empty is being watched.
  * - A queue for which receives wait is being watched, or one of them has been woken and will call `passOn`.
  */
-import { KIB } from "../../../lib/units.ts";
+import { MEMORY_BYTES_MIN } from "../../../domain/memory/memory-budgets.ts";
 import type { MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { KIB } from "../../../lib/units.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { CountRequest, ReadyCount } from "../queue-service.ts";
@@ -160,7 +161,7 @@ export class EmptyQueues {
 
   get #hasRoomToWait(): boolean {
     const { level, limitBytes } = this.deps.memoryPressure;
-    return level === "ok" || this.#waitingCount < limitBytes / LIMIT_BYTES_PER_WAIT;
+    return level === "ok" || this.#waitingCount < Math.max(limitBytes, MEMORY_BYTES_MIN) / LIMIT_BYTES_PER_WAIT;
   }
 
   async #count(queueId: number, queue: WatchedQueue, unusedMs: number, mayWait: boolean): Promise<number> {

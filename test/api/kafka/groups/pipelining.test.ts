@@ -1,11 +1,12 @@
 /** Requests that a client sends to its coordinator without waiting for the responses, on a node whose WAL is slow. */
-import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+
 import { expect, test } from "bun:test";
 import { groupHandlers } from "../../../../src/api/kafka/groups/handlers.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
 import { Notices } from "../../../../src/api/kafka/notices.ts";
 import { Partitions } from "../../../../src/api/kafka/partitions.ts";
 import { transactionHandlers } from "../../../../src/api/kafka/transactions/handlers.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { MIB } from "../../../../src/lib/units.ts";

@@ -10,17 +10,17 @@ test("a node that is short of memory lets few watches wait, and still finds a jo
   let readyId = null;
   const countReady = async (queueId, [{ waitMs }]) => {
     if (waitMs > 0) waitingIds.add(queueId);
-    await sleep(clock, waitMs);
+    if (waitMs > 0) await sleep(clock, waitMs);
     return { result: { count: Number(queueId === readyId) } };
   };
   const { signal } = new AbortController();
-  const empty = new EmptyQueues({ clock, countReady, memoryPressure: { level: "short", limitBytes: MIB }, stopping: signal });
-  const queueIds = [1, 2, 3, 4, 5, 6];
+  const empty = new EmptyQueues({ clock, countReady, memoryPressure: { level: "short", limitBytes: 256 * MIB }, stopping: signal });
+  const queueIds = Array.from({ length: 1030 }, (_, at) => at + 1);
   for (const queueId of queueIds) empty.add(queueId, null);
   const woken = empty.wait(queueIds, 1, 20_000, signal);
   await clock.advance(2000);
-  expect([...waitingIds]).toEqual([1, 2, 3, 4]);
-  readyId = 6;
+  expect(waitingIds.size).toBe(1024);
+  readyId = 1030;
   await clock.advance(600);
   expect(await settled(woken)).toBe(1);
 });
