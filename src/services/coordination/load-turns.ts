@@ -30,6 +30,8 @@ const STEP_BYTES = MIB;
 const LARGE_SHARE = 1 / 256;
 /** A smaller coordinator is not to blame if it does not fit. */
 const TOO_LARGE_SHARE_MIN = 1 / 8;
+/** Nor is it while others with more than this share have not made room. */
+const OTHERS_SHARE_MAX = 1 / 64;
 
 export interface LoadTurnsDeps {
   readonly clock: Clock;
@@ -162,7 +164,7 @@ export class LoadTurns {
     const untilMs = clock.monotonicMs() + CRITICAL_WAIT_MS;
     while (isCritical(memoryPressure)) {
       if (clock.monotonicMs() >= untilMs || stopping.aborted) throw this.#doesNotFit(progress);
-      await sleep(clock, REVIEW_INTERVAL_MS, stopping);
+      await coordinators.duringUrgentLoad(sleep(clock, REVIEW_INTERVAL_MS, stopping));
     }
     progress.waitedMs += clock.monotonicMs() - startedMs;
   }
@@ -170,7 +172,8 @@ export class LoadTurns {
   #doesNotFit({ streamName, sizeBytes }: Progress): PicoError {
     const { limitBytes } = this.deps.memoryPressure;
     const limit = formatBytes(limitBytes);
-    if (sizeBytes < TOO_LARGE_SHARE_MIN * limitBytes || 2 * sizeBytes < this.deps.coordinators.totalBytes) {
+    const othersBytes = this.deps.coordinators.totalBytes - sizeBytes;
+    if (sizeBytes < TOO_LARGE_SHARE_MIN * limitBytes || othersBytes > OTHERS_SHARE_MAX * limitBytes) {
       return unavailable(
         `${streamName} cannot be loaded while this node's ${limit} of memory are full; wait, or give the node more memory`,
       );

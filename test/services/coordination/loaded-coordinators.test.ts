@@ -133,10 +133,12 @@ describe("loads", () => {
   });
 
   test.each([
-    [100, true, "give the node at least 512.0 MiB"],
-    [5, false, "wait, or give the node more memory"],
-  ])("one of %d MiB is abandoned close to the limit", async (mib, isTooLarge, remedy) => {
-    const { clock, memory, turns } = smallNode();
+    [100, 0, true, "give the node at least 512.0 MiB"],
+    [100, 8, false, "wait, or give the node more memory"],
+    [5, 0, false, "wait, or give the node more memory"],
+  ])("one of %d MiB beside %d MiB of others is abandoned close to the limit", async (mib, othersMib, isTooLarge, remedy) => {
+    const { clock, memory, turns, add } = smallNode();
+    add("others", othersMib, { isBusy: true });
     using turn = await turns.begin("queue jobs");
     memory.measure("full", 215 * MIB);
     const failure = turn.noteSize(mib * MIB).catch((error) => error);

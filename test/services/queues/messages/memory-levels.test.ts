@@ -1,5 +1,6 @@
 /** What the queues of a node read and hold at each level of its memory. */
 
+import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { budgetsFor } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
@@ -17,9 +18,9 @@ import { NodeGroup } from "../../ownership/node-group.ts";
 const BUDGETS = { ...budgetsFor(256 * MIB), queueEntries: 2500, queueSleepers: 2500, queueRecordsBytes: 1.25 * MIB };
 const HOUR_MS = 3_600_000;
 
-let nodes;
-let node;
-let memory;
+let nodes: NodeGroup;
+let node: NodeCore;
+let memory: ManualMemory;
 
 beforeEach(async () => {
   nodes = new NodeGroup();
