@@ -109,6 +109,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/children",
   "services/queues/schedules",
   "services/queues/trimming",
+  "services/queues/delivery",
   "services/queues/coordinator",
   "services/queues/hosting",
   "services/queues/receiving",

@@ -1,6 +1,7 @@
 /** The coordinator through crashes, moves, restores and late messages, on the manual clock. */
 import { expect, spyOn, test } from "bun:test";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../../src/domain/limits.ts";
+import { UNLIMITED_GROWTH } from "../../../src/domain/memory/growth-gate.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
@@ -13,7 +14,6 @@ import { quiet, settled } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { record } from "../../support/test-node.ts";
 import { append, bodies, create, entryOf, NodeGroup, ownerOf, startTransfer } from "../ownership/node-group.ts";
-import { UNLIMITED_GROWTH } from "../../../src/domain/memory/growth-gate.ts";
 
 const STREAM = coordinatorStreamOf("t");
 const NO_MEMBER = { memberId: "", instanceId: null, generation: -1 };

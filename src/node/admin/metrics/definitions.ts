@@ -501,7 +501,11 @@ const PROCESS: readonly MetricDefinition[] = [
     "0 if memory is ok, 1 if it is short and the node slows down, 2 if it is full and the node refuses creates",
     ({ memory }) => MEMORY_LEVELS.indexOf(memory.level),
   ),
-  coreCounter("pico_memory_unloads_total", "Queues and groups that have left memory to make room for others", ({ unloadCount }) => unloadCount),
+  coreCounter(
+    "pico_memory_unloads_total",
+    "Queues and groups that have left memory to make room for others",
+    ({ unloadCount }) => unloadCount,
+  ),
   gauge(
     "process_open_fds",
     "Open file descriptors, including sockets; no value if the platform does not report them",

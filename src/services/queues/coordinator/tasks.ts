@@ -2,6 +2,9 @@
 
 import type { Parents } from "../children/parents.ts";
 import type { Watchers } from "../children/watchers.ts";
+import type { Limiter } from "../delivery/limiter.ts";
+import type { Receivers } from "../delivery/receivers.ts";
+import type { SourceFollower } from "../delivery/source-follower.ts";
 import { advance } from "../endings/settlement.ts";
 import type { FairReading } from "../fair/fair-reading.ts";
 import type { FinishedAppender } from "../finished/appender.ts";
@@ -12,9 +15,6 @@ import type { Intake } from "../messages/intake.ts";
 import type { TickAppender } from "../schedules/tick-appender.ts";
 import type { StepCleaner } from "../steps/step-cleaner.ts";
 import { mayNeedTrim, type Trimmer } from "../trimming/trimmer.ts";
-import type { Limiter } from "./limiter.ts";
-import type { Receivers } from "./receivers.ts";
-import type { SourceFollower } from "./source-follower.ts";
 import { includesNeed, type Need, type QueueTask } from "./task.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;

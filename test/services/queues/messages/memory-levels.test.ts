@@ -1,9 +1,9 @@
 /** What the queues of a node read and hold at each level of its memory. */
 
-import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { budgetsFor } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
+import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { LoadTurns } from "../../../../src/services/coordination/load-turns.ts";
 import { textHeader } from "../../../../src/services/queues/message-format.ts";
 import { IntakeLimits } from "../../../../src/services/queues/messages/intake-limits.ts";
