@@ -80,17 +80,14 @@ test.each([
   expect(await queue.errorOf("POST", path, body)).toMatch(/^503 .*took 0 dead letters/);
 });
 
-test.each([
-  [13, 500],
-  [14, 503],
-])("if a coordinator of version %d rejects a purge, a redrive or a retry, its peer responds with %d", async (version, status) => {
+test("if a coordinator rejects a purge, a redrive or a retry, its peer responds with 503", async () => {
   await using cluster = new PayloadCluster();
-  const atOwner = new JobRequests(cluster, await cluster.start(1, version));
+  const atOwner = new JobRequests(cluster, await cluster.start(1));
   await atOwner.call("PUT", "");
   const job = `/messages/${await atOwner.post()}`;
   const elsewhere = new JobRequests(cluster, await cluster.start(2));
   using _failing = spyOn(Intake.prototype, "lookAhead").mockImplementation(() => Promise.reject(unavailable("it has moved")));
-  for (const path of ["/purge", "/redrive", `${job}/retry`]) expect((await elsewhere.fetch("POST", path)).status, path).toBe(status);
+  for (const path of ["/purge", "/redrive", `${job}/retry`]) expect((await elsewhere.fetch("POST", path)).status, path).toBe(503);
   expect((await elsewhere.fetch("DELETE", job)).status).toBe(503);
 });
 

@@ -33,23 +33,19 @@ function expectAbout(count: number, expected: number): void {
   expect(count).toBeLessThanOrEqual(expected + 2 * PAGE);
 }
 
-test("a second flood sees 10,000 jobs, also after the first has been idle, and after a restart", async () => {
+test("a second flood sees 10,000 jobs while the first is in use, also after a restart, and all of its jobs once that has left memory", async () => {
   await using cluster = new PayloadCluster();
   const node = await start(cluster);
   const first = await createFlooded(cluster, node, "first", 40_000);
   expectAbout(await inView(first), BUDGET);
-  await cluster.clock.advance(600_000);
-  expect(mustRun(node.core.metadata.view.streamByName("queue first"))).toBe(true);
   const second = await createFlooded(cluster, node, "second", 25_000);
   expectAbout(await inView(second), 10_000);
   const restarted = await second.restart();
-  await cluster.clock.advance(2000);
+  expectAbout(await inView(new QueueRequests(cluster, restarted.node, "first")), BUDGET);
   expectAbout(await inView(restarted), 10_000);
 
-  await new QueueRequests(cluster, restarted.node, "first").call("POST", "/purge");
-  await cluster.clock.advance(11_000);
+  await cluster.clock.advance(120_000);
   expect(await inView(restarted)).toBe(25_000);
-  await cluster.clock.advance(30_000);
   expect(mustRun(restarted.node.core.metadata.view.streamByName("queue first"))).toBe(false);
 });
 
