@@ -3,8 +3,10 @@
  * database is lost, and a new one is restored from the bucket, possibly in several attempts. No acknowledged record may be
  * missing, and no id may be reused.
  */
+
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { restoreDatabase } from "../../../src/node/ops/restore/restore.ts";
+import { parseStepStreamName } from "../../../src/services/queues/steps/step-format.ts";
 import { ServiceLink } from "../backends/service-link.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";
@@ -49,6 +51,7 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
   const settledMs = world.nowMs + SETTLE_MS;
   world.runUntil(() => world.nowMs >= settledMs, STEP_LIMIT_MS, "the mirror");
   cluster.bucket.rejectedPrefix = `${CLUSTER_ID}/mirror/`;
+  const mirroredIds = new Set(Array.from(checker.state.streams(), ({ streamId }) => streamId));
   let isDone = false;
   const append = async (): Promise<void> => {
     const plans = stage.plans.filter(({ ttlSeconds }) => ttlSeconds === null);
@@ -88,9 +91,14 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
   cluster.bucket.rejectedPrefix = null;
   // A page of aborted offsets may have been created while the mirror lagged. No reader depends on it until it is mirrored.
   const pageIds = new Set(checker.state.listStreams(ABORTED_PAGES_PREFIX, null, 10_000).map(({ streamId }) => streamId));
+  // A queue that was unloaded may have spilled steps only then. It takes them back from its hidden stream after the restore.
+  const spills = [...checker.state.streams()].filter(
+    ({ name, streamId }) => parseStepStreamName(name) !== null && !mirroredIds.has(streamId),
+  );
+  const lateIds = new Set([...pageIds, ...spills.map(({ streamId }) => streamId)]);
   const newestId = Math.max(0, ...Array.from(checker.state.streams(), ({ streamId }) => streamId));
   // A snapshot has no trace of the newest streams if they were deleted, so their records in the WAL look like those of lost streams.
-  const mayBeMissing: MayBeMissing = (streamId, snapshotIndex) => pageIds.has(streamId) || (snapshotIndex > 0 && streamId > newestId);
+  const mayBeMissing: MayBeMissing = (streamId, snapshotIndex) => lateIds.has(streamId) || (snapshotIndex > 0 && streamId > newestId);
   for (const node of cluster.nodes) {
     for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(deps, node, mayBeMissing, Math.ceil(prng.magnitude(1, 200)));
     attempt(deps, node, mayBeMissing, null);
@@ -136,7 +144,7 @@ function attempt(
     const expected = report.lostStreams.filter(({ streamId }) => mayBeMissing(streamId, report.snapshotIndex));
     world.check(
       report.orphanCount >= 0 && report.lostStreamCount === expected.length,
-      () => "the restore lost streams that were in the mirror",
+      () => `the restore lost streams that were in the mirror: ${JSON.stringify(report.lostStreams)}`,
     );
     checker.checkSum("the restored state", report.mirroredIndex, report.stateHash);
     world.trace.count("restore");
