@@ -33,7 +33,7 @@ function connectToKafka(): Promise<RawKafkaClient> {
 beforeAll(async () => {
   const sqs = { listen: { host: "127.0.0.1", port: 0 }, advertisedUrl: null };
   node = await MemoryNode.startWithPressure(memory, { kafka: KAFKA_ON_ANY_PORT, sqs });
-  for (const path of ["/source", "/plain", "/root/wake"]) await succeed(send("PUT", path));
+  for (const path of ["/source", "/plain", "/hooks/wake"]) await succeed(send("PUT", path));
   await succeed(send("PUT", "/partitioned", undefined, { "pico-partitions": "2" }));
   await succeed(send("PUT", "/_sys/queues/scheduled", {}));
 });
@@ -52,7 +52,7 @@ const CREATES: Record<string, () => Promise<Response>> = {
   "a plain stream's partition": () => send("PATCH", "/_streams/plain", { partitions: 2 }),
   "a queue": () => send("PUT", "/_sys/queues/queue", {}),
   "a schedule": () => send("PUT", "/_sys/queues/scheduled/schedules/daily", { cron: "0 0 * * *", body: "x" }),
-  "a subscription": () => send("PUT", `${node.durableStreams}/root/__ds/subscriptions/s`, SUBSCRIPTION),
+  "a subscription": () => send("PUT", `${node.durableStreams}/hooks/__ds/subscriptions/s`, SUBSCRIPTION),
 };
 
 test.each(Object.entries(CREATES))("%s is refused only if it is new and memory is full", async (_, create) => {
