@@ -1,4 +1,7 @@
-/** Ports for the servers that tests and benchmarks start, and may restart on the same port. */
+/**
+ * Ports for the servers that tests and benchmarks start, and may restart on the same port. The Python client's tests claim theirs in the
+ * same way, in `clients/python/tests/support/node.py`.
+ */
 import { randomInt } from "node:crypto";
 import { createSocket, type Socket } from "node:dgram";
 import { createServer } from "node:net";

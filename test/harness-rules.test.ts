@@ -40,6 +40,12 @@ const RULES: readonly Rule[] = [
     example: "/^serving on (\\S+)/m.exec(output)",
     allowed: [],
   },
+  {
+    name: "a node that restarts on its port gets it from freePort, not from its earlier address",
+    pattern: /(-listen", |serveNode\(.*)new URL\(/,
+    example: 'words.push("--listen", new URL(picoUrl).host);',
+    allowed: [],
+  },
 ];
 
 const root = join(import.meta.dir, "..");

@@ -6,6 +6,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { freePort } from "../../scripts/free-port.ts";
 import { ChildServer } from "../support/child-server.ts";
 import type { CaseStage, TestServer } from "./case-stage.ts";
 import { FaultProxy } from "./fault-proxy.ts";
@@ -26,8 +27,8 @@ export class ServeProcess implements TestServer {
   readonly #flags: readonly string[];
   readonly #directory = mkdtempSync(join(tmpdir(), "pico-client-"));
   #server: ChildServer | null = null;
-  #picoUrl = "http://127.0.0.1:0";
-  #durableStreamsUrl = "http://127.0.0.1:0";
+  #picoUrl = "";
+  #durableStreamsUrl = "";
 
   private constructor(program: ServeProgram, flags: readonly string[]) {
     this.#program = program;
@@ -36,7 +37,8 @@ export class ServeProcess implements TestServer {
 
   /** Starts a server on free ports; resolves once it serves. */
   static async start(program: ServeProgram, flags: readonly string[] = []): Promise<ServeProcess> {
-    const server = new ServeProcess(program, flags);
+    const listeners = ["--listen", `127.0.0.1:${await freePort()}`, "--ds-listen", `127.0.0.1:${await freePort()}`];
+    const server = new ServeProcess(program, [...listeners, ...flags]);
     await server.#spawn();
     return server;
   }
@@ -69,7 +71,6 @@ export class ServeProcess implements TestServer {
 
   async #spawn(): Promise<void> {
     const words = ["serve", "--data-dir", join(this.#directory, "data"), "--no-admin", "--log-level", "error"];
-    words.push("--listen", new URL(this.#picoUrl).host, "--ds-listen", new URL(this.#durableStreamsUrl).host);
     this.#server = new ChildServer([...this.#program, ...words, ...this.#flags], { showsErrors: true });
     const { picoUrl, durableStreamsUrl } = await this.#server.addresses("durable streams");
     this.#picoUrl = picoUrl;

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { freePort } from "../../scripts/free-port.ts";
 import { createPortProbe } from "../../src/io/port-probe.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
@@ -6,7 +7,7 @@ import { ManualClock } from "../support/manual-clock.ts";
 const probe = createPortProbe(new ManualClock());
 
 test.each(["127.0.0.1", "localhost"])("a port on %s is open while a process listens, and refused afterwards", async (host) => {
-  const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
+  const server = Bun.listen({ hostname: "127.0.0.1", port: await freePort(), socket: { data() {} } });
   const address = `https://${host}:${server.port}/behind/a/path`;
   expect(await probe(address)).toBe("open");
   server.stop(true);
@@ -18,9 +19,7 @@ test("an address that is not a URL is not taken for a refusal", async () => {
 });
 
 test("a timeout is not taken for a refusal", async () => {
-  const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
-  const address = `http://127.0.0.1:${server.port}`;
-  server.stop(true);
+  const address = `http://127.0.0.1:${await freePort()}`;
   const timeouts = [];
   const schedule = (_delayMs, run) => {
     timeouts.push(run);

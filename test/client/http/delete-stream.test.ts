@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { once } from "node:events";
-import { type AddressInfo, createServer } from "node:net";
+import { createServer } from "node:net";
+import { freePort } from "../../../scripts/free-port.ts";
 import { PicoClient, type PicoStream } from "../../../src/client/index.ts";
 
 test.each<[string, RegExp, (stream: PicoStream, url: string) => Promise<unknown>]>([
@@ -25,8 +26,8 @@ test.each<[string, RegExp, (stream: PicoStream, url: string) => Promise<unknown>
       );
     });
   });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  const { port } = server.address() as AddressInfo;
+  const port = await freePort();
+  await once(server.listen(port, "127.0.0.1"), "listening");
   const url = `http://127.0.0.1:${port}`;
   const failures: string[] = [];
   const onPause = ({ error }: { error: Error }) => {

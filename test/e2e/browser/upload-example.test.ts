@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { freePort } from "../../../scripts/free-port.ts";
 import { readShipped } from "../../deploy/deploy-files.ts";
 import { ROOT } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
@@ -18,7 +19,8 @@ describeInBrowser("the documented upload", () => {
       writeFileSync(pathOf("token"), ROOT, { mode: 0o600 });
       writeFileSync(pathOf("index.html"), readShipped("examples/upload/index.html"));
       const flags = ["--auth", "required", "--auth-bootstrap-token-file", pathOf("token")];
-      let node = await serveNode(pathOf("data"), flags);
+      const address = `127.0.0.1:${await freePort()}`;
+      let node = await serveNode(pathOf("data"), flags, address);
       await using _ = { [Symbol.asyncDispose]: async () => void (await node.stop()) };
       const client = join(import.meta.dir, "../../../src/client/index.ts");
       writeFileSync(
@@ -51,7 +53,7 @@ describeInBrowser("the documented upload", () => {
 
       await node.kill();
       writeFileSync(pathOf("go"), "");
-      node = await serveNode(pathOf("data"), flags, new URL(node.picoUrl).host);
+      node = await serveNode(pathOf("data"), flags, address);
       await page.getByText("5 words").waitFor();
       expect(await page.getAttribute("progress", "value")).toBe("100");
     },

@@ -11,7 +11,7 @@
  *   upload-errors   503 for data objects only, so WAL writes succeed and uploads fail
  */
 import { createServer, type IncomingMessage, request, type Server, type ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
+import { freePort } from "../../../scripts/free-port.ts";
 
 export const FAULTS = ["refused", "slow-down", "internal-error", "stall", "cut", "delete-errors", "upload-errors"] as const;
 export type Fault = (typeof FAULTS)[number];
@@ -33,22 +33,24 @@ export class FaultProxy {
   /** The fraction of the matching requests that get the fault. */
   #share = 1;
   #fault: Fault | null = null;
-  #port = 0;
+  readonly #port: number;
   #seen = 0;
   #hits = 0;
   /** Requests that reached the store. */
   passedCount = 0;
 
   private constructor(
+    port: number,
     storePort: number,
     private readonly stallMs: number,
   ) {
+    this.#port = port;
     this.#storePort = storePort;
     this.#server = createServer((incoming, response) => void this.#serve(incoming, response));
   }
 
   static async start(storePort: number, stallMs = STALL_MS): Promise<FaultProxy> {
-    const proxy = new FaultProxy(storePort, stallMs);
+    const proxy = new FaultProxy(await freePort(), storePort, stallMs);
     await proxy.#listen();
     return proxy;
   }
@@ -80,10 +82,7 @@ export class FaultProxy {
 
   #listen(): Promise<void> {
     return new Promise((resolve) => {
-      this.#server.listen(this.#port, "127.0.0.1", () => {
-        this.#port = (this.#server.address() as AddressInfo).port;
-        resolve();
-      });
+      this.#server.listen(this.#port, "127.0.0.1", resolve);
     });
   }
 

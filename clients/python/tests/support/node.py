@@ -24,14 +24,18 @@ def bun():
 
 
 def free_port():
-    """It is below the ports of outgoing connections, one of which could otherwise take it during a restart."""
+    """Returns a port that no test process gets again while this one lives. `scripts/free-port.ts` explains the range and the claim."""
     while True:
-        with socket.socket() as probe:
+        port = random.SystemRandom().randrange(18_000, 32_000)
+        with socket.socket(type=socket.SOCK_DGRAM) as claim, socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", random.SystemRandom().randrange(10_000, 18_000)))
+                claim.bind(("127.0.0.1", port))
+                probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
-            return probe.getsockname()[1]
+            # This keeps it open until the process ends.
+            claim.detach()
+            return port
 
 
 def is_listening(port):

@@ -348,9 +348,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
   });
 
   test("the edge returns 503 with Retry-After if the owner is unreachable or the forwarding limit is reached", async () => {
-    const gone = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
-    const address = `http://127.0.0.1:${gone.port}`;
-    gone.stop(true);
+    const address = `http://127.0.0.1:${await freePort()}`;
     for (const options of [{}, { countMax: 0 }]) {
       const edge = startEdge(create, address, options);
       for (const method of ["GET", "POST"]) {
