@@ -251,6 +251,8 @@ export interface ReceivedFromMany extends Received {
   readonly messages: readonly MessageOfQueue[];
   /** The receipts of `settle` whose queues have failed. They may or may not have had their effect. */
   readonly failed: readonly string[];
+  /** The positions of the queues that have failed when this node last asked them. Absent if there are none. */
+  readonly unreachable?: readonly number[];
 }
 
 interface FailedAttempt {

@@ -16,6 +16,7 @@ import { EXTENSION_SCENARIOS } from "./many-queues/extension-scenarios.ts";
 import { FALLBACK_SCENARIOS } from "./many-queues/fallback-scenarios.ts";
 import { SHARED_ROUTE_SCENARIOS } from "./many-queues/shared-route-scenarios.ts";
 import { runOnStage } from "./many-queues/stage.ts";
+import { UNREACHABLE_SCENARIOS } from "./many-queues/unreachable-scenarios.ts";
 import type { Ending, Language, Scenario, WorkerReport } from "./scenario.ts";
 import { SCENARIOS } from "./scenarios.ts";
 import { WorkerProcess } from "./worker-process.ts";
@@ -117,7 +118,7 @@ async function runLanguage(url: string, language: Language, verdicts: SuiteVerdi
       : [process.execPath, join(import.meta.dir, "worker.ts")];
   using worker = new WorkerProcess(language, command);
   // These come first, because one of them waits for a minute.
-  const staged = [...FALLBACK_SCENARIOS, ...SHARED_ROUTE_SCENARIOS, ...EXTENSION_SCENARIOS];
+  const staged = [...FALLBACK_SCENARIOS, ...UNREACHABLE_SCENARIOS, ...SHARED_ROUTE_SCENARIOS, ...EXTENSION_SCENARIOS];
   const remaining = [...staged, ...SCENARIOS].filter(({ name }) => name.includes(flags.only)).values();
   const runRemaining = async (): Promise<void> => {
     for (const scenario of remaining) {

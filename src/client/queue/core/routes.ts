@@ -164,6 +164,8 @@ export interface Received {
   readonly stale: readonly string[];
   /** Only in a receive from many queues: the receipts whose queues could not be reached. */
   readonly failed?: readonly string[];
+  /** Only in a receive from many queues: the names of those that were passed over because they could not be reached. */
+  readonly unreachable?: readonly string[];
   /** The outcomes were sent twice, so a stale ack may have had its effect the first time. */
   readonly isRepeat?: boolean;
 }
@@ -242,6 +244,7 @@ export class QueueRoutes {
       messages: readObjects(document, "messages").map(withRef((item) => readMessage(item, readText(item, "queue")))),
       stale: readStale(document),
       failed: readReceipts(document, "failed"),
+      unreachable: Array.isArray(document.unreachable) ? document.unreachable.map(String) : [],
     }));
   }
 

@@ -45,8 +45,10 @@ export class EachQueue {
     const stale = await this.settle(outcomes, signal);
     if (max === 0) return { messages: [], stale };
     const failures: unknown[] = [];
+    const unreachable: string[] = [];
     const receiveFrom = async (queue: QueueRoutes, changes: Partial<ReceiveRequest>): Promise<readonly QueueMessage[]> => {
       const received = await queue.receive({ max, leaseMs, waitMs: 0, ...changes }, signal).catch((error) => void failures.push(error));
+      if (received === undefined) unreachable.push(queue.queue);
       const messages = received?.messages ?? [];
       for (const message of messages) this.held.add(message.receipt, queue);
       if (messages.length > 0) this.held.noteServed(new Set([queue]));
@@ -56,7 +58,7 @@ export class EachQueue {
     for (const [at, queue] of queues.entries()) {
       // A fair worker leaves slots for the queues that it has not asked yet.
       const messages = await receiveFrom(queue, { max: this.isFair ? Math.ceil(max / (queues.length - at)) : max });
-      if (messages.length > 0) return { messages, stale };
+      if (messages.length > 0) return { messages, stale, unreachable };
       // The other queues are served while one is unavailable, but a wrong name or token must not go unnoticed.
       if (isStreamError(failures.at(-1), "not_found") || isStreamError(failures.at(-1), "permission_denied")) throw failures.at(-1);
     }

@@ -23,10 +23,11 @@ import type { Transport } from "../../http/transport.ts";
 import { errorText } from "../core/error-text.ts";
 import type { QueueMessage } from "../core/message.ts";
 import { Outages, type OutagesDeps } from "../core/outages.ts";
-import type { QueueRoutes, QueueSettlement, Received, SettleRequest } from "../core/routes.ts";
+import type { QueueRoutes, QueueSettlement, Received, ReceiveRequest, SettleRequest } from "../core/routes.ts";
 import { partOf } from "../core/settlements.ts";
 import { AttemptTracer, type Tracing } from "../core/tracing.ts";
 import type { ManyQueueRoutes } from "../many-queues/many-queue-routes.ts";
+import { UnreachableQueues } from "../many-queues/unreachable-queues.ts";
 import { StepRequests } from "../steps/step-requests.ts";
 import { StepValues } from "../steps/step-values.ts";
 import { Attempt, type AttemptDeps } from "./attempt.ts";
@@ -81,6 +82,7 @@ export class QueueWorker implements WorkerLoop {
   readonly #outages: Outages;
   /** Outages of output and steps are tracked apart. Creating their streams needs the database, so they can fail while receives succeed. */
   readonly #outputOutages: Outages;
+  readonly #unreachable = new UnreachableQueues();
   readonly #outcomes = new Outcomes();
   readonly #waitingResults = new WaitingResults();
   readonly #attemptDepsByQueue = new Map<QueueRoutes, AttemptDeps>();
@@ -273,7 +275,14 @@ export class QueueWorker implements WorkerLoop {
   async #request(outcomes: SettleRequest, max: number, signal: AbortSignal | undefined): Promise<Received> {
     const routes = this.#routes;
     if (max === 0 && !("routesOf" in routes)) return { messages: [], stale: await routes.settle(outcomes, signal) };
-    return routes.receive({ ...outcomes, max, waitMs: 0, leaseMs: this.#settings.leaseMs }, signal);
+    return this.#receive({ ...outcomes, max, waitMs: 0, leaseMs: this.#settings.leaseMs }, signal);
+  }
+
+  async #receive(request: ReceiveRequest, signal: AbortSignal | undefined): Promise<Received> {
+    const received = await this.#routes.receive(request, signal);
+    const outage = request.max === 0 ? null : this.#unreachable.note(received.unreachable ?? [], this.#clock.monotonicMs());
+    if (outage !== null) this.report(outage, null);
+    return received;
   }
 
   /** Sends outcomes again whose queue could not be reached. This may last as long as a failover, so it does not count as an exchange. */
@@ -302,7 +311,7 @@ export class QueueWorker implements WorkerLoop {
       const request = { max: poll.slots, waitMs: untilEmpty ? this.#emptyPollMs : POLL_MS, leaseMs, receiverId: id };
       // The server remembers an interrupt, so a repeat of that poll would get no jobs.
       const received = await this.#outages.repeatUntilStop(async () =>
-        this.#stoppedAtMs === null && !poll.isInterrupted ? this.#routes.receive(request, signal) : null,
+        this.#stoppedAtMs === null && !poll.isInterrupted ? this.#receive(request, signal) : null,
       );
       if (received !== null) this.#start(received);
       this.#emptyPollMs = Math.min(2 * this.#emptyPollMs, EMPTY_POLL_MS_MAX);

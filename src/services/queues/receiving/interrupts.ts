@@ -1,4 +1,9 @@
-/** Ends the wait of a receive from many queues when its worker asks for that. Behind a load balancer, the receive may wait at any node. */
+/**
+ * Ends the wait of a receive from many queues when its worker asks for that. Behind a load balancer, the receive may wait at any node.
+ *
+ * Workers choose their own ids, so two tenants may use the same. An interrupt therefore names a queue that its sender may consume, and
+ * reaches only receives from that queue. The token would not do, because a worker may get a new one while its receive waits.
+ */
 import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -16,51 +21,72 @@ export interface InterruptsDeps {
 
 interface InterruptMessage {
   readonly receiverId: string;
+  /** A node of 0.8.0 sends none, and its interrupt reaches the receives from any queues. */
+  readonly queueId?: number;
+}
+
+interface OpenReceive {
+  readonly queueIds: readonly number[];
+  readonly interrupt: AbortController;
 }
 
 export class Interrupts {
   /** The receives in progress on this node. A worker that repeats a receive may have several with one id. */
-  readonly #receives = new Map<string, Set<AbortController>>();
+  readonly #receives = new Map<string, Set<OpenReceive>>();
   readonly #interrupted = new LruMap<string, true>(REMEMBERED_MAX);
   readonly #sendToPeer: PeerSender<InterruptMessage, object>;
 
   constructor(private readonly deps: InterruptsDeps) {
-    const handle = async ({ receiverId }: InterruptMessage): Promise<object> => {
-      this.#interruptHere(receiverId);
+    const handle = async (message: InterruptMessage): Promise<object> => {
+      this.#interruptHere(message);
       return {};
     };
     this.#sendToPeer = deps.peers.define("interrupt receive", handle);
   }
 
   /** Runs a receive. The signal that it gets aborts at an interrupt. */
-  async during<Result>(receiverId: string, receive: (interrupted: AbortSignal) => Promise<Result>): Promise<Result> {
+  async during<Result>(
+    receiverId: string,
+    queueIds: readonly number[],
+    receive: (interrupted: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
     const interrupt = new AbortController();
-    if (this.#interrupted.get(receiverId) !== undefined) interrupt.abort();
+    const isRemembered = (queueId?: number): boolean => this.#interrupted.get(keyOf(receiverId, queueId)) !== undefined;
+    if (isRemembered() || queueIds.some(isRemembered)) interrupt.abort();
+    const open: OpenReceive = { queueIds, interrupt };
     const receives = this.#receives.get(receiverId) ?? new Set();
-    this.#receives.set(receiverId, receives.add(interrupt));
+    this.#receives.set(receiverId, receives.add(open));
     try {
       return await receive(interrupt.signal);
     } finally {
-      receives.delete(interrupt);
+      receives.delete(open);
       if (receives.size === 0) this.#receives.delete(receiverId);
     }
   }
 
   /** Does not wait for the other nodes. If one cannot be reached, its receive goes on until its timeout, or until the worker closes it. */
-  interrupt(receiverId: string): void {
-    this.#interruptHere(receiverId);
-    if (this.#receives.has(receiverId)) return;
+  interrupt(receiverId: string, queueId: number): void {
+    const message: InterruptMessage = { receiverId, queueId };
+    if (this.#interruptHere(message)) return;
     const { view, registration } = this.deps.metadata;
     for (const { name: node, addresses, state } of view.unendedRegistrations()) {
       if (state !== "live" || addresses.pico === null || sameRegistration(node, registration)) continue;
-      this.#sendToPeer({ kind: "elsewhere", address: addresses.pico, node }, { receiverId }).catch((error: unknown) => {
+      this.#sendToPeer({ kind: "elsewhere", address: addresses.pico, node }, message).catch((error: unknown) => {
         if (!isPicoError(error)) this.deps.onFatal(error);
       });
     }
   }
 
-  #interruptHere(receiverId: string): void {
-    this.#interrupted.set(receiverId, true);
-    for (const interrupt of this.#receives.get(receiverId) ?? []) interrupt.abort();
+  /** Returns whether it has found a receive. */
+  #interruptHere({ receiverId, queueId }: InterruptMessage): boolean {
+    this.#interrupted.set(keyOf(receiverId, queueId), true);
+    const withSameId = [...(this.#receives.get(receiverId) ?? [])];
+    const reached = withSameId.filter(({ queueIds }) => queueId === undefined || queueIds.includes(queueId));
+    for (const { interrupt } of reached) interrupt.abort();
+    return reached.length > 0;
   }
+}
+
+function keyOf(receiverId: string, queueId: number | undefined): string {
+  return `${queueId ?? "any"} ${receiverId}`;
 }

@@ -92,12 +92,12 @@ export class SharedReceive {
     const { empty, interrupts } = this.deps;
     const { receiverId, settle, max } = this.request;
     const { signal } = this;
-    if (settle?.interrupt !== undefined) interrupts.interrupt(settle.interrupt);
+    if (settle?.interrupt !== undefined) interrupts.interrupt(settle.interrupt, this.#idOf(0));
     let isInterrupted = false;
     try {
       if (receiverId === undefined) await this.#runRounds(signal);
       else {
-        isInterrupted = await interrupts.during(receiverId, async (interrupted) => {
+        isInterrupted = await interrupts.during(receiverId, this.#queueIds, async (interrupted) => {
           await this.#runRounds(AbortSignal.any([signal, interrupted]));
           return interrupted.aborted;
         });
@@ -111,8 +111,23 @@ export class SharedReceive {
       await Promise.all(Array.from(byQueue, ([queueAt, messages]) => this.#release(queueAt, messages)));
     } else if (this.#messages.length === 0 && settle === undefined && max > 0 && !isInterrupted) this.#throwIfQueueFails();
     // A worker runs a job alone only if it has started no other.
-    const messages = this.#messages.sort((left, right) => Number(right.isAlone) - Number(left.isAlone) || left.queueAt - right.queueAt);
-    return { messages, stale: this.#stale, failed: this.#failed };
+    const messages = this.#keepQueueOrder().sort(
+      (left, right) => Number(right.isAlone) - Number(left.isAlone) || left.queueAt - right.queueAt,
+    );
+    const unreachable = [...this.#queueIds.keys()].filter((queueAt) => empty.failureOf(this.#idOf(queueAt)) !== null);
+    return { messages, stale: this.#stale, failed: this.#failed, ...(unreachable.length > 0 && { unreachable }) };
+  }
+
+  /**
+   * Releases any job that must run alone and would displace those of an earlier queue, and returns the other messages. The counts do not
+   * always foresee such a job, because this request's own settlement may have ended the one for which it was waiting.
+   */
+  #keepQueueOrder(): MessageOfQueue[] {
+    if (this.request.running !== undefined) return this.#messages;
+    const firstAt = Math.min(...this.#messages.map(({ queueAt }) => queueAt));
+    const mustWait = ({ queueAt, isAlone }: MessageOfQueue): boolean => isAlone === true && queueAt > firstAt;
+    for (const message of this.#messages.filter(mustWait)) this.#release(message.queueAt, [message]).catch(this.deps.onFatal);
+    return this.#messages.filter((message) => !mustWait(message));
   }
 
   async #runRounds(ended: AbortSignal): Promise<void> {
@@ -154,7 +169,10 @@ export class SharedReceive {
     offers.sort((left, right) => left.queueAt - right.queueAt);
     const shares = running === undefined ? divideInOrder(offers, slots) : divideEvenly(offers, slots, running);
     const alone = offers.find(({ queueAt, isNextAlone }) => isNextAlone === true && shares.has(queueAt));
-    return alone === undefined ? shares : new Map([[alone.queueAt, 1]]);
+    if (alone === undefined) return shares;
+    // It waits for the earlier queues. A fair worker takes it at once, because its other queues might never leave it idle.
+    const earlier = running === undefined ? [...shares].filter(([queueAt]) => queueAt < alone.queueAt) : [];
+    return new Map(earlier.length > 0 ? earlier : [[alone.queueAt, 1]]);
   }
 
   /**

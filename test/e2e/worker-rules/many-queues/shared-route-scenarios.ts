@@ -121,14 +121,14 @@ const FREE_SLOTS: readonly StagedScenario[] = [
     },
   },
   {
-    name: "many queues: a job that must run alone does so, even if an earlier queue has jobs",
+    name: "many queues: a job that must run alone does so, even if a later queue has jobs",
     async play(stage) {
       await stage.createQueues(["a", "b"], { attemptsMax: 2, backoffMs: 10 });
       const suspect = await stage.send("b");
       await stage.until("a lease", async () => (await stage.queue("b").receive({ leaseMs: 1000 })).length > 0);
       await stage.until("the lease's end", async () => (await suspect.describe()).state === "ready");
       await stage.fill({ a: 2 });
-      await stage.startWorker({ concurrency: 4 });
+      await stage.startWorker({ concurrency: 4 }, ["b", "a"]);
       const first = await stage.nextJob();
       assert.equal(first.queue, "b");
       await stage.expectNoStart();
@@ -136,6 +136,23 @@ const FREE_SLOTS: readonly StagedScenario[] = [
       await stage.nextJobs(2);
       await stage.stop();
       assert.equal(await stage.outcomeOf(suspect), "succeeded");
+    },
+  },
+  {
+    name: "many queues: an urgent job waits for only one of the jobs that must run alone",
+    async play(stage) {
+      await stage.createQueues(["urgent", "bulk"], { attemptsMax: 2, backoffMs: 10 });
+      await stage.fill({ bulk: 8 });
+      assert.equal((await stage.queue("bulk").receive({ max: 8, leaseMs: 1000 })).length, 8);
+      await stage.until("the leases' end", async () => (await stage.queue("bulk").describe()).ready === 8);
+      await stage.startWorker({ concurrency: 20 });
+      const first = await stage.nextJob();
+      await stage.send("urgent");
+      await stage.until("the urgent job", async () => (await stage.queue("urgent").describe()).ready === 1);
+      await stage.expectNoStart();
+      first.finish();
+      assert.equal(queuesOf(await stage.runJobs(8)), `urgent${" bulk".repeat(7)}`);
+      await stage.stop();
     },
   },
 ];

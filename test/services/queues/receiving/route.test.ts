@@ -1,5 +1,7 @@
 /** The request and the response of `POST /_sys/receive`. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
+import { Coordinator } from "../../../../src/services/queues/coordinator/coordinator.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { QueueRequests } from "../queue-requests.ts";
 
@@ -26,6 +28,17 @@ test("each message names its queue, and has the reference by which that queue fi
     { queue: "jobs", body: "first", attempt: 1 },
   ]);
   expect(await jobs.call("GET", `/messages/${messages[1].ref}`)).toMatchObject({ state: "leased", body: "first" });
+});
+
+test("a response names the queue that has failed", async () => {
+  await using cluster = new PayloadCluster();
+  const { jobs, post } = await start(cluster);
+  await jobs.send("first");
+  const { countReady } = Coordinator.prototype;
+  using _failing = spyOn(Coordinator.prototype, "countReady").mockImplementation(function (...values) {
+    return this.log.name === "queue mail" ? Promise.reject(unavailable("the store is down")) : countReady.apply(this, values);
+  });
+  expect(await post({ queues: ["jobs", "mail"], max: 5 })).toMatchObject({ messages: [{ body: "first" }], unreachable: ["mail"] });
 });
 
 test.each([

@@ -151,6 +151,40 @@ test.each([
   expect(result).toEqual({ messages: [], stale: [], failed: [] });
 });
 
+test.each([
+  ["waits at the same node", 1, true],
+  ["waits at another node", 2, true],
+  ["arrives later", 2, false],
+])("an interrupt spares a receive from other queues that has the same id and %s", async (_, nodeId, isWaiting) => {
+  using nodes = new NodeGroup();
+  const { node, other, begin, send } = await start(nodes);
+  await settled(node.queues.create("foreign", {}));
+  const poll = { max: 1, waitMs: 30_000, leaseMs: null, receiverId: "poll" };
+  const wait = () => begin(poll, nodeId === 1 ? node : other);
+  const early = isWaiting ? wait() : null;
+  const foreign = other.queues.receiveFromMany(["foreign"], poll, NEVER);
+  await nodes.clock.advance(1000);
+  await settled(node.queues.receiveFromMany(["foreign"], { max: 0, waitMs: 0, leaseMs: null, settle: { interrupt: "poll" } }, NEVER));
+  const spared = early ?? wait();
+  expect(await resultAfter(nodes, 100, foreign)).toMatchObject({ messages: [] });
+  await send("b");
+  expect(queuesOf(await resultAfter(nodes, 100, spared))).toBe("b");
+});
+
+test("a response with jobs names the queues that cannot be reached, for as long as that lasts", async () => {
+  using nodes = new NodeGroup();
+  const { send, receive, moveToOther } = await start(nodes);
+  await moveToOther("a");
+  await send("b", 3);
+  nodes.isBlocked = () => true;
+  expect(await receive()).toMatchObject({ messages: [{ queueAt: 1 }], unreachable: [0] });
+  await nodes.clock.advance(2000);
+  expect(await receive()).toMatchObject({ messages: [{ queueAt: 1 }], unreachable: [0] });
+  nodes.isBlocked = () => false;
+  await nodes.clock.advance(1000);
+  expect(await receive()).not.toHaveProperty("unreachable");
+});
+
 test("an unreachable queue fails only its own receipts, and is served again once it is back", async () => {
   using nodes = new NodeGroup();
   const { begin, send, receive, moveToOther } = await start(nodes);
@@ -225,16 +259,40 @@ test("a worker that waits shows in lastReceiveAtMs, but the watch that outlasts 
   expect(counts).not.toHaveBeenCalled();
 });
 
-test("a job that must run alone is leased without others, which the worker would have to release", async () => {
+test.each([
+  ["a later queue", "c", {}],
+  ["a fair worker's other queue", "a", { running: [0, 0, 0] }],
+])("a job that must run alone is leased without those of %s, which the worker would have to release", async (_, otherQueue, request) => {
   using nodes = new NodeGroup();
   const { send, receive, describe } = await start(nodes, { attemptsMax: 2 });
-  await send("c");
+  await send("b");
   await receive({ leaseMs: 1000 });
-  await send("a");
+  await send(otherQueue);
   await nodes.clock.advance(2000);
-  const received = await receive({ max: 2 });
-  expect([queuesOf(received), received.messages[0].isAlone]).toEqual(["c", true]);
-  expect(await describe("a")).toMatchObject({ ready: 1, leased: 0 });
+  const received = await receive({ max: 2, ...request });
+  expect([queuesOf(received), received.messages[0].isAlone]).toEqual(["b", true]);
+  expect(await describe(otherQueue)).toMatchObject({ ready: 1, leased: 0 });
+});
+
+test.each([
+  ["in the same request", true],
+  ["beforehand", false],
+])("an earlier queue goes before the next job that must run alone, if the last one is settled %s", async (_, isTogether) => {
+  using nodes = new NodeGroup();
+  const { send, receive, describe } = await start(nodes, { attemptsMax: 2 });
+  await send("b", 8);
+  await receive({ max: 8, leaseMs: 1000 });
+  await nodes.clock.advance(2000);
+  const settle = { ack: receiptsOf(await receive({ max: 20 })) };
+  await send("a", 2);
+  await nodes.clock.advance(100);
+  if (!isTogether) await receive({ max: 0, settle });
+  const urgent = await receive({ max: 20, ...(isTogether && { settle }) });
+  expect(queuesOf(urgent)).toBe("aa");
+  await nodes.clock.advance(100);
+  expect(await describe("b")).toMatchObject({ ready: 7, leased: 0 });
+  const next = await receive({ max: 20, settle: { ack: receiptsOf(urgent) } });
+  expect(next.messages).toMatchObject([{ queueAt: 1, isAlone: true, attempt: 2 }]);
 });
 
 /** Makes the calls of one method to one queue wait until the returned function is called. */

@@ -84,7 +84,7 @@ class Worker:
         self._slots = Slots(uses_calling_thread=loop is None and settings.concurrency == 1 and settings.timeout is None)
         self._routes = {name: Routes(transport, name, self._retries) for name in settings.handlers}
         shared_route = SharedRoute(transport, self._retries, list(self._routes))
-        self._queues = QueueSet(self._routes, shared_route, is_fair=settings.fair)
+        self._queues = QueueSet(self._routes, shared_route, self._reporter.report_outage, is_fair=settings.fair)
         self._keeper = Keeper(self._routes, shared_route, self._retries, self._leases, self._fail)
         self._attempt_deps = {
             name: AttemptDeps(routes, self._leases, self._reporter, settings, self._loop, self._fail, lambda: self._failure is not None)

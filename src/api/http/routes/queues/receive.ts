@@ -145,7 +145,7 @@ const receiveFromMany = routeOf(SHARED_FAMILY)({
     const queues = resolveQueues(call, body);
     const settle = settlementOf(body);
     const request = { ...toReceiveRequest(call, body, settle), ...(body.running && { running: body.running }) };
-    const { messages, ...receipts } =
+    const { messages, unreachable, ...receipts } =
       request.max > 0 && admitRead(call, settle)
         ? await call.holdOpen((signal) => queuesOf(call).receiveFromMany(queues, request, signal), null)
         : await queuesOf(call).receiveFromMany(queues, { ...request, max: 0 }, call.exchange.request.signal);
@@ -156,7 +156,8 @@ const receiveFromMany = routeOf(SHARED_FAMILY)({
         const member = `"queue":${JSON.stringify(body.queues[queueAt])}`;
         return own.map((message) => encodeMessage(prefix, message, `${member},${deliveryMembers(message)}`));
       });
-      return respondWithItems(call, items, receipts);
+      const names = unreachable?.map((queueAt) => body.queues[queueAt]);
+      return respondWithItems(call, items, { ...receipts, ...(names && { unreachable: names }) });
     } catch (error) {
       await Promise.all(Array.from(byQueue, ([queueAt, own]) => release(call, queues[queueAt] ?? "", own)));
       throw error;

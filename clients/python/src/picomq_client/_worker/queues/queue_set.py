@@ -17,15 +17,17 @@ from . import separate_routes
 from .fairness import Fairness
 from .replies import ReceivedJob, Reply
 from .shared_route import Refused, SharedRoute
+from .unreachable import UnreachableQueues
 
 Place = Literal["shared", "separate"]
 
 
 class QueueSet:
-    def __init__(self, queues: Mapping[str, Routes], shared: SharedRoute, *, is_fair: bool) -> None:
+    def __init__(self, queues: Mapping[str, Routes], shared: SharedRoute, on_outage: Callable[[PicoError], None], *, is_fair: bool) -> None:
         """Unless the worker is fair, the most urgent queue comes first."""
         self._queues = queues
         self._shared = shared
+        self._unreachable = UnreachableQueues(on_outage)
         self._fairness = Fairness(queues) if is_fair else None
         self._last_busy_queue = next(iter(queues.values()))
         self._poll_lock = threading.Lock()
@@ -55,7 +57,12 @@ class QueueSet:
         if len(self._queues) == 1:
             [routes] = self._queues.values()
             return separate_routes.exchange_with_one(routes, outcomes, interrupt, receive)
+        reply = self._exchange_with_many(outcomes, interrupt, receive)
+        if receive is not None:
+            self._unreachable.note(reply.unreachable)
+        return reply
 
+    def _exchange_with_many(self, outcomes: list[Outcome], interrupt: str | None, receive: Document | None) -> Reply:
         place = None if interrupt is None else self._note_interrupt(interrupt)
         if interrupt is not None and place == "separate":
             separate_routes.interrupt(self._queues.values(), interrupt)
@@ -80,11 +87,14 @@ class QueueSet:
         poll_id = request["receiverId"]
         if self._shared.is_usable() and self._begin_wait(poll_id, "shared"):
             with contextlib.suppress(Refused):
-                if jobs := self._shared.send({**request, **self._preference()}).jobs:
-                    on_received(jobs)
+                reply = self._shared.send({**request, **self._preference()})
+                self._unreachable.note(reply.unreachable)
+                if reply.jobs:
+                    on_received(reply.jobs)
                 return
         if self._begin_wait(poll_id, "separate"):
-            separate_routes.poll(self._in_order(), request, on_received, is_fair=self._fairness is not None)
+            unreachable = separate_routes.poll(self._in_order(), request, on_received, is_fair=self._fairness is not None)
+            self._unreachable.note(unreachable)
 
     def _preference(self) -> Document:
         """Returns the members by which the server divides a fair worker's slots."""

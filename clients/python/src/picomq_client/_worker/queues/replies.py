@@ -21,5 +21,7 @@ class Reply:
     stale: Collection[str] = ()
     #: The receipts whose queues could not be reached. Their outcomes may or may not be stored.
     failed: Collection[str] = ()
+    #: The queues that were passed over because they could not be reached.
+    unreachable: Sequence[str] = ()
     #: Whether the request was sent twice. An acknowledgement may then be stale because it has worked.
     is_repeat: bool = False

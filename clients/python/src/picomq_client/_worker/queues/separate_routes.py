@@ -7,6 +7,7 @@ waits. With a single queue, each call is one request.
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import math
 import queue
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -34,15 +35,21 @@ def exchange_with_one(routes: Routes, outcomes: list[Outcome], poll_id: str | No
 def exchange(queues: Sequence[Routes], outcomes: list[Outcome], receive: Document | None, *, is_fair: bool) -> Reply:
     """It settles first, because an outcome may make an urgent job ready, such as the next one of its key."""
     stale = _settle(queues, outcomes)
-    return Reply([] if receive is None else _receive_from_first(queues, receive, is_fair), stale=stale)
+    reply = Reply() if receive is None else _receive_from_first(queues, receive, is_fair)
+    return dataclasses.replace(reply, stale=stale)
 
 
-def poll(queues: Sequence[Routes], request: Document, on_received: Callable[[Sequence[ReceivedJob]], None], *, is_fair: bool) -> None:
+def poll(
+    queues: Sequence[Routes], request: Document, on_received: Callable[[Sequence[ReceivedJob]], None], *, is_fair: bool
+) -> Sequence[str]:
+    """Returns the queues that it has passed over because they could not be reached."""
     has_several = len(queues) > 1
-    if jobs := _receive_from_first(queues, {**request, "waitMs": 0} if has_several else request, is_fair):
-        on_received(jobs)
+    reply = _receive_from_first(queues, {**request, "waitMs": 0} if has_several else request, is_fair)
+    if reply.jobs:
+        on_received(reply.jobs)
     elif has_several:
         _wait_at_all(queues, request, on_received)
+    return reply.unreachable
 
 
 def interrupt(queues: Iterable[Routes], poll_id: str) -> None:
@@ -66,22 +73,24 @@ def _settle(queues: Sequence[Routes], outcomes: list[Outcome]) -> set[str]:
     return {receipt for ending in endings.values() for receipt in ending.unwrap()["stale"]}
 
 
-def _receive_from_first(queues: Sequence[Routes], request: Document, is_fair: bool) -> list[ReceivedJob]:
+def _receive_from_first(queues: Sequence[Routes], request: Document, is_fair: bool) -> Reply:
+    unreachable: list[str] = []
     failure: PicoError | None = None
     for index, routes in enumerate(queues):
         # A fair worker leaves slots for the queues that it has not asked yet.
         share = math.ceil(request["max"] / (len(queues) - index)) if is_fair else request["max"]
         try:
             if jobs := _jobs_in(routes, routes.receive({**request, "max": share})):
-                return jobs
+                return Reply(jobs, unreachable=unreachable)
         except PicoError as error:
             # The other queues are served while one is unavailable, but a wrong name or token must not go unnoticed.
             if is_rejection(error):
                 raise
             failure = failure or error
+            unreachable.append(routes.queue)
     if failure is not None:
         raise failure
-    return []
+    return Reply()
 
 
 def _wait_at_all(queues: Sequence[Routes], request: Document, on_received: Callable[[Sequence[ReceivedJob]], None]) -> None:

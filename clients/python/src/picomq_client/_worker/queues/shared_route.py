@@ -68,7 +68,7 @@ class SharedRoute:
         if any(message.get("queue") not in self._known_queues for message in document["messages"]):
             raise response.malformed("has a job that does not name one of the worker's queues")
         jobs = [ReceivedJob(message["queue"], message) for message in document["messages"]]
-        return Reply(jobs, stale=set(document["stale"]), failed=set(document["failed"]))
+        return Reply(jobs, stale=set(document["stale"]), failed=set(document["failed"]), unreachable=document.get("unreachable", ()))
 
 
 def _is_refusal(error: PicoError) -> bool:
