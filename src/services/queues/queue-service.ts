@@ -504,8 +504,11 @@ export interface QueueService {
   jobs(queue: string): JobService;
   /** Lists the dead letters that a redrive would bring back, by default oldest first. A cursor keeps the order of its list. */
   deadLetters(queue: string, cursor: string | null, limit: number, order?: LetterOrder): Promise<DeadLetterPage>;
-  /** Makes all dead letters messages again, with no attempts, and returns their number. Those in a dead-letter queue leave it. */
-  redrive(queue: string): Promise<number>;
+  /**
+   * Makes all dead letters messages again, with no attempts, and returns their number. Those in a dead-letter queue leave it. Calls with
+   * the same `id` count as one.
+   */
+  redrive(queue: string, id?: string | null): Promise<number>;
   /** Discards all messages that were sent before the call, including leased and delayed ones, or all dead letters. Returns their number. */
   purge(queue: string, what: "messages" | "dead"): Promise<number>;
   /** Returns the readers from which such a purge takes unread records. It must not fail a purge, so it returns none if it cannot tell. */

@@ -156,6 +156,18 @@ test("a cancel finds a job whose delay ends between the lists of two states, and
   expect(await queue.describe()).toMatchObject({ ready: 0, delayed: 0, dead: 1 });
 });
 
+test.each([
+  ["lost-any", ""],
+  ["lost-dead", " --state dead"],
+])("a cancel counts and prints a job whose response was lost: %s", async (name, flags) => {
+  const { refs } = await createWithLetters(name);
+  let cancelCount = 0;
+  const result = await pico(`cancel ${name} --where .shop=8${flags}`, ({ method }) =>
+    method !== "GET" && ++cancelCount === 1 ? { kind: "lose-answer" } : PASS,
+  );
+  expect(result).toMatchObject({ refs: [refs[1]], errors: expect.stringMatching(/cancelled=1\n$/) });
+});
+
 test("a cancel with --state leaves a job that has left that state just before the request arrives", async () => {
   const { queue, refs } = await createWithLetters("revived");
   const result = await pico("cancel revived --state dead --where .shop=7", async ({ method, target }) => {

@@ -142,8 +142,10 @@ function confirm({ name, action: { verb, submitLabel, text, isDanger } }, title,
 function confirmAll(request, count) {
   const { name, action, noun, onChanged } = request;
   const note = element("p", {}, `The queue has ${formatNumberOf(count, noun)}. Any job that dies before you confirm is included.`);
+  // After a timeout or a failure, the dialog's button goes on with the same redrive.
+  const id = String(Math.random());
   confirm(request, `${action.verb} all ${noun}s`, [note], async () => {
-    showToast(`${action.done} ${formatNumberOf(await action.applyToAll(name), noun)}`);
+    showToast(`${action.done} ${formatNumberOf(await action.applyToAll(name, id), noun)}`);
     await onChanged([]);
   });
 }

@@ -145,7 +145,9 @@ export class MatchChanger {
     const job = this.queue.job(ref);
     // Someone else may have redriven the job by now, and a plain retry would then end its sleeps and waits.
     if (change === "redriven") return (await job.retryAndDescribe({ signal }, "dead")) !== null;
-    return state === null ? job.cancel({ signal }) : job.cancelIf(state, { signal });
+    const hasChanged = await (state === null ? job.cancel({ signal }) : job.cancelIf(state, { signal }));
+    // A request that is repeated after a lost response finds nothing left to change.
+    return hasChanged || (await job.describe({ signal })).outcome === "cancelled";
   }
 
   /** A reader such as `head` must not end the command halfway. */

@@ -255,8 +255,17 @@ export class QueueRoutes {
     );
   }
 
-  async redrive(signal: Signal): Promise<number> {
-    return this.#call(this.#request("POST", "/redrive", signal, {}), (document) => readInteger(document, "redriven"));
+  /** The server counts the requests with the same `id` as one redrive. */
+  async redrive(id: string, signal: Signal): Promise<number> {
+    const post = (query: string): Promise<number> =>
+      this.#call(this.#request("POST", `/redrive${query}`, signal, {}), (document) => readInteger(document, "redriven"));
+    try {
+      return await post(queryOf({ id }));
+    } catch (error) {
+      // A server of 0.8.0 rejects the id.
+      if (error instanceof StreamError && error.code === "bad_request") return post("");
+      throw error;
+    }
   }
 
   /** Not repeatable, because a second purge would discard what was sent after the first. */

@@ -175,11 +175,26 @@ export class LetterReader {
 
   /** Counts the letters that the list shows. If a stream or the dead-letter queue does not respond in time, the count may be too high. */
   async count(): Promise<number> {
-    const { cluster, view, ledger, clock, inBackground } = this.context;
+    const { cluster, view, ledger } = this.context;
     if (ledger.count === 0) return 0;
     const streamIds = streamsOf(view, this.#name).map(({ streamId }) => streamId);
     const tails = await cluster.knownTails(streamIds);
-    if (tails.size < streamIds.length) return ledger.count;
+    return tails.size < streamIds.length ? ledger.count : this.#countInTime(tails);
+  }
+
+  /** Counts the letters below `tails`, for a queue without a dead-letter queue. Jobs may go on dying meanwhile. */
+  async countBelow(tails: Tails): Promise<number> {
+    const { state, view, ledger } = this.context;
+    // The stream may already have a batch that the ledger will count only once its append is confirmed.
+    const appendingCount = [...state.entries.dead].filter(({ batchNumber }) => batchNumber !== 0).length;
+    const appendedCount = ledger.appendedTo(streamsOf(view, this.#name)[0]?.streamId ?? 0);
+    const isShared = tails.values().reduce((sum, tail) => sum + tail, 0) > appendedCount + appendingCount;
+    if (!isShared) return this.#estimate(tails, ledger.count + appendingCount);
+    return ledger.count === 0 ? 0 : this.#countInTime(tails);
+  }
+
+  async #countInTime(tails: Tails): Promise<number> {
+    const { clock, inBackground } = this.context;
     let count = this.#estimate(tails);
     const counting = this.#countListed(tails).then((listed) => {
       count = listed;
@@ -189,10 +204,10 @@ export class LetterReader {
     return count;
   }
 
-  #estimate(tails: Tails): number {
+  #estimate(tails: Tails, countMax: number = this.context.ledger.count): number {
     const { ledger } = this.context;
     const offsetCount = tails.entries().reduce((sum, [streamId, tail]) => sum + ledger.countOffsets(streamId, { from: 0, to: tail }), 0);
-    return Math.min(ledger.count, offsetCount);
+    return Math.min(countMax, offsetCount);
   }
 
   /** Counts exactly within the first `QUEUE_LOOKAHEAD` offsets. To bound the cost, each later offset is assumed to be a letter. */

@@ -30,6 +30,7 @@ import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { isListed, type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
 import type { LetterStreamOptions } from "./letter-stream-options.ts";
+import { LetterTally } from "./letter-tally.ts";
 
 /** The ending that each action gives to the letter's job. A redrive in place ends no job, and does not use this. */
 const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as const;
@@ -39,12 +40,6 @@ const WITHDRAW_ATTEMPTS_MAX = 60;
 const WITHDRAW_PAUSE_MS = 1000;
 
 type Action = keyof typeof CAUSES;
-
-interface TakenCounts {
-  readonly taken: number;
-  /** The letters that stay, because their status is `unknown`. */
-  readonly left: number;
-}
 
 interface TakerDeps {
   readonly queues: OtherQueues;
@@ -73,12 +68,14 @@ export class LetterTaker {
     return this.context.state.config.settings.deadLetters;
   }
 
-  /** Redrives or purges the letters, and returns their number. */
-  async takeAll(action: "redrive" | "purge", effects: Effects): Promise<number> {
+  /** Redrives or purges the letters, and returns their number. Requests with the same `id` count as one. */
+  async takeAll(action: "redrive" | "purge", effects: Effects, id: string | null = null): Promise<number> {
     const { intake } = this.deps;
     await intake.lookAhead();
     while (this.isBusy) await Promise.allSettled([this.#takingAll, ...this.#takingOne]);
-    const taking = this.#takeAll(action, effects).finally(() => {
+    const tally = new LetterTally(this.context.state, id);
+    if (tally.wasComplete) return tally.count;
+    const taking = this.#takeAll(action, tally, effects).finally(() => {
       this.#takingAll = null;
     });
     this.#takingAll = taking;
@@ -167,7 +164,7 @@ export class LetterTaker {
     return true;
   }
 
-  async #takeAll(action: "redrive" | "purge", effects: Effects): Promise<number> {
+  async #takeAll(action: "redrive" | "purge", tally: LetterTally, effects: Effects): Promise<number> {
     const { cluster, ledger, store } = this.context;
     const { appender, reader, streamOptions } = this.deps;
     const unstored = await appender.flush();
@@ -177,19 +174,26 @@ export class LetterTaker {
     const name = this.#name;
     const counted = ledger.count;
     const tails = await cluster.requireTails(name);
-    const { taken, left } = await (deadLetterQueue === null
-      ? this.#passAll(action, tails, effects)
-      : this.#takePages(action, deadLetterQueue, tails, effects));
+    let left = 0;
+    if (deadLetterQueue === null) await this.#passAll(action, tails, tally, effects);
+    else left = await this.#takePages(action, deadLetterQueue, tails, tally, effects);
     if (name === this.#name) ledger.noteTaken(counted - left);
-    if (unstored === 0) return taken;
+    if (unstored === 0) {
+      tally.complete();
+      return tally.count;
+    }
     await store();
     // `TrackedChange` makes this an unknown outcome if any letter was taken.
-    throw unavailable(`the ${action} took ${taken} dead letters, and must be repeated for ${unstored} that are not stored yet: ${reason}`);
+    throw unavailable(
+      `the ${action} took ${tally.count} dead letters, and must be repeated for ${unstored} that are not stored yet: ${reason}`,
+    );
   }
 
-  /** Takes the letters page by page, because the dead-letter queue must be asked about each, and must give each up. */
-  async #takePages(action: Action, deadLetterQueue: DeadLetterQueue, tails: Tails, effects: Effects): Promise<TakenCounts> {
-    let taken = 0;
+  /**
+   * Takes the letters page by page, because the dead-letter queue must be asked about each, and must give each up. Returns the number of
+   * those that stay, because their status is `unknown`.
+   */
+  async #takePages(action: Action, deadLetterQueue: DeadLetterQueue, tails: Tails, tally: LetterTally, effects: Effects): Promise<number> {
     let left = 0;
     let hasMetChild = false;
     const { ledger, queueId } = this.context;
@@ -207,18 +211,18 @@ export class LetterTaker {
       hasMetChild ||= page.listed.some(isChild);
       // The cursor ingests all letters that it passes, so none may be left. Moves after that would each need one of the limited overrides.
       if (action === "redrive" && (!deadLetterQueue.allowsMoves || (hasMetChild && left === 0))) {
+        tally.add(page.listed.length);
         await this.#redriveInPlace(deadLetterQueue, page);
-        taken += page.listed.length;
       } else {
         if (action === "purge") await this.deps.intake.duplicates.dropDuplicatesOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
         await this.#moveOrDrop(action, deadLetterQueue, page);
-        taken += this.#endLetters(action, page);
+        tally.add(this.#endLetters(action, page));
       }
     }
     // The caller lowers the count of letters. That must not share a record with new overrides, or `lost-letters.ts` would conclude after a
     // restore that only a single letter was taken.
     await this.context.store();
-    return { taken, left };
+    return left;
   }
 
   async #redriveInPlace(deadLetterQueue: DeadLetterQueue, { streamId, from, next, listed, finished }: Letters): Promise<void> {
@@ -240,14 +244,15 @@ export class LetterTaker {
   }
 
   /** Takes the letters by moving the cursor over them, which costs the same for any number. */
-  async #passAll(action: "redrive" | "purge", tails: Tails, effects: Effects): Promise<TakenCounts> {
+  async #passAll(action: "redrive" | "purge", tails: Tails, tally: LetterTally, effects: Effects): Promise<void> {
     const { state, ledger, nowMs } = this.context;
-    const taken = await this.deps.reader.count();
+    const taken = await this.deps.reader.countBelow(tails);
     if (action === "redrive") {
       if (taken > 0) effects.noteStateChange();
       for (const [streamId, tail] of tails) ledger.redriveBelow(streamId, tail, nowMs());
+      tally.add(taken);
       this.deps.intake.noteMove();
-      return { taken, left: 0 };
+      return;
     }
     const jobs = await this.#jobsWhoseEndMatters(tails);
     await this.deps.intake.duplicates.dropDuplicatesOfLetters(jobs);
@@ -257,7 +262,7 @@ export class LetterTaker {
     if (taken > 0) effects.noteStateChange();
     for (const [streamId, tail] of tails) ledger.purgeBelow(streamId, tail);
     endJobs(state, jobs, CAUSES.purge, nowMs());
-    return { taken, left: 0 };
+    tally.add(taken);
   }
 
   /** Reads only the letters that are young enough to still have their id or an output stream, or that may have children. */

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import functools
+import secrets
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from types import EllipsisType
 from typing import Generic, Literal
 
 from .._concurrency.loops import awaitable
+from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
 from .._http.transport import Transport
 from .._job_handle import JobStatus, read_job_status
@@ -122,10 +124,24 @@ class JobMethods(QueueBase, Generic[Body]):
     def redrive(self) -> int:
         """Makes all dead letters jobs again, with fresh attempts, and returns their number.
 
-        The request is repeated if its response is lost or late. The number then leaves out what the earlier requests have redriven.
+        The request is repeated if its response is lost or late. Only servers up to 0.8.0 then leave the earlier requests out of the number.
         """
-        request = Request("POST", f"{self._path}/redrive", b"{}", JSON_HEADERS)
-        return int(self._transport.call(request, lambda response: response.document("redriven"))["redriven"])
+        redrive_id = secrets.token_hex(8)
+
+        def post(query: str) -> int:
+            request = Request("POST", f"{self._path}/redrive{query}", b"{}", JSON_HEADERS)
+            return int(self._transport.attempt(request).document("redriven")["redriven"])
+
+        def attempt() -> int:
+            try:
+                return post(f"?id={redrive_id}")
+            except PicoError as error:
+                # A server of 0.8.0 rejects the id.
+                if error.code != "bad_request":
+                    raise
+            return post("")
+
+        return self._transport.repeat(attempt)
 
     redrive_async = awaitable(redrive)
 

@@ -84,7 +84,11 @@ function columns<Named extends object>(...fields: (keyof Named)[]): Codec<Named,
 
 const CONFIG = objectOf<QueueConfig>({ earlierDelays: listOf(columns("streamId", "end", "delayMs")) });
 
-const TOTALS = objectOf<Totals>({ appended: columns("streamId", "count"), rate: listOf(columns("firstMs", "lastMs", "count")) });
+const TOTALS = objectOf<Totals>({
+  appended: columns("streamId", "count"),
+  rate: listOf(columns("firstMs", "lastMs", "count")),
+  redrives: listOf(columns("id", "count", "isComplete")),
+});
 
 const SCHEDULE_CHANGE = objectOf<ScheduleChange>({
   put: objectOf<StoredSchedule>({ headers: listOf(columns("name", "value")) }),

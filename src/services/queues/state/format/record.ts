@@ -51,6 +51,15 @@ export interface Totals {
   readonly appended?: { readonly streamId: number; readonly count: number };
   /** The recent deliveries, if the queue has a rate limit. Since version 2. */
   readonly rate?: readonly RateBucket[];
+  /** The latest redrives that had an id, oldest first. A node of 0.8.0 keeps them without using them. */
+  readonly redrives?: readonly RedriveProgress[];
+}
+
+/** What all requests with this id have redriven together. */
+export interface RedriveProgress {
+  readonly id: string;
+  readonly count: number;
+  readonly isComplete: boolean;
 }
 
 /** `count` deliveries, of which the first was at `firstMs` and the last at `lastMs`. */

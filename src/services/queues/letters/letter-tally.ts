@@ -1,0 +1,44 @@
+/**
+ * Counts the letters that a redrive or a purge takes. If a redrive has an id, its count is stored along with each change. So a request that
+ * is repeated after a timeout, a partial failure or a failover also reports what the earlier ones have done. Pure.
+ */
+import type { QueueState } from "../state/state.ts";
+
+/** They are part of the totals, which a queue with a rate limit writes with each delivery. */
+const REMEMBERED_MAX = 4;
+
+export class LetterTally {
+  #count: number;
+  /** An earlier request with the same id has left nothing to do. */
+  readonly wasComplete: boolean;
+
+  constructor(
+    private readonly state: QueueState,
+    private readonly id: string | null,
+  ) {
+    const earlier = state.totals.redrives?.find((redrive) => redrive.id === id);
+    this.#count = earlier?.count ?? 0;
+    this.wasComplete = earlier?.isComplete ?? false;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Await nothing between this and the change that takes the letters, so that one record has both. */
+  add(count: number): void {
+    this.#count += count;
+    this.#remember({ isComplete: false });
+  }
+
+  complete(): void {
+    this.#remember({ isComplete: true });
+  }
+
+  #remember({ isComplete }: { readonly isComplete: boolean }): void {
+    const { state, id, count } = this;
+    if (id === null || count === 0) return;
+    const others = (state.totals.redrives ?? []).filter((redrive) => redrive.id !== id);
+    state.setTotals({ redrives: [...others, { id, count, isComplete }].slice(-REMEMBERED_MAX) });
+  }
+}
