@@ -87,6 +87,7 @@ describe("in a cluster with auth", () => {
     await send("PATCH", "/_streams/orders", { body: { protected: false } });
     await send("POST", "/_sys/queues/jobs/purge", { body: { dead: true } });
     await send("POST", "/_sys/queues/jobs/purge");
+    await send("POST", "/_sys/queues/jobs/discard-results", { body: { before: 1000 } });
     await send("DELETE", "/_sys/queues/jobs");
     await send("DELETE", "/orders");
     expect(await send("DELETE", "/orders")).toBe(404);
@@ -99,6 +100,7 @@ describe("in a cluster with auth", () => {
       { act: "unprotect", name: "/orders" },
       { act: "purge_dead_letters", name: "jobs" },
       { act: "purge_queue", name: "jobs" },
+      { act: "discard_results", name: "jobs", detail: "before 1970-01-01T00:00:01.000Z" },
       { act: "delete_queue", name: "jobs", detail: "source /orders" },
       { act: "delete", name: "/orders" },
     ]);

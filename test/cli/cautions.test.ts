@@ -1,6 +1,7 @@
 /** Commands that do as they are told, but say what their user may not expect. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { runProgram } from "../../src/cli/program.ts";
+import { PicoClient } from "../../src/client/index.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { noted } from "../support/noted-log.ts";
 import { FakeProcess } from "./fake-process.ts";
@@ -55,4 +56,19 @@ test("topic set and the node say that a backfill replaces the values of a column
   const warning = "replaces all values of amount:long";
   expect(await pico("topic set /sales --columns amount=gross:long,note:string --backfill")).toContain(warning);
   expect(JSON.stringify(lines)).toContain(warning);
+});
+
+test("admin space names the command that frees results, and that command says what it has kept", async () => {
+  const queue = new PicoClient({ url: node.pico }).queue("reports");
+  await queue.create({ attemptsMax: 1 });
+  const ref = await queue.send("good", { output: true });
+  await queue.work(() => "x".repeat(70_000), { untilEmpty: true });
+  await queue.job(await queue.send("waiting", { output: true })).outputStream();
+  const remedy = 'results of the queue "reports"; free them with pico queue discard-results reports --older-than TIME';
+  expect(await pico("admin space")).toContain(remedy);
+
+  expect(await pico("queue discard-results reports --older-than 1h")).toBe("discarded-bytes=0\n");
+  const printed = await pico(`queue discard-results reports --older-than ${Date.now() + 1000}`);
+  expect(printed).toMatch(/^discarded-bytes=7\d{4}\npico: kept the output of jobs that can still run/);
+  await expect(queue.job(ref).result()).rejects.toThrow("expired or been discarded");
 });

@@ -10,6 +10,7 @@ import type { PicoRecord } from "../../src/client/pico/records.ts";
 import type { DeadLetter, QueueMessage, QueueRecord } from "../../src/client/queue/core/message.ts";
 import type { QueueStatus, ReaderName, Received } from "../../src/client/queue/core/routes.ts";
 import type { TopicLayout } from "../../src/client/topic/layout.ts";
+import type { DiscardedResults } from "../../src/wire/discarded-results.ts";
 import type * as groups from "../../src/wire/schemas/groups.ts";
 import type * as queues from "../../src/wire/schemas/queues.ts";
 import type * as records from "../../src/wire/schemas/records.ts";
@@ -83,6 +84,7 @@ type SentLetter = Renamed<WithDefaults<Letter, "priority">, { deadAt: "deadAtMs"
 
 export type QueueChecks = [
   ExpectNone<Differences<Static<typeof queues.Queue>, QueueStatus>>,
+  ExpectNone<Differences<Static<typeof queues.ResultsDiscarded>, DiscardedResults>>,
   ExpectNone<Differences<Static<typeof queues.Purged>["readers"], ReaderName[] | undefined>>,
   ExpectNone<Differences<Without<SentReceive, "messages">, Without<Received, "messages" | "isRepeat">>>,
   ExpectNone<ClassDifferences<SentMessage, QueueMessage>>,

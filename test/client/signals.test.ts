@@ -117,6 +117,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   for (const method of ["describe", "cancel", "retry", "retryAndDescribe", "result", "outputStream", "steps"] as const) {
     calls[`PicoJob.${method}`] = () => job[method](options);
   }
+  calls["PicoQueue.discardResults"] = () => queue.discardResults({ before: 0, ...options });
   calls["PicoQueue.withhold"] = () => queue.withhold({ id: "a", refs: [] }, options);
   calls["PicoQueue.releaseWithheld"] = () => queue.releaseWithheld("a", options);
   calls["PicoJob.cancelIf"] = () => job.cancelIf("ready", options);

@@ -1,8 +1,10 @@
-"""Purging and deleting a queue, also when requests or responses are lost."""
+"""Purging a queue, discarding its results and deleting it, also when requests or responses are lost."""
+
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from picomq_client import Client, PicoError
+from picomq_client import Client, DiscardedResults, JobError, PicoError
 from support.dead_letters import send_dead_letters
 from support.node import free_port
 from support.proxy import DROP, HANG, LOSE_RESPONSE, PASS, first, respond
@@ -22,6 +24,30 @@ def test_purge_discards_either_the_jobs_or_the_dead_letters(queue):
     kept = queue.send(4)
     assert queue.purge(dead=True) == 1
     assert [job.ref for job in queue.jobs()] == [kept]
+
+
+def test_discard_results_removes_only_those_before_the_time(queue):
+    ref = queue.send(1, output=True)
+    queue.work(lambda job: "x" * 70_000, until_empty=True)
+    now = datetime.now(timezone.utc)
+    assert queue.discard_results(before=now - timedelta(hours=1)) == DiscardedResults(0, ())
+    assert queue.discard_results(before=now + timedelta(seconds=1)).discarded_bytes > 0
+    with pytest.raises(JobError, match="discarded"):
+        queue.job(ref).result()
+
+
+def test_discard_results_tells_an_older_server_from_a_missing_queue(queue, start_proxy):
+    proxy = start_proxy(first(1, respond(404, '{"error": "not_found", "message": "a queue has only /receive"}')))
+    for name, code in [(queue.name, "unsupported"), (f"{queue.name}-missing", "not_found")]:
+        with pytest.raises(PicoError) as caught:
+            Client(proxy.url).queue(name).discard_results(before=datetime.now(timezone.utc))
+        assert caught.value.code == code
+
+
+@pytest.mark.parametrize(("before", "error"), [(3600, TypeError), (datetime.fromisoformat("2020-01-31"), ValueError)])
+def test_discard_results_needs_a_time_with_a_zone(queue, before, error):
+    with pytest.raises(error, match="before is"):
+        queue.discard_results(before=before)
 
 
 @pytest.mark.parametrize(

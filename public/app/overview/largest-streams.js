@@ -38,13 +38,15 @@ function summaryOf({ items, count, totalBytes, complete }) {
   return complete ? total : `${total} The store failed or took too long, so sizes may be too low.`;
 }
 
-function row({ name, kind, bytes, recordBytes, payloadBytes, fileBytes }) {
+function row({ name, kind, resultsOf, bytes, recordBytes, payloadBytes, fileBytes }) {
   const href = kind === "deleted" ? null : hrefOf(name);
   const tag = kind in TAGS ? [" ", element("span", { class: "tag" }, TAGS[kind])] : [];
+  const remedy = `Results of the queue ${resultsOf}. Free them with pico queue discard-results.`;
+  const note = resultsOf === undefined ? [] : element("p", { class: "subline" }, remedy);
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "mono wrap" }, href === null ? name : element("a", { href }, name), tag),
+    element("th", { scope: "row", class: "mono wrap" }, href === null ? name : element("a", { href }, name), tag, note),
     [bytes, recordBytes, payloadBytes, fileBytes].map((size) =>
       element("td", { class: "number" }, size === 0 ? NO_VALUE : formatBytes(size)),
     ),

@@ -6,6 +6,7 @@ import { SPACE_ITEMS_DEFAULT, type Space, type SpaceItem } from "../../node/admi
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
+import { shellQuote } from "../framework/shell-quote.ts";
 import { AdminClient } from "./client.ts";
 import { printReply } from "./output.ts";
 
@@ -43,6 +44,13 @@ export const ADMIN_SPACE_COMMAND: CommandDefinition = {
     await printReply(call, reply, toLines);
     for (const { name } of reply.body.items.filter(({ isQueueSource }) => isQueueSource)) {
       printNote(call.self, `${name} holds a queue's jobs, which a delete, a trim or a retention would lose; see pico queue describe`);
+    }
+    const nonEmpty = reply.body.items.filter(({ bytes }) => bytes > 0);
+    for (const [queue, [first, ...others]] of Map.groupBy(nonEmpty, ({ resultsOf }) => resultsOf)) {
+      if (queue === undefined || first === undefined) continue;
+      const subject = others.length === 0 ? `${first.name} holds` : `${first.name} and ${others.length} more hold`;
+      const command = `pico queue discard-results ${shellQuote(queue)} --older-than TIME`;
+      printNote(call.self, `${subject} results of the queue ${JSON.stringify(queue)}; free them with ${command}`);
     }
     if (reply.body.complete) return 0;
     call.self.errors.write("pico: the store failed or took too long, so sizes may be too low; see the node's log\n");

@@ -5,6 +5,7 @@ import { QUEUE_CREATE_COMMAND, QUEUE_PAUSE_COMMANDS, QUEUE_SET_COMMAND } from ".
 import { QUEUE_DEAD_COMMAND, QUEUE_REDRIVE_COMMAND } from "./dead.ts";
 import { QUEUE_DELETE_COMMAND, QUEUE_PURGE_COMMAND } from "./delete.ts";
 import { QUEUE_DESCRIBE_COMMAND, QUEUE_LS_COMMAND } from "./describe.ts";
+import { QUEUE_DISCARD_RESULTS_COMMAND } from "./discard-results.ts";
 import { QUEUE_JOB_COMMANDS } from "./jobs.ts";
 import { QUEUE_SCHEDULE_COMMAND, QUEUE_SCHEDULES_COMMAND, QUEUE_UNSCHEDULE_COMMAND } from "./schedule.ts";
 import { QUEUE_SEND_COMMAND } from "./send.ts";
@@ -36,6 +37,7 @@ export const QUEUE_COMMANDS: CommandGroup = {
     QUEUE_DEAD_COMMAND,
     QUEUE_REDRIVE_COMMAND,
     QUEUE_PURGE_COMMAND,
+    QUEUE_DISCARD_RESULTS_COMMAND,
     QUEUE_DELETE_COMMAND,
   ],
   misplaced: new Map([

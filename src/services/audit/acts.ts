@@ -12,6 +12,7 @@ export const ACT_TARGETS = {
   delete_queue: "queue",
   purge_queue: "queue",
   purge_dead_letters: "queue",
+  discard_results: "queue",
   trim_source: "queue",
   cancel_job: "job",
   delete_schedule: "schedule",

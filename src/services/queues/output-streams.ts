@@ -14,7 +14,7 @@ export type Removal = JobOutcome | "lost" | "moved" | "withdrawn" | "deleted" | 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded:
     "the job succeeded, but without a result: it was sent without the option output, its worker did not store one, or its output has " +
-    "expired (if the queue keeps finished jobs, look there). Do not send it again",
+    "expired or been discarded (if the queue keeps finished jobs, look there). Do not send it again",
   cancelled: "the job was cancelled",
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",
@@ -27,7 +27,9 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   unlocated:
     "the response to its send was lost, and the job had left the queue before its sender could learn its reference. It may have succeeded. " +
     "If it has an id, a send with the same id within deduplicationMs gets its result",
-  unknown: "the job is done without a result, and the queue does not remember how it ended. It may have succeeded",
+  unknown:
+    "the job is done without a result, and the queue does not remember how it ended. A result may have expired or been " +
+    "discarded, so the job may have succeeded",
 };
 
 /** An event with its JSON text. Users' values are never parsed and printed again, because that would round their numbers. */

@@ -8,6 +8,7 @@
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import { PicoError } from "../../lib/errors.ts";
+import type { DiscardedResults } from "../../wire/discarded-results.ts";
 import { subcode } from "../../wire/error-subcodes.ts";
 import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState, StepMarks } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
@@ -513,6 +514,8 @@ export interface QueueService {
   purge(queue: string, what: "messages" | "dead"): Promise<number>;
   /** Returns the readers from which such a purge takes unread records. It must not fail a purge, so it returns none if it cannot tell. */
   readersBehind(queue: string, what: "messages" | "dead"): Promise<ReaderName[]>;
+  /** Discards the outputs that were stored before this time, and that nothing needs. Throws `bad_request` if the time is in the future. */
+  discardResults(queue: string, beforeMs: number): Promise<DiscardedResults>;
   /**
    * Also deletes the source and its default stream of dead letters, if the queue created and trims the source, no other queue reads them,
    * and `keepsSource` is false. The stream of dead letters stays if anyone else has appended to it. The output of jobs goes with the source.

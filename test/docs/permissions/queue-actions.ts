@@ -339,6 +339,14 @@ export const QUEUE_ACTIONS: Actions = {
       SQS: sqs("PurgeQueue"),
     },
   },
+  "discard old results": {
+    prepare: createQueue,
+    ways: {
+      HTTP: request("POST", "/discard-results", { before: 0 }),
+      client: (caller, scene) => queueOf(caller, scene).discardResults({ before: new Date() }),
+      pico: command("discard-results", "--older-than", "0s"),
+    },
+  },
   "set a schedule, which outlives the token": {
     prepare: createQueue,
     ways: {

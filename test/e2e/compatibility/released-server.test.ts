@@ -5,7 +5,7 @@ import { ANY_PORTS } from "../../support/child-server.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { mustRun, pythonWithSources } from "../python/environments.ts";
 import { runPico, startServer, THIS_CHECKOUT } from "./checkout.ts";
-import { extractRelease, FIFTH_RELEASE, isReleaseThere, SIXTH_RELEASE } from "./release.ts";
+import { EIGHTH_RELEASE, extractRelease, FIFTH_RELEASE, isReleaseThere, SIXTH_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
@@ -56,4 +56,17 @@ test.skipIf(!isReleaseThere())("0.6.0 ignores filters, so both clients and the c
     expect(result).toMatchObject({ exitCode: 1, stdout: "", stderr: expect.stringContaining("the server cannot filter jobs") });
   }
   expect(await Array.fromAsync(queue.jobs())).toMatchObject([{ state: "ready" }, { state: "dead" }]);
+});
+
+test.skipIf(!isReleaseThere())("0.8.0 cannot discard results, and does not mistake the request for a purge", async () => {
+  await using folder = await makeTemporaryFolder();
+  using release = await extractRelease(EIGHTH_RELEASE);
+  await using server = await startServer(release.checkout, ["--data-dir", folder.path, ...ANY_PORTS]);
+  const queue = new PicoClient({ url: server.pico }).queue("orders");
+  await queue.create();
+  await queue.send("ready");
+
+  const result = await runPico(THIS_CHECKOUT, ["queue", "discard-results", "orders", "--older-than", "0s", "--endpoint", server.pico]);
+  expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("the server cannot discard results; upgrade it") });
+  expect(await queue.describe()).toMatchObject({ ready: 1 });
 });

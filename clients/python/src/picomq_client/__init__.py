@@ -23,6 +23,7 @@ from ._payload import Payload
 from ._queue.filters import SkippedJobs
 from ._queue.jobs import DeadLetter, ListedJob
 from ._queue.queue import Queue
+from ._queue.removing import DiscardedResults
 from ._queue.schedules import QueueSchedule, ScheduleRun
 from ._queue.settings import QueueSettings, QueueSettingsInput
 from ._queue.status import QueueReader, QueueStatus
@@ -38,6 +39,7 @@ __all__ = [
     "ChildCounts",
     "Client",
     "DeadLetter",
+    "DiscardedResults",
     "Job",
     "JobError",
     "JobHandle",

@@ -4,6 +4,7 @@ import { REQUEST_BYTES_MAX } from "../../../domain/limits.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { elementsOf, membersOf } from "../../../lib/encoding/json-text.ts";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
+import type { DiscardedResults, KeepReason } from "../../../wire/discarded-results.ts";
 import { type JobStep, QUEUE_PARAMETER, RESULT_BATCH_WAIT_MS, type StepMarks } from "../../../wire/jobs.ts";
 import {
   QUEUE_NAME_BYTES_MAX,
@@ -13,6 +14,7 @@ import {
   SHARED_RECEIVE_PATH,
 } from "../../../wire/queue-settings.ts";
 import { isStreamError, malformed, StreamError } from "../../core/errors/stream-error.ts";
+import { hasSubcode } from "../../core/errors/subcodes.ts";
 import type { RetryOptions } from "../../core/retry.ts";
 import { normalizeName, pathOf, queryOf } from "../../core/stream/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../../core/values.ts";
@@ -31,6 +33,8 @@ export const QUEUES_PATH = "/_sys/queues";
  * out can be retried before the lease expires.
  */
 const EXCHANGE_MS_MAX = 10_000;
+/** A discard of results may have to delete a stream for each of them. */
+const DISCARD_MS_MAX = 600_000;
 const SLOW_UPLOAD_BYTES_PER_MS = 20;
 const OUTPUT_WAIT_MS = 20_000;
 /** Room for the largest message and the rest of its page, even if JSON escapes each byte of that message as six, like `\u0000`. */
@@ -281,6 +285,19 @@ export class QueueRoutes {
       purged: readInteger(document, "purged"),
       readers: document.readers === undefined ? [] : (readObjects(document, "readers") as ReaderName[]),
     }));
+  }
+
+  async discardResults(before: number, signal: Signal): Promise<DiscardedResults> {
+    const timeoutMs = Math.max(this.#transport.timeoutMs, DISCARD_MS_MAX);
+    try {
+      return await this.#call({ ...this.#request("POST", "/discard-results", signal, { before }), timeoutMs }, (document) => {
+        if (!Array.isArray(document.kept)) throw malformed("kept is not a list");
+        return { discardedBytes: readInteger(document, "discardedBytes"), kept: document.kept as KeepReason[] };
+      });
+    } catch (error) {
+      if (!isStreamError(error, "not_found") || hasSubcode(error, "no_queue")) throw error;
+      throw new StreamError("unsupported", "the server cannot discard results; upgrade it to a release after 0.8.0", { cause: error });
+    }
   }
 
   async deleteQueue(keepSource: boolean, signal: Signal): Promise<void> {

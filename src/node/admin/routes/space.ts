@@ -37,10 +37,12 @@ const SpaceQuery = t.Object({
 export function spaceRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/space",
-    ({ request, query }) => {
+    async ({ request, query }) => {
       const grant = grantOf(request);
       const includes = (name: string): boolean => name.startsWith(query.prefix ?? "") && (grant?.isConfined !== true || grant.covers(name));
-      return source.space({ limit: Number(query.limit ?? SPACE_ITEMS_DEFAULT), includes });
+      const space = await source.space({ limit: Number(query.limit ?? SPACE_ITEMS_DEFAULT), includes });
+      // A token that covers a job's output need not cover its queue.
+      return grant?.isConfined === true ? { ...space, items: space.items.map(({ resultsOf: _queue, ...item }) => item) } : space;
     },
     {
       ...requires("cluster_read"),

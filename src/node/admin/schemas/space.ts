@@ -12,6 +12,9 @@ const Item = t.Object({
     "`internal` holds the state of a group, a queue or the like. `deleted` is kept for its forks. `files` were exported by a stream that is gone",
   ),
   isQueueSource: t.Optional(t.Boolean({ description: "Present if a queue reads it, so that a trim or a delete would lose jobs" })),
+  resultsOf: t.Optional(
+    t.String({ description: "Present if it holds the results of jobs: the name of their queue, which can discard them" }),
+  ),
   bytes: Count("The sum of the three sizes below"),
   recordBytes: Count("Records that must be kept, as they are stored"),
   payloadBytes: Count("Payloads in the store"),

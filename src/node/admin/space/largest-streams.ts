@@ -9,6 +9,7 @@ import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entrie
 import type { View } from "../../../metadata/state/view.ts";
 import { streamDirectory } from "../../../services/export/formats/paths.ts";
 import { queuesOf } from "../../../services/queues/directory.ts";
+import { queueOfResults } from "../../../services/queues/service/result-streams.ts";
 import type { Space, SpaceItem } from "../schemas/space.ts";
 import { type Survey, type SurveyDeps, surveySpace } from "./survey.ts";
 
@@ -120,5 +121,7 @@ function largest(candidates: readonly Candidate[], count: number): Candidate[] {
 function toItem(view: View, candidate: Candidate): SpaceItem {
   const { name, kind, recordBytes, payloadBytes, fileBytes } = candidate;
   const isQueueSource = (kind === "stream" || kind === "topic") && queuesOf(view, name).length > 0;
-  return { name, kind, ...(isQueueSource && { isQueueSource }), bytes: bytesOf(candidate), recordBytes, payloadBytes, fileBytes };
+  const resultsOf = kind === "stream" || kind === "internal" ? queueOfResults(view, name) : null;
+  const uses = { ...(isQueueSource && { isQueueSource }), ...(resultsOf !== null && { resultsOf }) };
+  return { name, kind, ...uses, bytes: bytesOf(candidate), recordBytes, payloadBytes, fileBytes };
 }

@@ -24,6 +24,14 @@ export interface CollectedEnds {
   readonly more: boolean;
 }
 
+export interface AwaitedPage {
+  /** The children whose results a parent has yet to copy. */
+  readonly refs: readonly string[];
+  /** Null on the last page. */
+  readonly next: string | null;
+}
+
+export type AwaitedValues = [childQueueId: number, after: string | null];
 export type CollectValues = [parentQueueId: number, session: number | null, added: readonly NamedChild[]];
 /** `parentQueueId` is null if that queue has been deleted. */
 type CalledChildren = [parentQueueId: number | null, parent: string, refs: readonly string[]];
@@ -36,6 +44,7 @@ export interface ChildMessages {
   readonly withholdChildren: OwnerCall<WithholdValues, void>;
   /** Whether the job with this first reference has steps. With null, whether any job of the queue has. */
   readonly hasSteps: OwnerCall<[first: JobOrigin | null], boolean>;
+  readonly listAwaited: OwnerCall<AwaitedValues, AwaitedPage>;
   readonly cancelChildren: OwnerCall<CancelValues, void>;
 }
 

@@ -28,10 +28,11 @@ import type { StepStreams } from "../steps/step-streams.ts";
 import type { StepSummary } from "../steps/step-summaries.ts";
 import type { CallKeeper } from "../steps/steps.ts";
 import { wake } from "../steps/waits.ts";
+import { listAwaitedChildren } from "./awaited-children.ts";
 import { cancelStoredCalls, cancelUnstoredCall, type ParentSteps, withholdStoredCalls } from "./cancel-calls.ts";
 import type { EndOfCall } from "./child-poller.ts";
 import { withinTotal } from "./end-limits.ts";
-import type { MessageDeps } from "./messages.ts";
+import type { AwaitedPage, MessageDeps } from "./messages.ts";
 import { ParentScan } from "./parent-scan.ts";
 import { type TrackedCall, TrackedCalls } from "./tracked-calls.ts";
 import { WorkerPriority } from "./worker-priority.ts";
@@ -122,6 +123,10 @@ export class Parents implements CallKeeper {
 
   notify(childQueueId: number): void {
     this.#tracked.notify(childQueueId);
+  }
+
+  async listAwaited(childQueueId: number, after: string | null): Promise<AwaitedPage> {
+    return this.context.state.config.hasCalls ? listAwaitedChildren(this.deps.streams, childQueueId, after) : { refs: [], next: null };
   }
 
   async storeCall(first: JobOrigin, step: NewStep, tail: number): Promise<boolean> {

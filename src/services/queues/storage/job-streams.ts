@@ -14,6 +14,7 @@
 import type { Engine } from "../../../engine/engine.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
+import type { DiscardedResults } from "../../../wire/discarded-results.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
@@ -30,6 +31,7 @@ import { OwnStreams } from "./own-streams.ts";
 import { RENEWAL_SHARE } from "./pack-format.ts";
 import { PackReader } from "./pack-reader.ts";
 import { Packer } from "./packer.ts";
+import { type DiscardRequest, ResultDiscard } from "./result-discard.ts";
 import { firstRowOf, isOutput, Spiller } from "./spiller.ts";
 import type { StorageContext } from "./storage-context.ts";
 
@@ -270,6 +272,10 @@ export class JobStreams implements JobStreamSource {
     } finally {
       this.#expectedDelete = { untilMs: clock.monotonicMs() + DELETE_MS_MAX, keepsOutputs };
     }
+  }
+
+  discardResults(request: DiscardRequest): Promise<DiscardedResults> {
+    return new ResultDiscard(this.context, this.#packs, this.#spiller, request).run();
   }
 
   /** Only for steps. An output expires instead. */

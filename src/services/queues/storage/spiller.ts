@@ -62,6 +62,10 @@ export class Spiller {
     return this.#moves.catchUp(name);
   }
 
+  async afterAllMoves(): Promise<void> {
+    await Promise.all(this.#moves.busyNames.map((name) => this.afterMoves(name)));
+  }
+
   /** Resolves once the job has a stream of its own, with all its records. */
   async spill(name: string): Promise<void> {
     if (this.isMoving(name) || !this.#isSpilled(name)) await this.#moves.run(name, () => this.#spill(name, true));

@@ -1,14 +1,29 @@
-"""The methods that discard a queue's jobs, or the queue itself. Neither may simply repeat a request whose response was lost."""
+"""The methods that discard a queue's jobs, its results, or the queue itself. A purge or a delete cannot simply be repeated."""
 
 from __future__ import annotations
 
 import contextlib
+from dataclasses import dataclass
+from datetime import datetime
 
 from .._concurrency.loops import awaitable
 from .._errors import PicoError
 from .._http.messages import JSON_HEADERS, Request
 from .._json import encode_json
 from .base import QueueBase
+
+#: A discard of results may have to delete a stream for each of them.
+_DISCARD_SECONDS_MAX = 600
+
+
+@dataclass(frozen=True)
+class DiscardedResults:
+    """What `Queue.discard_results` has done."""
+
+    #: An estimate of the stored size of the outputs that were discarded. It is 0 only if there were none.
+    discarded_bytes: int
+    #: Why some were kept although they are old enough: `unfinished`, `parents`, `finished_jobs`, `duplicates` or `unavailable`.
+    kept: tuple[str, ...]
 
 
 class RemovingMethods(QueueBase):
@@ -33,6 +48,34 @@ class RemovingMethods(QueueBase):
                 raise
 
         return self._transport.repeat(attempt)
+
+    def discard_results(self, *, before: datetime) -> DiscardedResults:
+        """Discards the progress and results of ended jobs, except those that are still needed.
+
+        If a response is lost, the request is repeated, and only the repeat's size is returned.
+
+        Args:
+            before: Discards what was stored before this time, which must have a time zone.
+
+        Raises:
+            PicoError: With the code `protected` if the queue is protected, and `unsupported` if the server is of 0.8.0 or older.
+        """
+        if not isinstance(before, datetime):
+            raise TypeError(f"before is {before!r}; pass a datetime, such as datetime.now(timezone.utc) - timedelta(days=7)")
+        if before.utcoffset() is None:
+            remedy = "add .replace(tzinfo=timezone.utc) if it is in UTC, or .astimezone() if it is in this machine's time"
+            raise ValueError(f"before is {before}, which has no time zone; {remedy}")
+        body = encode_json({"before": int(before.timestamp() * 1000)})
+        request = Request("POST", f"{self._path}/discard-results", body, JSON_HEADERS, wait=_DISCARD_SECONDS_MAX)
+        try:
+            document = self._transport.repeat(lambda: self._transport.attempt(request).document("discardedBytes", "kept"))
+        except PicoError as error:
+            if error.code != "not_found":
+                raise
+            # This raises if it is the queue that is missing, and not the route.
+            self._transport.repeat(self._created_at_ms)
+            raise PicoError("the server cannot discard results; upgrade it to a release after 0.8.0", code="unsupported") from error
+        return DiscardedResults(int(document["discardedBytes"]), tuple(document["kept"]))
 
     def delete(self, *, keep_source: bool = False) -> bool:
         """Deletes the queue with its schedules. If it created its source and trims it, the source and the dead letters go too.
@@ -80,6 +123,7 @@ class RemovingMethods(QueueBase):
         return existed
 
     purge_async = awaitable(purge)
+    discard_results_async = awaitable(discard_results)
     delete_async = awaitable(delete)
 
     def _created_at_ms(self) -> int:

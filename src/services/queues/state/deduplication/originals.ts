@@ -32,6 +32,12 @@ export class Originals implements StateTable {
     return row !== undefined && this.#isCurrent(row);
   }
 
+  /** Returns the jobs with output that were sent from this time on, and still have their ids. */
+  sentSince(sinceMs: number): JobOrigin[] {
+    const rows = this.#rows.values().filter((row) => row.kind === "id" && row.original.timestampMs >= sinceMs && this.#isCurrent(row));
+    return Array.from(rows, ({ original }) => original);
+  }
+
   noteOriginal(id: Uint8Array, { segmentId, offset, timestampMs }: JobOrigin): void {
     this.#add({ kind: "id", digest: digestOf(id), original: { segmentId, offset, timestampMs } });
   }

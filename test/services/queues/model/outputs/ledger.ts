@@ -74,6 +74,14 @@ export class Ledger {
     if (!this.isBackupRunning) job.removal = "certain";
   }
 
+  /** Discards the outputs of all jobs that have ended. */
+  async discardResults(nowMs) {
+    const ended = [...this.#jobs.values()].filter(({ mayHaveEnded }) => mayHaveEnded);
+    for (const job of ended) job.removal ??= "possible";
+    await this.api.call("POST", "/discard-results", { before: Math.floor(nowMs) + 1 });
+    if (!this.isBackupRunning) for (const job of ended) job.removal = "certain";
+  }
+
   /** Call it once the output's time is long over. */
   expire(name) {
     this.#jobs.get(name).removal = "certain";

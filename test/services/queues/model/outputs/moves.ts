@@ -101,6 +101,20 @@ export const MOVES = {
     },
     places: ["packed", "nowhere"],
   },
+  "a discard of the results in every place": {
+    async before(stage) {
+      await finish(stage, "followed");
+      await stage.pass(PAST_UPKEEP_MS);
+      await stage.ledger.follow("followed");
+      await run(stage, "running");
+      await finish(stage);
+    },
+    async move(stage) {
+      await stage.ledger.discardResults(stage.first.core.metadata.databaseNowMs());
+      await stage.pass(PAST_UPKEEP_MS);
+    },
+    places: ["inline", "nowhere"],
+  },
   "the pack of a deleted output's marker": {
     async before(stage) {
       await finishAndPack(stage);

@@ -1,0 +1,95 @@
+/** Decides which outputs a discard of old results must keep. `storage/result-discard.ts` removes the others. */
+import { isPicoError } from "../../../lib/errors.ts";
+import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import type { KeepReason } from "../../../wire/discarded-results.ts";
+import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import { OUTPUT_TTL_MS_DEFAULT } from "../../../wire/queue-settings.ts";
+import { findAwaitedChildren } from "../children/awaited-children.ts";
+import type { MessageDeps } from "../children/messages.ts";
+import type { ParentFinder } from "../children/parent-finder.ts";
+import type { Jobs } from "../jobs/jobs.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { OutputStream } from "../output-streams.ts";
+import { type FinishedRows, isHole } from "../state/ended/finished-rows.ts";
+import type { QueueState } from "../state/state.ts";
+import type { NeededOutputs } from "../storage/result-discard.ts";
+
+interface NeededOutputsDeps extends MessageDeps {
+  readonly jobs: Jobs;
+  readonly parentFinder: ParentFinder;
+}
+
+export async function findNeededOutputs(context: QueueContext, deps: NeededOutputsDeps): Promise<NeededOutputs> {
+  const { state, queueId, outputLocks, nowMs } = context;
+  // Children have ids, so this also covers those that end before their parent has stored its call. It must be known before the parents
+  // are asked, or an id could expire in between. As with the TTL of outputs, no duplicate is waited for beyond the default.
+  const originals = state.originals.sentSince(nowMs() - Math.min(state.config.settings.deduplicationMs, OUTPUT_TTL_MS_DEFAULT));
+  await requireCurrentView(deps.metadata);
+  const awaited = (await findAwaitedChildren(deps, queueId)).map((child) => state.originalOf(child) ?? child);
+  const originalKeys = new Set(originals.map(keyOf));
+  const awaitedKeys = new Set(awaited.map(keyOf));
+  const unrecorded = new UnrecordedResults(state.finished);
+
+  const reasonToKeep = async ({ name, origin }: OutputStream): Promise<KeepReason | null> => {
+    try {
+      if (!(await deps.jobs.hasEnded(origin))) return "unfinished";
+      await outputLocks.catchUp(name);
+      if (awaitedKeys.has(keyOf(origin)) || !(await deps.parentFinder.releaseOutput(origin))) return "parents";
+      if (unrecorded.has(origin)) return "finished_jobs";
+      return originalKeys.has(keyOf(origin)) ? "duplicates" : null;
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      return "unavailable";
+    }
+  };
+  const hasLeft = (origin: JobOrigin): boolean => hasLeftSource(state, origin);
+  const packedFromMs = new Map<KeepReason, number>([
+    ["finished_jobs", earliest(state.finished.rows.filter(({ outcome }) => outcome === "succeeded").map(({ endedAtMs }) => endedAtMs))],
+    ["duplicates", earliest(originals.filter(hasLeft).map(({ timestampMs }) => timestampMs))],
+  ]);
+  return { reasonToKeep, awaited: awaited.filter(hasLeft), packedFromMs };
+}
+
+/** The jobs whose results the stream of finished jobs has yet to get. It includes those that succeed during the discard. */
+class UnrecordedResults {
+  readonly #keys = new Set<string>();
+  #hasUnknownJob = false;
+  /** The jobs below this sequence number have been looked at. */
+  #nextSequence = 0;
+
+  constructor(private readonly finished: FinishedRows) {}
+
+  has(origin: JobOrigin): boolean {
+    if (this.finished.nextSequence > this.#nextSequence) this.#addNewRows();
+    return this.#hasUnknownJob || this.#keys.has(keyOf(origin));
+  }
+
+  #addNewRows(): void {
+    const { rows, nextSequence } = this.finished;
+    // The last row that was looked at may have grown since.
+    const lastSeenAt = rows.findLastIndex(({ sequence }) => sequence < this.#nextSequence);
+    for (const row of rows.slice(Math.max(0, lastSeenAt))) {
+      const { kind, outcome, origin, count } = row;
+      if (kind !== "taken" || outcome !== "succeeded") continue;
+      this.#hasUnknownJob ||= origin === null;
+      for (let index = 0; origin !== null && index < count; index++) {
+        if (!isHole(row, index)) this.#keys.add(keyOf({ ...origin, offset: origin.offset + index }));
+      }
+    }
+    this.#nextSequence = nextSequence;
+  }
+}
+
+/** No other job can have a packed output. */
+function hasLeftSource(state: QueueState, { segmentId, offset }: JobOrigin): boolean {
+  const streamId = state.sourceIdOf(segmentId);
+  return streamId === undefined || state.statusOf(streamId, offset) === "settled";
+}
+
+function earliest(timesMs: readonly number[]): number {
+  return timesMs.reduce((earliestMs, timeMs) => Math.min(earliestMs, timeMs), Number.POSITIVE_INFINITY);
+}
+
+function keyOf(origin: JobOrigin): string {
+  return formatRef("", origin);
+}
