@@ -57,7 +57,7 @@ def test_a_redrive_works_on_a_server_that_rejects_its_id(queue, start_proxy):
     send_dead_letters(queue, range(3))
     proxy = start_proxy(first(1, respond(400, '{"error": "bad_request", "message": "unknown parameter id"}')))
     assert Client(proxy.url).queue(queue.name).redrive() == 3
-    assert ["?id=" in request.target for request in proxy.requests] == [True, False]
+    assert ["?id=" in request.path for request in proxy.requests] == [True, False]
 
 
 def test_list_queues_pages_through_the_names_with_a_prefix(pico, queue):
