@@ -262,7 +262,7 @@ const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[]
   { call: /\.addEndEvent\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
-  { call: /(?<!this)\.(inlineStreams|packIndex)\b/, owner: "storage/" },
+  { call: /(?<!this)\.(inlineStreams|packIndex|parkedIndex)\b/, owner: "storage/" },
   { call: /\bMutableEntry\b/, owner: "state/entries/" },
 ];
 

@@ -1,7 +1,9 @@
 /** What the model of queues leaves out about steps: their stored form, limits, several nodes and deep backlogs. */
+
 import { describe, expect, spyOn, test } from "bun:test";
 import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
-import { fromStepRecord, isSameValue, stepStreamName, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
+import { stepStreamName } from "../../../src/services/queues/step-stream-names.ts";
+import { fromStepRecord, isSameValue, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
 import { QUEUE_LOOKAHEAD } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";

@@ -9,5 +9,6 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     retentionMsOf: () => null,
     createdAtMsOf: () => 0,
     jobsWithOutput: () => [],
+    hasOutput: () => false,
   };
 }

@@ -6,7 +6,7 @@
 
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { restoreDatabase } from "../../../src/node/ops/restore/restore.ts";
-import { parseStepStreamName } from "../../../src/services/queues/steps/step-format.ts";
+import { parseStepStreamName } from "../../../src/services/queues/step-stream-names.ts";
 import { ServiceLink } from "../backends/service-link.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";

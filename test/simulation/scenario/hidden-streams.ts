@@ -1,9 +1,10 @@
 /** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox, copies and notices from those that the model of plain streams follows. */
+
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { isLossNotice } from "../../../src/services/coordination/history-break.ts";
 import { groupStreamName } from "../../../src/services/groups/core/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
-import { STEP_STREAM_PREFIX } from "../../../src/services/queues/steps/step-format.ts";
+import { STEP_STREAM_PREFIX } from "../../../src/services/queues/step-stream-names.ts";
 import { PACK_STREAM_PREFIX } from "../../../src/services/queues/storage/pack-format.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
 import { COORDINATOR_STREAMS } from "../../../src/services/transactions/coordinator-table.ts";

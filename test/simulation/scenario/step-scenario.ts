@@ -2,10 +2,11 @@
  * The part of a run with a queue that concerns steps and signals. Its jobs have a queue of their own, with the settings of the other one,
  * because they are also moved by redrives and deleted with their queue, and because their attempts are counted differently.
  */
+
 import { liveEntry } from "../../../src/metadata/live-entry.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import type { Queues } from "../../../src/services/queues/service/queues.ts";
-import { parseStepStreamName, STEP_STREAM_PREFIX } from "../../../src/services/queues/steps/step-format.ts";
+import { parseStepStreamName, STEP_STREAM_PREFIX } from "../../../src/services/queues/step-stream-names.ts";
 import { Signaller } from "../actors/steps/signaller.ts";
 import { StepOperator } from "../actors/steps/step-operator.ts";
 import { StepQueueKeeper } from "../actors/steps/step-queue-keeper.ts";

@@ -2,6 +2,7 @@
  * Finds the jobs of a queue whose results a parent has yet to copy. The children's queue stores no call, so it asks every queue that may
  * have one. Those read their steps, because a coordinator that is new or full does not track every parent.
  */
+
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -9,9 +10,10 @@ import type { View } from "../../../metadata/state/view.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
+import { stepStreamPrefix } from "../step-stream-names.ts";
 import { callOfPartial, parseCall } from "../steps/call-format.ts";
-import { stepStreamPrefix } from "../steps/step-format.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
+import { mayHaveParkedRecords } from "../storage/loaded-streams.ts";
 import type { AwaitedPage, MessageDeps } from "./messages.ts";
 
 const CONCURRENT_QUEUES_MAX = 4;
@@ -48,9 +50,11 @@ export async function findAwaitedChildren({ metadata: { view }, childMessages }:
   return children;
 }
 
-/** An open call sets the must-run flag, as do steps that stay inline. Any other steps are in the view. */
+/** An open call sets the must-run flag, as do steps that stay inline. Any other steps are parked, or are in the view. */
 function mayHaveCalls(view: View, queue: StreamEntry): boolean {
-  return mustRun(queue) || view.listStreams(stepStreamPrefix(queue.streamId), null, 1).length > 0;
+  return (
+    mustRun(queue) || mayHaveParkedRecords(view, queue.streamId) || view.listStreams(stepStreamPrefix(queue.streamId), null, 1).length > 0
+  );
 }
 
 /** Runs in the parents' queue. `after` is the `next` of the previous page. */

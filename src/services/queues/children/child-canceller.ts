@@ -16,7 +16,7 @@ import type { Found, Jobs } from "../jobs/jobs.ts";
 import { firstOriginOf, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job } from "../queue-service.ts";
-import { stepStreamName } from "../steps/step-format.ts";
+import { stepStreamName } from "../step-stream-names.ts";
 import type { ParentFinder } from "./parent-finder.ts";
 import type { Parents } from "./parents.ts";
 import type { Withholder } from "./withholder.ts";

@@ -1,10 +1,11 @@
 /** Finds, in the children's queue, the parent that a header names. A parent has steps until it ends, so its queue is asked about those. */
+
 import { isPicoError } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { queueOfStream, queueStreamName } from "../queue-service.ts";
-import { stepStreamName } from "../steps/step-format.ts";
+import { stepStreamName } from "../step-stream-names.ts";
 import type { ChildMessages } from "./messages.ts";
 
 /** A purge cancels the children of many parents, and must not list all queues for each. */

@@ -69,11 +69,10 @@ export class ParentScan {
     const { streams, isWanted } = this.deps;
     this.#isDue = false;
     this.#isRunning = true;
-    let names = streams.list(null, LISTED_STREAMS);
-    while (names.length > 0 && !ended.aborted) {
+    for (const names of streams.pages(LISTED_STREAMS)) {
+      if (ended.aborted) break;
       await this.#trackAll(names.filter(isWanted));
       await new Promise<void>((resolve) => clock.soon(resolve));
-      names = streams.list(names.at(-1) ?? null, LISTED_STREAMS);
     }
     this.#isRunning = false;
   }

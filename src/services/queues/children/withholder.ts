@@ -96,11 +96,10 @@ export class Withholder {
 
   async #withholdAllChildren(withholding: Withholding): Promise<void> {
     const { streams } = this.deps;
-    let names = streams.list(null, PAGE_STREAMS);
-    while (names.length > 0 && !this.context.ended.aborted) {
+    for (const names of streams.pages(PAGE_STREAMS)) {
+      if (this.context.ended.aborted) return;
       await this.#withholdChildren(withholding, names);
       await new Promise<void>((resolve) => this.context.clock.soon(resolve));
-      names = streams.list(names.at(-1) ?? null, PAGE_STREAMS);
     }
   }
 

@@ -16,9 +16,9 @@ import { queueOfStream } from "../queue-service.ts";
 import type { QueueRecord } from "../state/format/record.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
 import { QueueState } from "../state/state.ts";
-import { stepStreamName, stepStreamPrefix } from "../steps/step-format.ts";
+import { stepStreamName } from "../step-stream-names.ts";
 import { wakeAll } from "../steps/waits.ts";
-import { hasJobStream, listJobStreams } from "../storage/loaded-streams.ts";
+import { hasAnySteps, hasJobStream } from "../storage/loaded-streams.ts";
 import { forgetPurgePoints } from "../trimming/purge-points.ts";
 import type { Carryover } from "./carryover.ts";
 import { openQueueLog } from "./queue-log.ts";
@@ -84,7 +84,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string, options: Loa
   if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
   // The steps may be newer than the state, and hold the queue's first call.
   const mayHaveMissedCalls = isRestoreOrAcceptedLoss(historyBreak) && !state.config.hasCalls;
-  if (mayHaveMissedCalls && listJobStreams(metadata.view, state, stepStreamPrefix(log.streamId), null, 1).length > 0) {
+  if (mayHaveMissedCalls && hasAnySteps(metadata.view, state, log.streamId)) {
     state.configure({ ...state.config, hasCalls: true });
   }
   const isRestored = isRestoreOrAcceptedLoss(historyBreak) || (historyBreak !== "none" && hasLostCalls(metadata.view, log.streamId, state));

@@ -14,6 +14,7 @@ import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { TickAppender } from "../schedules/tick-appender.ts";
 import type { StepCleaner } from "../steps/step-cleaner.ts";
+import type { ExpiryCheck } from "../storage/job-stream-types.ts";
 import { mayNeedTrim, type Trimmer } from "../trimming/trimmer.ts";
 import { includesNeed, type Need, type QueueTask } from "./task.ts";
 
@@ -30,6 +31,7 @@ export interface QueueParts {
   readonly receivers: Receivers;
   readonly deadLetters: DeadLetters;
   readonly outputs: Outputs;
+  readonly expiryCheck: ExpiryCheck;
   /** Null if the schedules must send nothing. */
   readonly ticks: TickAppender | null;
   readonly finished: FinishedAppender;
@@ -108,6 +110,13 @@ const moveInlineRecords: Task = {
   needsUpkeepWhileUnloaded: ({ context }) => context.jobStreams.isBusy,
 };
 
+const letOutputsExpire: Task = {
+  needs: ({ context }) => (context.jobStreams.hasRestingOutputs ? "upkeep" : "nothing"),
+  isRunning: ({ context }) => context.jobStreams.expiry.isRunning,
+  keepUp: ({ context, expiryCheck }) => context.jobStreams.expiry.keepUp(expiryCheck),
+  needsUpkeepWhileUnloaded: ({ context }) => context.jobStreams.expiry.isDue,
+};
+
 const sendTicks: Task = {
   needs: ({ context }) => (context.state.schedules.byName.size > 0 ? "loadAtStart" : "nothing"),
   stall: ({ ticks }) => ticks?.failure ?? null,
@@ -167,6 +176,7 @@ export const QUEUE_TASKS: readonly Task[] = [
   notifyParents,
   deleteSteps,
   moveInlineRecords,
+  letOutputsExpire,
   sendTicks,
   trackChildren,
   appendFinishedJobs,

@@ -27,8 +27,8 @@ import type { CountRequest, Message, ReadyCount, Received, ReceiveRequest, Settl
 import { formatReceipt, receiptsOf } from "../receipt.ts";
 import type { Entry } from "../state/entries/entry.ts";
 import type { QueueRecord } from "../state/format/record.ts";
+import { stepStreamName } from "../step-stream-names.ts";
 import { mayBeDeathOfChild } from "../steps/call-format.ts";
-import { stepStreamName } from "../steps/step-format.ts";
 import type { Limiter } from "./limiter.ts";
 import type { Receivers } from "./receivers.ts";
 

@@ -1,5 +1,4 @@
 /** Ends the jobs whose records a trim or a delete has removed. `write` stores the changes so far, if they fill a record. */
-import { formatRef } from "../../../wire/jobs.ts";
 import { SLEEPERS_PER_RECORD_MAX } from "../state/entries/entries.ts";
 import { endOf } from "../state/format/cursors.ts";
 import type { QueueState } from "../state/state.ts";
@@ -43,10 +42,9 @@ function locateOutputs(state: QueueState, streamId: number, write: () => void): 
   // If the stream was deleted before the queue was loaded, the view no longer has its segment. A topic numbers its segments in the order
   // of their creation, so the stream's place is right unless older segments had been removed. The job's timestamp confirms it below.
   const segmentId = state.segmentIdOf(streamId) ?? state.loadedSourceIds.indexOf(streamId);
-  const withOutput = new Set(state.lookups.jobsWithOutput().map((origin) => formatRef("", origin)));
   for (const entry of entries) {
     const sentTo = { segmentId, offset: entry.offset };
-    if (withOutput.has(formatRef("", { ...sentTo, timestampMs: entry.sentAtMs }))) state.entries.changeTraits(entry, { sentTo });
+    if (state.lookups.hasOutput({ ...sentTo, timestampMs: entry.sentAtMs })) state.entries.changeTraits(entry, { sentTo });
     else entry.noteResult("none");
     if (state.entries.changedCount >= SLEEPERS_PER_RECORD_MAX) write();
   }

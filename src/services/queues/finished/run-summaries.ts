@@ -7,6 +7,7 @@
  *
  * Invariant: while an ending waits for its record, its job has either its steps or a row in `state.finished.summaries`.
  */
+
 import type { Engine } from "../../../engine/engine.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -17,7 +18,8 @@ import { isTransientFailure } from "../messages/stored-result.ts";
 import { sizeOfSummary } from "../state/ended/kept-summaries.ts";
 import type { StepEnd } from "../state/ended/step-ends.ts";
 import type { FinishedRow } from "../state/format/record.ts";
-import { fromStepRecord, stepStreamName } from "../steps/step-format.ts";
+import { stepStreamName } from "../step-stream-names.ts";
+import { fromStepRecord } from "../steps/step-format.ts";
 import type { InlineBudget } from "../storage/inline-budget.ts";
 import { OMITTED_SUMMARY, type RunSummary, RunSummaryBuilder, summaryUntil, withJobStart } from "./run-summary.ts";
 

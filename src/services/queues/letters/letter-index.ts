@@ -5,7 +5,7 @@
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import { formatRef, isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOf, fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
 import type { Located, QueueContext } from "../messages/context.ts";
 import type { Range } from "../state/letter-ledger.ts";
@@ -18,11 +18,16 @@ interface Page {
   readonly next: number;
   readonly hashes: Uint32Array;
   readonly firstHashes: Uint32Array;
+  /** The range of the times in both origins of its letters. Jobs mostly die in order, so a search can skip most pages. */
+  readonly sentFromMs: number;
+  readonly sentToMs: number;
 }
 
 export class LetterIndex {
   readonly #pages = new Map<number, Page[]>();
   #reading: Promise<unknown> = Promise.resolve();
+  /** A read of the new letters that has not begun yet. All lookups that arrive before its start share it. */
+  #nextCatchUp: Promise<void> | null = null;
 
   constructor(private readonly context: QueueContext) {}
 
@@ -41,29 +46,34 @@ export class LetterIndex {
    */
   async remainingJobs(): Promise<(first: JobOrigin) => boolean> {
     const { state } = this.context;
-    await this.#inTurn(() => this.#readAll());
-    const remaining = new Set<number>();
+    await this.#catchUp();
+    // A set would take ten times the memory.
+    const remaining = new Uint32Array([...this.#pages.values()].flat().reduce((sum, { hashes }) => sum + hashes.length, 0));
+    let count = 0;
     for (const [streamId, pages] of this.#pages) {
       const start = state.lookups.startOffsetOf(streamId);
       for (const { from, firstHashes } of pages) {
         for (const [at, hash] of firstHashes.entries()) {
-          if (from + at >= start && state.statusOf(streamId, from + at) !== "settled") remaining.add(hash);
+          if (from + at >= start && state.statusOf(streamId, from + at) !== "settled") remaining[count++] = hash;
         }
       }
     }
-    return (first) => remaining.has(hashOf(formatRef("", first)));
+    const sorted = remaining.subarray(0, count).sort();
+    return (first) => includesSorted(sorted, hashOf(first));
   }
 
   async #find(origin: JobOrigin, by: "hashes" | "firstHashes"): Promise<Located | null> {
-    await this.#inTurn(() => this.#readAll());
-    const key = formatRef("", origin);
-    const hash = hashOf(key);
+    await this.#catchUp();
+    const hash = hashOf(origin);
     let latest: Located | null = null;
     for (const [streamId, pages] of this.#pages) {
-      for (const { from, [by]: hashes } of pages) {
+      for (const page of pages) {
+        if (origin.timestampMs < page.sentFromMs || origin.timestampMs > page.sentToMs) continue;
+        const { from, [by]: hashes } = page;
         for (let at = hashes.indexOf(hash); at >= 0; at = hashes.indexOf(hash, at + 1)) {
           const [record] = (await this.context.records.readRange(streamId, from + at, from + at + 1)).records;
-          if (record === undefined || this.#keysOf(record)[by] !== key) continue;
+          const origins = record === undefined ? null : this.#originsOf(record);
+          if (record === undefined || origins === null || !isSameOrigin(origins[by], origin)) continue;
           if (record.timestampMs >= (latest?.record?.timestampMs ?? 0)) latest = { streamId, offset: record.offset, record };
         }
       }
@@ -83,14 +93,21 @@ export class LetterIndex {
     return offsets;
   }
 
-  /** Returns the texts from which each kind of hash is made. */
-  #keysOf(record: StoredRecord): Record<"hashes" | "firstHashes", string> {
+  /** Returns what each kind of hash is made from, or null if the record is not a letter of this queue. */
+  #originsOf(record: StoredRecord): Record<"hashes" | "firstHashes", JobOrigin> | null {
     const { queue, queueId } = this.context;
-    if (!isDeadLetterOf(queueId, record)) return { hashes: "", firstHashes: "" };
+    if (!isDeadLetterOf(queueId, record)) return null;
     const letter = fromDeadLetter(record);
-    const key = formatRef("", originOf(letter));
-    const first = firstOriginOf(queue, letter.record);
-    return { hashes: key, firstHashes: first === null ? key : formatRef("", first) };
+    const origin = originOf(letter);
+    return { hashes: origin, firstHashes: firstOriginOf(queue, letter.record) ?? origin };
+  }
+
+  #catchUp(): Promise<void> {
+    this.#nextCatchUp ??= this.#inTurn(() => {
+      this.#nextCatchUp = null;
+      return this.#readAll();
+    });
+    return this.#nextCatchUp;
   }
 
   #inTurn(read: () => Promise<void>): Promise<void> {
@@ -114,18 +131,24 @@ export class LetterIndex {
   async #readUpTo(streamId: number, end: number): Promise<void> {
     const { state, clock } = this.context;
     const start = state.lookups.startOffsetOf(streamId);
-    const pages = this.#pages.get(streamId)?.filter(({ next }) => next > start) ?? [];
+    const known = this.#pages.get(streamId) ?? [];
+    const pages = (known[0]?.next ?? start) > start ? known : known.filter(({ next }) => next > start);
     this.#pages.set(streamId, pages);
     for (let from = pages.at(-1)?.next ?? Math.max(start, state.firstUnsettledOffset(streamId)); from < end; ) {
       const page = await this.context.records.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
       const hashes = new Uint32Array(Math.min(page.next - from, PAGE_RECORDS));
       const firstHashes = new Uint32Array(hashes.length);
+      let sentFromMs = Number.POSITIVE_INFINITY;
+      let sentToMs = Number.NEGATIVE_INFINITY;
       for (const record of page.records) {
-        const keys = this.#keysOf(record);
-        hashes[record.offset - from] = hashOf(keys.hashes);
-        firstHashes[record.offset - from] = hashOf(keys.firstHashes);
+        const origins = this.#originsOf(record);
+        if (origins === null) continue;
+        hashes[record.offset - from] = hashOf(origins.hashes);
+        firstHashes[record.offset - from] = hashOf(origins.firstHashes);
+        sentFromMs = Math.min(sentFromMs, origins.hashes.timestampMs, origins.firstHashes.timestampMs);
+        sentToMs = Math.max(sentToMs, origins.hashes.timestampMs, origins.firstHashes.timestampMs);
       }
-      pages.push({ from, next: from + hashes.length, hashes, firstHashes });
+      pages.push({ from, next: from + hashes.length, hashes, firstHashes, sentFromMs, sentToMs });
       from += hashes.length;
       // Reads from the cache never wait for I/O, so the loop would block other requests.
       if (from < end) await new Promise<void>((resolve) => clock.soon(resolve));
@@ -133,6 +156,17 @@ export class LetterIndex {
   }
 }
 
-function hashOf(key: string): number {
-  return key === "" ? 0 : Bun.hash.crc32(key) || 1;
+function hashOf(origin: JobOrigin): number {
+  return Bun.hash.crc32(formatRef("", origin)) || 1;
+}
+
+function includesSorted(sorted: Uint32Array, wanted: number): boolean {
+  let low = 0;
+  let high = sorted.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] ?? 0) < wanted) low = middle + 1;
+    else high = middle;
+  }
+  return sorted[low] === wanted;
 }

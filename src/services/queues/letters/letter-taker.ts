@@ -39,6 +39,9 @@ const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as 
 const WITHDRAW_ATTEMPTS_MAX = 60;
 const WITHDRAW_PAUSE_MS = 1000;
 
+/** A purge holds this many of its jobs in memory, as a share of the queue's limit of sleepers, which follows the node's memory. */
+const PURGED_JOBS_SHARE = 0.25;
+
 type Action = keyof typeof CAUSES;
 
 interface TakerDeps {
@@ -217,6 +220,7 @@ export class LetterTaker {
         if (action === "purge") await this.deps.intake.duplicates.dropDuplicatesOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
         await this.#moveOrDrop(action, deadLetterQueue, page);
         tally.add(this.#endLetters(action, page));
+        if (page.next < (tails.get(page.streamId) ?? 0)) await this.context.publishEndEvents();
       }
     }
     // The caller lowers the count of letters. That must not share a record with new overrides, or `lost-letters.ts` would conclude after a
@@ -265,19 +269,30 @@ export class LetterTaker {
     tally.add(taken);
   }
 
-  /** Reads only the letters that are young enough to still have their id or an output stream, or that may have children. */
+  /**
+   * Reads only the letters that are young enough to still have their id or an output, or that may have children.
+   *
+   * A million jobs do not fit into memory. So beyond a limit, this takes only those with a recent id, or with an output that a client may be
+   * following. The others end as if their letters had been trimmed: a sweep finds their steps, and their outputs keep the event `dead`.
+   */
   async #jobsWhoseEndMatters(tails: Tails): Promise<EndingJob[]> {
-    const { state, nowMs } = this.context;
-    let sinceMs = state.ids.size === 0 ? Number.POSITIVE_INFINITY : nowMs() - state.config.settings.deduplicationMs - LATE_MS;
+    const { state, jobStreams, nowMs } = this.context;
+    const idsSinceMs = state.ids.size === 0 ? Number.POSITIVE_INFINITY : nowMs() - state.config.settings.deduplicationMs - LATE_MS;
+    const mayHaveParents = state.config.hasCalls === true && state.stepEnds.isTracking;
+    let sinceMs = mayHaveParents || jobStreams.hasRestingOutputs ? 0 : idsSinceMs;
     for (const { timestampMs } of state.lookups.jobsWithOutput()) sinceMs = Math.min(sinceMs, timestampMs);
-    const mayHaveParents = state.config.hasCalls && state.stepEnds.isTracking;
-    if (mayHaveParents) sinceMs = 0;
     const jobs: EndingJob[] = [];
     if (sinceMs === Number.POSITIVE_INFINITY) return jobs;
+    const matters = (letter: StoredRecord): boolean => {
+      const message = fromDeadLetter(letter);
+      const hasId = messageIdOf(message.record) !== null;
+      const hasRoom = jobs.length < PURGED_JOBS_SHARE * state.sleepersMax;
+      if (hasRoom) return hasId || wantsOutput(letter) || (mayHaveParents && this.#hasSteps(letter));
+      const origin = originOf(message);
+      return (hasId && letter.timestampMs >= idsSinceMs) || (!jobStreams.isResting(origin) && state.lookups.hasOutput(origin));
+    };
     for await (const { listed } of this.deps.reader.pages(null, tails, sinceMs)) {
-      const matters = (letter: StoredRecord) =>
-        wantsOutput(letter) || messageIdOf(fromDeadLetter(letter).record) !== null || (mayHaveParents && this.#hasSteps(letter));
-      for (const letter of listed.filter(matters)) jobs.push(this.#jobOf(letter));
+      for (const letter of listed) if (matters(letter)) jobs.push(this.#jobOf(letter));
     }
     return jobs;
   }

@@ -17,6 +17,8 @@ const WARNINGS = {
     "a queue creates a stream for each job's output, which takes memory on every node, because a subscription or a Kafka group follows " +
     "its outputs; narrow that reader's pattern so that it matches nothing under the source's /output/, or shorten the queue's outputTtlMs. " +
     "A reader can still count for ten minutes after it has gone",
+  parkedRecordsLost:
+    "the output or the steps of a job were in a part of the WAL that is lost; the job goes on without them, so its steps run again",
   letterNotWithdrawn: "failed to take a retried job out of the dead-letter queue, so it may run there too; cancel it in that queue",
 } as const;
 

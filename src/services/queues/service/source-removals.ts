@@ -20,7 +20,8 @@ import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { letterSendersOf, queuesOf, sourceOfQueue } from "../directory.ts";
 import type { QueueHost } from "../hosting/queue-host.ts";
 import { listOutputs } from "../output-streams.ts";
-import { stepStreamPrefix } from "../steps/step-format.ts";
+import { stepStreamPrefix } from "../step-stream-names.ts";
+import { mayHaveParkedRecords } from "../storage/loaded-streams.ts";
 
 type RemovalDeps = Pick<CoordinatorDeps, "metadata" | "clock" | "log" | "onFatal">;
 
@@ -63,9 +64,10 @@ export function followRemovals(
   });
 }
 
-/** The view suffices, because a queue gets its upkeep for as long as its jobs have records that it does not show. */
+/** The view suffices, because a queue gets its upkeep for as long as its jobs have inline records. */
 function hasOutputOrSteps(view: View, queue: StreamEntry): boolean {
   const { streamId } = queue;
+  if (mayHaveParkedRecords(view, streamId)) return true;
   return (
     listOutputs(view, sourceOfQueue(queue), streamId, 1).length > 0 || view.listStreams(stepStreamPrefix(streamId), null, 1).length > 0
   );

@@ -1,8 +1,7 @@
 /**
- * The hidden streams that hold the steps of jobs: their names and records. Pure.
+ * The records of the hidden streams that hold the steps of jobs. Pure.
  *
- * A job has one stream, `steps {queue id}-{segment}-{offset}-{timestamp}`, named after where it was first sent. So a job that a redrive has
- * moved finds its steps again, and a queue that is created again finds none. Each record is a JSON object, in version 1 of this format:
+ * Each record is a JSON object, in version 1 of this format:
  *
  *   {"type":"step","name":"charge","value":{"id":7}}    a function's value; without `value` if it returned nothing
  *   {"type":"wait","name":"approval","ms":86400000}     the start of a wait for a signal, which counts from the record's time
@@ -21,29 +20,12 @@
  * Values stay JSON text, because parsing them would round their numbers.
  */
 import { depthOf, membersOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
-import { formatRef, type JobOrigin, parseRef, STEP_VALUE_DEPTH_MAX } from "../../../wire/jobs.ts";
+import { STEP_VALUE_DEPTH_MAX } from "../../../wire/jobs.ts";
 import type { NewStep } from "../queue-service.ts";
 import type { JobRecord } from "../storage/job-stream-types.ts";
 
-export const STEP_STREAM_PREFIX = "steps ";
-
 export interface StoredStep extends NewStep {
   readonly atMs: number;
-}
-
-export function stepStreamPrefix(queueId: number): string {
-  return `${STEP_STREAM_PREFIX}${queueId.toString(36)}-`;
-}
-
-export function stepStreamName(queueId: number, first: JobOrigin): string {
-  return STEP_STREAM_PREFIX + formatRef(queueId.toString(36), first);
-}
-
-/** Returns null if the name is not that of a stream of steps. */
-export function parseStepStreamName(name: string): { readonly queueId: number; readonly first: JobOrigin } | null {
-  const dashAt = name.startsWith(STEP_STREAM_PREFIX) ? name.indexOf("-") : -1;
-  const first = dashAt < 0 ? null : parseRef(`0${name.slice(dashAt)}`);
-  return first === null ? null : { queueId: Number.parseInt(name.slice(STEP_STREAM_PREFIX.length, dashAt), 36), first };
 }
 
 export function toStepRecord(step: StoredStep): string {

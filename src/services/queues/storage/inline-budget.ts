@@ -3,11 +3,11 @@ import { MIB } from "../../../lib/units.ts";
 
 /** A queue's snapshots repeat its inline records, so even an idle node allows it no more. */
 const QUEUE_BYTES = 8 * MIB;
-/** A queue that must spill goes this much below its limit, so that it does not spill again for every new record. */
+/** A queue that has too much goes this much below its limit, so that it does not move records again for every new record. */
 const HEADROOM_SHARE = 0.1;
 
 /**
- * Queues spill their oldest records once they have more than half of the budget together, or one has more than `QUEUE_BYTES`. That takes
+ * Queues park or spill their oldest records once they have more than half of the budget together, or one has more than `QUEUE_BYTES`. That takes
  * a while, so they accept new records until they have twice as much.
  */
 export class InlineBudget {
@@ -31,7 +31,7 @@ export class InlineBudget {
     return this.#usedBytes + addedBytes <= this.bytesMax && this.#sizeOf(queue) + addedBytes <= 2 * QUEUE_BYTES;
   }
 
-  /** Returns how much the queue must spill. If the node has too much, only the queues with more than an equal share spill. */
+  /** Returns how much the queue must move. If the node has too much, only the queues with more than an equal share do. */
   excessOf(queue: object): number {
     const sizeBytes = this.#sizeOf(queue);
     const nodeBytes = this.bytesMax / 2;

@@ -1,19 +1,23 @@
-/** Keeps a queue's inline records few and young, by packing and spilling them in the background. */
+/** Keeps a queue's inline records few and young, by packing, parking and spilling them in the background. */
+import { settlesWithin } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
-import { type InlineStream, isMarker } from "../state/job-streams/inline-streams.ts";
+import type { InlineStream } from "../state/job-streams/inline-streams.ts";
+import { findDueMoves } from "./due-moves.ts";
 import type { InlineBudget } from "./inline-budget.ts";
+import { mayUseNewLayouts, tryEnableNewLayouts } from "./new-layouts.ts";
 import type { Packer } from "./packer.ts";
+import type { Parker } from "./parker.ts";
 import type { Spiller } from "./spiller.ts";
 import type { StorageContext } from "./storage-context.ts";
 
-/** Each snapshot of the queue repeats the inline records, so those of a job that sleeps or is dead are cheaper in a stream. */
-const INLINE_MS_MAX = 600_000;
 /** A busy queue packs once this much has been closed, without waiting for its next upkeep. */
 const PACK_AFTER_BYTES = MIB;
+/** How long new records wait for room, before they get a stream instead. */
+const ROOM_WAIT_MS = 2000;
 
 export class InlineUpkeep {
-  #isRunning = false;
+  #running: Promise<void> | null = null;
   /** After a failure, only the next upkeep tries again. */
   #hasFailed = false;
   /** The size of the outputs that have been closed since packing last began. */
@@ -23,6 +27,7 @@ export class InlineUpkeep {
     private readonly context: StorageContext,
     private readonly budget: InlineBudget,
     private readonly packer: Packer,
+    private readonly parker: Parker,
     private readonly spiller: Spiller,
   ) {
     context.ended.addEventListener("abort", () => budget.setSize(this, 0));
@@ -45,20 +50,35 @@ export class InlineUpkeep {
   }
 
   start(): void {
-    if (!this.#isRunning) this.context.inBackground(this.#run());
+    if (this.#running !== null) return;
+    this.#running = this.#run();
+    this.context.inBackground(this.#running);
+  }
+
+  /** Slows a burst down while earlier records are leaving the state. Never rejects. */
+  async waitForRoom(addedBytes: number): Promise<void> {
+    const { clock } = this.context;
+    const untilMs = clock.monotonicMs() + ROOM_WAIT_MS;
+    // The run that is in progress may have chosen its records before the burst.
+    for (let runCount = 0; runCount < 2 && !this.hasRoom(addedBytes); runCount++) {
+      this.react();
+      if (this.#running === null) return;
+      if (!(await settlesWithin(clock, Promise.allSettled([this.#running]), Math.max(0, untilMs - clock.monotonicMs())))) return;
+    }
   }
 
   async #run(): Promise<void> {
-    this.#isRunning = true;
     this.#hasFailed = true;
     try {
       // The caller may be in the middle of a change, which must not be stored yet.
       await Promise.resolve();
-      // If the stream of packs is on a node that is down, spills must still free the memory.
-      await this.#pack().finally(() => this.#spillDue());
+      // If the stream of packs is on a node that is down, the other moves must still free the memory.
+      const [packing] = await Promise.allSettled([this.#pack()]);
+      await this.#moveDue(packing.status === "fulfilled");
+      if (packing.status === "rejected") throw packing.reason;
       this.#hasFailed = false;
     } finally {
-      this.#isRunning = false;
+      this.#running = null;
       this.#reportSize();
     }
   }
@@ -69,27 +89,26 @@ export class InlineUpkeep {
     while (hasMore) {
       this.#closedBytes = 0;
       hasMore = (await this.packer.pack()) || this.#closedBytes >= PACK_AFTER_BYTES;
+      // A busy queue may never run out of results to pack, while other jobs die.
+      if (hasMore && this.budget.excessOf(this) > 0) await this.#moveDue(true);
     }
   }
 
-  async #spillDue(): Promise<void> {
-    const { state, metadata, cluster, nowMs } = this.context;
+  async #moveDue(isPacking: boolean): Promise<void> {
     this.#reportSize();
-    const oldBeforeMs = nowMs() - INLINE_MS_MAX;
-    const isDue = ({ name, wantsStream, beganAtMs }: InlineStream): boolean =>
-      wantsStream || beganAtMs < oldBeforeMs || cluster.exists(name);
-    let excessBytes = this.budget.excessOf(this);
-    const names: string[] = [];
-    for (const inline of state.inlineStreams.all()) {
-      if (isMarker(inline) || (excessBytes <= 0 && !isDue(inline))) continue;
-      names.push(inline.name);
-      excessBytes -= inline.sizeBytes;
-    }
-    if (names.length === 0) return;
+    const { toPark, toSpill } = findDueMoves(this.context, this.budget.excessOf(this), isPacking);
+    if (toPark.length > 0) await tryEnableNewLayouts(this.context);
+    if (mayUseNewLayouts(this.context)) await this.parker.park(toPark).finally(() => this.#spill(toSpill));
+    else await this.#spill([...toSpill, ...toPark]);
+  }
+
+  async #spill(streams: readonly InlineStream[]): Promise<void> {
+    const { metadata } = this.context;
+    if (streams.length === 0) return;
     // A spill holds up the appends of its job, which would otherwise need no database. So none begins unless that responds.
     await metadata.catchUp();
     if (metadata.isProposalOverdue) throw unavailable("the database confirms no writes");
-    await this.spiller.spillEach(names);
+    await this.spiller.spillEach(streams.map(({ name }) => name));
   }
 
   #reportSize(): void {

@@ -1,4 +1,5 @@
 /** How the rest of a queue sees the output or the steps of a job: as a stream of JSON texts, wherever those are kept. */
+import type { JobOrigin } from "../../../wire/jobs.ts";
 
 export interface JobRecord {
   readonly offset: number;
@@ -40,3 +41,10 @@ export interface AppendTerms {
 
 /** `offset` is that of the first record. */
 export type Appended = { readonly status: "stored"; readonly offset: number } | { readonly status: "repeat" | "closed" };
+
+export interface ExpiryCheck {
+  /** Answers for the output of each job. That may take a read for each. */
+  mayExpire(origins: readonly JobOrigin[]): Promise<boolean[]>;
+  /** Returns a quick test for very many jobs. If that is true, the job was a dead letter during this call. False proves nothing. */
+  findLetters(): Promise<(origin: JobOrigin) => boolean>;
+}

@@ -1,17 +1,18 @@
 /**
  * Decides where the output and the steps of a job are kept. To the rest of the queue, each is a stream of JSON texts with a name. A real
- * stream costs memory on every node, so a job gets one only if it needs one. Its records have the same offsets in all three places:
+ * stream costs memory on every node, so a job gets one only if it needs one. Its records have the same offsets in all four places:
  *
  * 1. They begin *inline*, as rows of the queue's state. They share its writes, and need no database.
  * 2. After its job has ended, an output is *packed* with others into a hidden stream (`packer.ts`). Steps are deleted instead.
- * 3. They are *spilled* into a stream of their own (`spiller.ts`) if a reader needs that, or if they are large, old or too many.
+ * 3. While their job is not running, old records are *parked* with others in another hidden stream (`parker.ts`), until they grow again.
+ * 4. They are *spilled* into a stream of their own (`spiller.ts`) if a reader needs that, or if they are large.
  *
- * A lookup tries the state, the job's own stream and the packs, in this order. No code outside this folder knows of these places, which
- * `test/source-rules.test.ts` enforces.
+ * A lookup tries the state, the parked records, the job's own stream and the packs, in this order. No code outside this folder reads or
+ * changes these places, which `test/source-rules.test.ts` enforces.
  *
  * An append may resolve before its records are durable. They are durable once the queue's state is, for which every response waits.
  */
-import type { Engine } from "../../../engine/engine.ts";
+
 import { isPicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import type { DiscardedResults } from "../../../wire/discarded-results.ts";
@@ -21,29 +22,33 @@ import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { OutputList } from "../../streams/listing/output-cursor.ts";
 import { outputName, outputTtlSecondsOf } from "../output-streams.ts";
 import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
-import type { InlineBudget } from "./inline-budget.ts";
+import { BulkSpills } from "./bulk-spills.ts";
+import { InlineRoom, type InlineRoomDeps } from "./inline-room.ts";
 import { InlineUpkeep } from "./inline-upkeep.ts";
+import { isOutput } from "./job-stream-names.ts";
 import type { Appended, AppendTerms, JobRecord, JobRecordPage, JobStreamSource, OpenedJobStream } from "./job-stream-types.ts";
-import { listJobStreams, mayHaveHiddenOutputs } from "./loaded-streams.ts";
+import { hasAnySteps, listSteps, mayHaveHiddenOutputs } from "./loaded-streams.ts";
+import { mayUseNewLayouts, tryEnableNewLayouts } from "./new-layouts.ts";
 import { OutputFollowers } from "./output-followers.ts";
 import { listOutputsWithoutStreams } from "./output-list.ts";
 import { OwnStreams } from "./own-streams.ts";
 import { RENEWAL_SHARE } from "./pack-format.ts";
+import { PackPlanner } from "./pack-planner.ts";
 import { PackReader } from "./pack-reader.ts";
 import { Packer } from "./packer.ts";
+import { ParkedExpiry } from "./parked-expiry.ts";
+import { ParkedStreams } from "./parked-streams.ts";
+import { ParkedTrimmer } from "./parked-trimmer.ts";
+import { Parker } from "./parker.ts";
 import { type DiscardRequest, ResultDiscard } from "./result-discard.ts";
-import { firstRowOf, isOutput, Spiller } from "./spiller.ts";
-import type { StorageContext } from "./storage-context.ts";
+import { firstRowOf, Spiller } from "./spiller.ts";
+import { type StorageContext, UNWRITTEN_BYTES_MAX } from "./storage-context.ts";
 
 const INLINE_STREAM_BYTES_MAX = 64 * KIB;
 /** No stream can be created while the database is down, and a job that reports a lot must go on meanwhile. */
 const INLINE_STREAM_BYTES_MAX_IN_OUTAGE = MIB;
 /** More than a record adds to a user's value. */
 const WRAPPER_BYTES = 100;
-/** The queue writes a record once its new inline records have this size, even if no request is about to respond. */
-const UNWRITTEN_BYTES_MAX = MIB;
-/** The most outputs that get a stream together, for a reader of the view that comes late. */
-export const SPILLED_OUTPUTS_MAX = 10_000;
 /** Inline records of this age keep the queue's must-run flag set. Those of short jobs are gone sooner, and cost no command. */
 const LASTING_MS = 30_000;
 const POSTPONED_RENEWALS_MAX = 10_000;
@@ -51,18 +56,21 @@ const POSTPONED_RENEWALS_MAX = 10_000;
 const DELETE_MS_MAX = 60_000;
 
 /** What the queues of one node share. */
-export interface JobStreamsDeps {
-  readonly inlineBudget: InlineBudget;
-  readonly engine: Pick<Engine, "space" | "isBusy">;
+export interface JobStreamsDeps extends InlineRoomDeps {
   readonly readers: Pick<ClusterReaders, "canMatchUnder">;
 }
 
 export class JobStreams implements JobStreamSource {
+  readonly expiry: ParkedExpiry;
   readonly #own: OwnStreams;
+  readonly #parked: ParkedStreams;
   readonly #packs: PackReader;
   readonly #spiller: Spiller;
   readonly #packer: Packer;
   readonly #upkeep: InlineUpkeep;
+  readonly #room: InlineRoom;
+  readonly #trimmer: ParkedTrimmer;
+  readonly #bulkSpills: BulkSpills;
   readonly #followers: OutputFollowers;
   /** Until this monotonic time, the queue is about to be deleted, and these kinds of records must outlast it. */
   #expectedDelete = { untilMs: Number.NEGATIVE_INFINITY, keepsOutputs: false };
@@ -75,19 +83,24 @@ export class JobStreams implements JobStreamSource {
 
   constructor(
     private readonly context: StorageContext,
-    private readonly deps: JobStreamsDeps,
+    deps: JobStreamsDeps,
   ) {
     this.#own = new OwnStreams(context.metadata.view, context.cluster);
     this.#packs = new PackReader(context);
-    this.#spiller = new Spiller(context, this.#own, this.#packs);
-    this.#packer = new Packer(context, this.#spiller);
+    this.#parked = new ParkedStreams(context);
+    this.#spiller = new Spiller(context, this.#own, this.#packs, this.#parked);
+    this.#bulkSpills = new BulkSpills(context, this.#spiller, this.#packs, this.#parked);
+    this.#packer = new Packer(context, this.#spiller, new PackPlanner(context, this.#packs));
     this.#followers = new OutputFollowers(context, deps.readers);
-    this.#upkeep = new InlineUpkeep(context, deps.inlineBudget, this.#packer, this.#spiller);
+    this.#upkeep = new InlineUpkeep(context, deps.inlineBudget, this.#packer, new Parker(context, this.#spiller), this.#spiller);
+    this.#room = new InlineRoom(deps, this.#upkeep);
+    this.#trimmer = new ParkedTrimmer(context, this.#parked, this.#room, this.#upkeep);
+    this.expiry = new ParkedExpiry(context, this.#parked, this.#room, this.#upkeep);
   }
 
   /** Whether the coordinator must stay in memory. Nothing else would let inline records expire, or notice that their jobs are gone. */
   get isBusy(): boolean {
-    return this.context.state.inlineStreams.size > 0 || this.#packer.isHoldingPacks || this.#postponedRenewals.size > 0;
+    return this.context.state.inlineStreams.size > 0 || this.#packer.isHoldingPacks || this.hasPostponedRenewals || this.#trimmer.isDue;
   }
 
   /** They are only in memory. */
@@ -108,19 +121,36 @@ export class JobStreams implements JobStreamSource {
 
   keepUp(): void {
     this.#packs.clearCache();
+    this.#parked.clearCache();
     this.#packer.followTrims();
+    this.#trimmer.keepUp();
     if (this.#postponedRenewals.size > 0) this.context.inBackground(this.#renewPostponed());
     if (this.isBusy || this.context.state.finished.isBehind(this.context.nowMs())) this.#upkeep.start();
   }
 
   /** For the output of a job that has ended, false proves nothing. Use `openOutput` for that. */
   exists(name: string): boolean {
-    return this.#findInline(name) !== undefined || this.#own.exists(name);
+    return this.#findInline(name) !== undefined || this.#own.exists(name) || this.#parked.has(name);
   }
 
-  /** Lists the names with this prefix for which `exists` is true. */
-  list(prefix: string, after: string | null, limit: number): string[] {
-    return listJobStreams(this.context.metadata.view, this.context.state, prefix, after, limit);
+  get hasAnySteps(): boolean {
+    const { metadata, state, queueId } = this.context;
+    return hasAnySteps(metadata.view, state, queueId);
+  }
+
+  listSteps(after: string | null, limit: number): string[] {
+    const { metadata, state, queueId } = this.context;
+    return listSteps(metadata.view, state, queueId, after, limit);
+  }
+
+  /** Whether some jobs that can still run have outputs that `StreamLookups.jobsWithOutput` leaves out. */
+  get hasRestingOutputs(): boolean {
+    return !this.context.state.parkedIndex.of("output").isEmpty;
+  }
+
+  /** Whether this is such an output. No client is following it. */
+  isResting(origin: JobOrigin): boolean {
+    return this.context.state.parkedIndex.of("output").packOf(origin) !== null;
   }
 
   /** Returns those of the jobs whose outputs may still lack their last event. It loads no stream, and restarts no TTL. */
@@ -136,19 +166,21 @@ export class JobStreams implements JobStreamSource {
 
   /** Lists the outputs that the view lacks. It may also have some that the view has. */
   listOutputs(after: string, limit: number): Promise<OutputList> {
-    return listOutputsWithoutStreams(this.context, this.#packs, after, limit);
+    return listOutputsWithoutStreams(this.context, this.#packs, this.#parked, after, limit);
   }
 
   async open(name: string): Promise<OpenedJobStream | null> {
     const inline = this.#findInline(name);
-    return inline === undefined ? this.#own.open(name) : openTexts(inline);
+    if (inline !== undefined) return openTexts(inline);
+    if (!this.#parked.has(name)) return this.#own.open(name);
+    return this.#parked.with(name, (copy) => (copy === null ? this.open(name) : openTexts(copy)));
   }
 
   /** Like `open`, for the output of a job that may have ended. As any read does, it restarts the output's TTL. */
   async openOutput(origin: JobOrigin): Promise<OpenedJobStream | null> {
     const { state, nowMs } = this.context;
     const name = this.#nameOf(origin);
-    if (state.inlineStreams.find(name) !== undefined || this.#own.exists(name)) return this.open(name);
+    if (state.inlineStreams.find(name) !== undefined || this.exists(name)) return this.open(name);
     const copy = await this.#packs.find(origin);
     // It may have been spilled during the lookup.
     if (copy === null) return this.open(name);
@@ -158,7 +190,7 @@ export class JobStreams implements JobStreamSource {
   }
 
   async #renew(name: string, sizeBytes: number): Promise<void> {
-    if (!this.#hasRoom(sizeBytes)) {
+    if (!this.#room.has(sizeBytes)) {
       if (this.#postponedRenewals.size < POSTPONED_RENEWALS_MAX) this.#postponedRenewals.set(name, sizeBytes);
       return;
     }
@@ -173,7 +205,9 @@ export class JobStreams implements JobStreamSource {
 
   async read(name: string, from: number, to: number, bytesMax: number): Promise<JobRecordPage> {
     const inline = this.#findInline(name);
-    return inline === undefined ? this.#own.read(name, from, to, bytesMax) : pageOf(inline, from, to, bytesMax);
+    if (inline !== undefined) return pageOf(inline, from, to, bytesMax);
+    if (!this.#parked.has(name)) return this.#own.read(name, from, to, bytesMax);
+    return this.#parked.with(name, (copy) => (copy === null ? this.read(name, from, to, bytesMax) : pageOf(copy, from, to, bytesMax)));
   }
 
   /** Returns the texts of all records if that needs no read and they have at most this size, and otherwise null. */
@@ -193,8 +227,15 @@ export class JobStreams implements JobStreamSource {
     return this.#prepareSlowly(name, sizeBytes);
   }
 
+  /** Like `prepare`, for the output of a redriven job. A node of 0.8.0 would pack that too early, so it gets a stream while one is live. */
+  async prepareRedriven(name: string, values: readonly string[]): Promise<void> {
+    await tryEnableNewLayouts(this.context);
+    await (mayUseNewLayouts(this.context) ? this.prepare(name, values) : this.requireStream(name));
+  }
+
   async #prepareSlowly(name: string, sizeBytes: number): Promise<void> {
-    await this.#enableFor(name);
+    await this.#makeRoom(name, sizeBytes);
+    while (this.#parked.has(name)) await this.#unpark(name);
     if (this.#fitsInline(name, sizeBytes)) return;
     try {
       await this.requireStream(name);
@@ -205,12 +246,32 @@ export class JobStreams implements JobStreamSource {
   }
 
   async append(name: string, texts: readonly string[], terms: AppendTerms): Promise<Appended> {
-    if (!this.#isEnabledFor(name)) await this.#enableFor(name);
-    while (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
-    if (this.#fitsInline(name, sizeOfTexts(texts))) return this.#appendInline(name, texts, terms);
+    const sizeBytes = sizeOfTexts(texts);
+    if (this.#fitsInline(name, sizeBytes)) return this.#appendInline(name, texts, terms);
+    await this.#makeRoom(name, sizeBytes);
+    while (this.#spiller.isMoving(name) || this.#parked.has(name)) {
+      await this.#spiller.afterMoves(name);
+      await this.#unpark(name);
+    }
+    if (this.#fitsInline(name, sizeBytes)) return this.#appendInline(name, texts, terms);
     if (isOutput(name) && this.#followers.exist) this.context.warnings.logOnce("outputsFollowed");
     await this.#spiller.spill(name);
     return this.#own.append(name, texts, terms);
+  }
+
+  /** Does what it can so that the records need no stream. */
+  async #makeRoom(name: string, addedBytes: number): Promise<void> {
+    if (this.#own.exists(name)) return;
+    await this.#enableFor(name);
+    if (addedBytes <= INLINE_STREAM_BYTES_MAX) await this.#upkeep.waitForRoom(addedBytes);
+  }
+
+  #unpark(name: string): Promise<void> {
+    return this.#parked.with(name, (copy) => {
+      if (copy === null) return;
+      this.#room.requireStorage(sizeOfTexts(copy.texts));
+      this.#parked.makeInline(copy);
+    });
   }
 
   /** Gives the job a real stream, which clients can read by its name, and which expires only with the queue's consent. */
@@ -225,63 +286,35 @@ export class JobStreams implements JobStreamSource {
 
   /** See `JobOutputs.followPrefixes`. Returns false if some earlier outputs have got no stream. */
   followOutputs(): Promise<boolean> {
-    return this.#followers.renewLease(() => this.revealNewestOutputs({ countsRevealed: true }));
-  }
-
-  /**
-   * Gives the newest outputs real streams. Returns false if there were more than `SPILLED_OUTPUTS_MAX`. With `countsRevealed`, those that
-   * have left the packs count too. A repeat then reaches no older ones, which an existing subscription would take for new.
-   */
-  async revealNewestOutputs({ countsRevealed = false } = {}): Promise<boolean> {
-    const inline = [...this.context.state.inlineStreams.all()].filter(({ name }) => isOutput(name));
-    const names = new Set(
-      inline
-        .filter((each) => !isMarker(each))
-        .map(({ name }) => name)
-        .reverse(),
-    );
-    const hidden = new Set(inline.filter(isMarker).map(({ name }) => name));
-    let isComplete = names.size <= SPILLED_OUTPUTS_MAX;
-    // The newest go first, so that a pack that cannot be read does not take them with it.
-    await this.#spiller.spillEach([...names].slice(0, SPILLED_OUTPUTS_MAX));
-    for await (const { jobs } of this.#packs.newestFirst()) {
-      for (const { origin, eventCount } of jobs.toReversed()) {
-        const name = this.#nameOf(origin);
-        if (eventCount === 0) hidden.add(name);
-        if (hidden.has(name) || names.has(name)) continue;
-        if (names.size + (countsRevealed ? hidden.size : 0) < SPILLED_OUTPUTS_MAX) names.add(name);
-        else isComplete = false;
-      }
-      if (!isComplete) break;
-    }
-    await this.#spiller.spillEach([...names].slice(0, SPILLED_OUTPUTS_MAX));
-    return isComplete;
+    return this.#followers.renewLease(() => this.#bulkSpills.spillNewestOutputs({ countsRevealed: true }));
   }
 
   /**
    * Moves what must outlast the queue into real streams: the steps that name children, which are cancelled after the delete, and the
-   * outputs if they are kept. Returns the same as `revealNewestOutputs`.
+   * outputs if they are kept. Returns false if some outputs have got no stream.
    */
   async prepareDelete(keepsOutputs: boolean): Promise<boolean> {
     const { state, clock } = this.context;
     this.#expectedDelete = { untilMs: Number.POSITIVE_INFINITY, keepsOutputs };
     try {
-      const steps = [...state.inlineStreams.all()].map(({ name }) => name).filter((name) => !isOutput(name));
-      if (state.config.hasCalls) await this.#spiller.spillEach(steps);
-      return !keepsOutputs || (await this.revealNewestOutputs({ countsRevealed: this.#followers.exist }));
+      if (state.config.hasCalls) await this.#bulkSpills.spillStepsWithCalls();
+      return !keepsOutputs || (await this.#bulkSpills.spillNewestOutputs({ countsRevealed: this.#followers.exist }));
     } finally {
       this.#expectedDelete = { untilMs: clock.monotonicMs() + DELETE_MS_MAX, keepsOutputs };
     }
   }
 
   discardResults(request: DiscardRequest): Promise<DiscardedResults> {
-    return new ResultDiscard(this.context, this.#packs, this.#spiller, request).run();
+    return new ResultDiscard(this.context, this.#packs, this.#parked, this.#trimmer, this.#spiller, request).run();
   }
 
   /** Only for steps. An output expires instead. */
   async delete(name: string): Promise<void> {
-    const { inlineStreams } = this.context.state;
+    const { inlineStreams, recordsFinishedJobs } = this.context.state;
+    // If a restore loses the job's record among the finished jobs, its summary is made again from the inline rows (`deletedInlineSteps`).
+    if (recordsFinishedJobs && this.#parked.has(name) && this.#room.has(INLINE_STREAM_BYTES_MAX)) await this.#parked.unpark(name);
     while (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
+    this.#parked.remove(name);
     if (inlineStreams.find(name) !== undefined) inlineStreams.change({ kind: "dropped", name });
     await this.#own.delete(name);
   }
@@ -319,20 +352,11 @@ export class JobStreams implements JobStreamSource {
     if (!this.#isEnabledFor(name) || this.#spiller.isMoving(name) || this.#own.exists(name)) return false;
     if (isOutput(name) && this.#followers.exist) return false;
     const inline = state.inlineStreams.find(name);
+    if (inline === undefined && this.#parked.has(name)) return false;
     // Records that want a stream and are not moving have failed to get one.
     const isOutage = metadata.isProposalOverdue || inline?.wantsStream === true;
     const bytesMax = isOutage ? INLINE_STREAM_BYTES_MAX_IN_OUTAGE : INLINE_STREAM_BYTES_MAX;
-    return (inline?.sizeBytes ?? 0) + addedBytes <= bytesMax && this.#hasRoom(addedBytes);
-  }
-
-  /**
-   * The queue's state may use the last space of a disk and of the upload backlog, which acknowledgements and deletes need. Users' values
-   * must be refused before that. The disk must also have room for the snapshots that repeat them.
-   */
-  #hasRoom(addedBytes: number): boolean {
-    const { engine, inlineBudget } = this.deps;
-    if (engine.isBusy || !this.#upkeep.hasRoom(addedBytes)) return false;
-    return addedBytes + 2 * inlineBudget.usedBytes < engine.space.allowedBytes("wal", "progress");
+    return (inline?.sizeBytes ?? 0) + addedBytes <= bytesMax && this.#room.has(addedBytes);
   }
 
   #appendInline(name: string, texts: readonly string[], { streamSeq = null, matchTail, close = false }: AppendTerms): Appended {

@@ -1,31 +1,24 @@
-/**
- * Lists the outputs that have no stream, in the order of their names. A name has its job's offset in decimal, so 10 sorts between 1 and 2.
- * Offsets with the same number of digits sort as their names do. So the list merges one run of blocks for each number of digits.
- */
+/** Lists the outputs that have no stream, in the order of their names (`name-order.ts`). */
+
 import type { ListedOutput, OutputList } from "../../streams/listing/output-cursor.ts";
 import { outputName, outputPrefix } from "../output-streams.ts";
 import { isMarker } from "../state/job-streams/inline-streams.ts";
+import type { ReadonlyParkedJobs } from "../state/job-streams/parked-index.ts";
+import type { ParkedJob } from "../state/job-streams/parked-jobs.ts";
+import { AFTER_DIGITS, type Run, runsAfter } from "./name-order.ts";
 import { BLOCK_OFFSETS, blockOf } from "./pack-format.ts";
 import type { PackReader } from "./pack-reader.ts";
+import type { ParkedStreams } from "./parked-streams.ts";
 import type { StorageContext } from "./storage-context.ts";
 
 /** A call turns to no further block once it has read this many packs. */
 const READ_PACKS_MAX = 256;
-const OFFSET_DIGITS_MAX = 15;
-/** Sorts after every digit and after the hyphen. */
-const AFTER_DIGITS = ":";
-
-/** The offsets of one segment that have the same number of digits, from `next` on. */
-interface Run {
-  readonly segmentId: number;
-  readonly end: number;
-  next: number;
-}
 
 /** Lists the names above `after`. An output that moves meanwhile is listed here, or is in the view by the time that this returns. */
 export async function listOutputsWithoutStreams(
   context: StorageContext,
   packs: PackReader,
+  parked: ParkedStreams,
   after: string,
   limit: number,
 ): Promise<OutputList> {
@@ -33,6 +26,7 @@ export async function listOutputsWithoutStreams(
   const { source } = state.config.settings;
   const prefix = outputPrefix(source, queueId);
   const found = new Map<string, ListedOutput | "hidden">();
+  const parkedJobs = state.parkedIndex.of("output").copy();
   // An inline output may be packed during the reads below, but a packed one that is renewed stays in its pack.
   for (const inline of state.inlineStreams.all()) {
     const { name, ttlSeconds, isClosed, texts } = inline;
@@ -52,47 +46,51 @@ export async function listOutputsWithoutStreams(
     return { outputs: outputs.slice(0, limit), next, readCount };
   };
 
-  for (const segmentId of state.packIndex.segmentIds.sort((left, right) => (`${left}-` < `${right}-` ? -1 : 1))) {
-    if (`${prefix}${segmentId}-${AFTER_DIGITS}` <= after) continue;
-    const runs = runsOf(segmentId, (offset) => stemOf(segmentId, offset) + AFTER_DIGITS > after);
-    for (let run = nextRun(context, runs); run !== undefined; run = nextRun(context, runs)) {
+  const segmentIds = new Set([...state.packIndex.segmentIds, ...parkedJobs.segmentIds]);
+  for (const [segmentId, runs] of runsAfter(prefix, segmentIds, after)) {
+    for (let run = nextRun(context, parkedJobs, runs); run !== undefined; run = nextRun(context, parkedJobs, runs)) {
       const stem = stemOf(segmentId, run.next);
       if (readCount >= READ_PACKS_MAX || listedBefore(stem).length >= limit) return pageUpTo(stem);
       const block = blockOf({ offset: run.next });
+      const blockEnd = (block + 1) * BLOCK_OFFSETS;
+      const parkedByPack = Map.groupBy(parkedJobs.between(segmentId, block * BLOCK_OFFSETS, blockEnd), ({ packOffset }) => packOffset);
+      for (const job of [...parkedByPack.values()].flat()) {
+        const name = outputName(source, queueId, job);
+        const output = name > after && !found.has(name) ? await describeParked(context, parked, name, job) : null;
+        if (output !== null) found.set(name, output);
+      }
       const listed = await packs.listBlock(segmentId, block);
-      readCount += Math.max(1, listed.packCount);
+      readCount += Math.max(1, listed.packCount + parkedByPack.size);
       for (const { origin, ttlSeconds, eventCount } of listed.copies) {
         const name = outputName(source, queueId, origin);
         if (name > after && !found.has(name)) found.set(name, { name, ttlSeconds, isClosed: true, tail: eventCount });
       }
-      run.next = (block + 1) * BLOCK_OFFSETS;
+      run.next = blockEnd;
     }
   }
   return pageUpTo(null);
 }
 
-/** Each run begins at its first wanted offset. Within a run, `isWanted` must be false up to some offset, and true from there on. */
-function runsOf(segmentId: number, isWanted: (offset: number) => boolean): Run[] {
-  const runs: Run[] = [];
-  for (let digits = 1; digits <= OFFSET_DIGITS_MAX; digits++) {
-    const end = 10 ** digits;
-    let low = digits === 1 ? 0 : end / 10;
-    let high = end;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if (isWanted(middle)) high = middle;
-      else low = middle + 1;
-    }
-    runs.push({ segmentId, end, next: low });
-  }
-  return runs;
+/** Its pack may have been trimmed since the list began. Returns null if it has then been packed or spilled. */
+async function describeParked(
+  { state }: StorageContext,
+  parked: ParkedStreams,
+  name: string,
+  job: ParkedJob,
+): Promise<ListedOutput | null> {
+  const pack = await parked.readPack(job.packOffset);
+  const copy = pack?.get(name) ?? (await parked.with(name, (current) => current ?? state.inlineStreams.find(name)));
+  if (copy === undefined || copy.ttlSeconds === null || copy.texts.length === 0) return null;
+  return { name, ttlSeconds: copy.ttlSeconds, isClosed: copy.isClosed, tail: copy.texts.length };
 }
 
-/** Moves each run on to a block that has packs, and returns the run whose next offset has the first name. */
-function nextRun({ state }: StorageContext, runs: readonly Run[]): Run | undefined {
+/** Moves each run on to a block that has outputs, and returns the run whose next offset has the first name. */
+function nextRun({ state }: StorageContext, parkedJobs: ReadonlyParkedJobs, runs: readonly Run[]): Run | undefined {
   for (const run of runs) {
     if (run.next >= run.end) continue;
-    run.next = Math.max(run.next, BLOCK_OFFSETS * state.packIndex.nextBlockFrom(run.segmentId, blockOf({ offset: run.next })));
+    const nextPacked = BLOCK_OFFSETS * state.packIndex.nextBlockFrom(run.segmentId, blockOf({ offset: run.next }));
+    const [nextParked] = parkedJobs.between(run.segmentId, run.next, nextPacked);
+    run.next = Math.max(run.next, nextParked?.offset ?? nextPacked);
   }
   const unfinished = runs.filter(({ next, end }) => next < end);
   return unfinished.sort((left, right) => (`${left.next}-` < `${right.next}-` ? -1 : 1))[0];

@@ -1,13 +1,11 @@
 /** Finds outputs in a queue's packs. */
-import { LruMap } from "../../../lib/collections/lru-map.ts";
+
 import { PicoError } from "../../../lib/errors.ts";
 import { formatRef, isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
 import type { PackBlock } from "../state/format/record.ts";
-import { blockOf, decodePack, type Pack, type PackedJob, type PackedOutput, packStreamName } from "./pack-format.ts";
+import { PackCache } from "./pack-cache.ts";
+import { blockOf, decodePack, nextPackFor, type Pack, type PackedJob, type PackedOutput, packStreamName } from "./pack-format.ts";
 import type { StorageContext } from "./storage-context.ts";
-
-/** Neighbours are often read together, as the children of one parent are. */
-const CACHED_PACKS_MAX = 4;
 
 export interface PackedCopy extends PackedOutput {
   readonly ttlSeconds: number;
@@ -19,18 +17,21 @@ export interface ListedCopy extends Pick<PackedJob, "origin" | "eventCount"> {
 }
 
 export class PackReader {
-  #cache = new LruMap<string, Promise<Pack | null>>(CACHED_PACKS_MAX);
+  readonly #cache: PackCache<Pack>;
 
-  constructor(private readonly context: StorageContext) {}
+  constructor(private readonly context: StorageContext) {
+    this.#cache = new PackCache(context, decodePack);
+  }
 
   clearCache(): void {
-    if (this.#cache.size > 0) this.#cache = new LruMap(CACHED_PACKS_MAX);
+    this.#cache.clear();
   }
 
   /** Returns null if the output was never packed, has expired, or is hidden by a marker. */
   async find(origin: JobOrigin): Promise<PackedCopy | null> {
     for (const ttlSeconds of this.context.state.packIndex.ttls) {
-      for await (const pack of this.#chainOf({ ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) })) {
+      const block = { ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) };
+      for await (const pack of this.#chainOf(block, (each) => nextPackFor(each, origin.offset))) {
         const job = pack.jobs.find((each) => isSameOrigin(each.origin, origin));
         if (job === undefined) continue;
         if (job.eventCount > 0) return { ...pack.outputOf(job), ttlSeconds, packedAtMs: pack.packedAtMs };
@@ -77,39 +78,28 @@ export class PackReader {
     }
   }
 
-  /** Yields the packs of a block, newest first. */
-  async *#chainOf(block: PackBlock): AsyncGenerator<Pack> {
+  /** Resolves with null if the block has no pack, or if all have been trimmed. */
+  async newestOf(block: PackBlock): Promise<Pack | null> {
+    for await (const pack of this.#chainOf(block)) return pack;
+    return null;
+  }
+
+  /** Yields the packs of a block, newest first. `nextOf` may skip some. */
+  async *#chainOf(block: PackBlock, nextOf = (pack: Pack): number | null => pack.previous): AsyncGenerator<Pack> {
     for (let offset = this.context.state.packIndex.newestPackOf(block); offset !== null; ) {
       const pack = await this.#read(block.ttlSeconds, offset);
       if (pack === null) return;
-      if (pack.segmentId !== block.segmentId || pack.block !== block.block || (pack.previous ?? -1) >= offset) {
+      if (pack.segmentId !== block.segmentId || pack.block !== block.block || (nextOf(pack) ?? -1) >= offset) {
         const where = `record ${offset} of ${packStreamName(this.context.queueId, block.ttlSeconds)}`;
         throw new PicoError("corrupt", `${where} does not hold the results that its queue has stored there`, { where });
       }
       yield pack;
-      offset = pack.previous;
+      offset = nextOf(pack);
     }
   }
 
   /** Resolves with null if the pack has been trimmed. */
-  async #read(ttlSeconds: number, offset: number): Promise<Pack | null> {
-    const { metadata, cluster, queueId } = this.context;
-    const stream = metadata.view.streamByName(packStreamName(queueId, ttlSeconds));
-    if (stream === null || offset < stream.startOffset) return null;
-    const key = `${stream.streamId} ${offset}`;
-    const reading =
-      this.#cache.get(key) ??
-      cluster
-        .readRange(stream.streamId, offset, offset + 1)
-        .then(({ records: [record] }) => (record?.offset === offset ? decodePack(record, stream.name) : null));
-    this.#cache.set(key, reading);
-    try {
-      return await reading;
-    } catch (error) {
-      this.#cache.delete(key);
-      // Retention may have overtaken the read.
-      if (offset < (metadata.view.streamById(stream.streamId)?.startOffset ?? 0)) return null;
-      throw error;
-    }
+  #read(ttlSeconds: number, offset: number): Promise<Pack | null> {
+    return this.#cache.read(packStreamName(this.context.queueId, ttlSeconds), offset);
   }
 }

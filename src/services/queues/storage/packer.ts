@@ -7,33 +7,18 @@
  * - One call of `pack` runs at a time, so a marker always comes after the copy that it hides.
  */
 import { unavailable } from "../../../lib/errors.ts";
-import { KIB, MIB } from "../../../lib/units.ts";
+import { MIB } from "../../../lib/units.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import type { JobOrigin } from "../../../wire/jobs.ts";
-import { parseOutputName } from "../output-streams.ts";
-import type { PackBlock } from "../state/format/record.ts";
-import { type InlineStream, isMarker } from "../state/job-streams/inline-streams.ts";
-import { blockOf, encodePack, type PackedOutput, packStreamName, retentionMsOf } from "./pack-format.ts";
+import { endedOutputsOf } from "./ended-outputs.ts";
+import { tryEnableNewLayouts } from "./new-layouts.ts";
+import { encodePack, packStreamName, retentionMsOf } from "./pack-format.ts";
+import type { EndedOutput, PackPlanner } from "./pack-planner.ts";
 import type { Spiller } from "./spiller.ts";
 import type { StorageContext } from "./storage-context.ts";
 
-/** A pack ends once it has this size, because a lookup reads all of it. */
-const PACK_BYTES = 64 * KIB;
 /** With one more output, an append must fit a request to a node with little memory, which takes 4 MiB. */
 const APPEND_BYTES = 2 * MIB;
-
-interface EndedOutput extends PackedOutput {
-  readonly inline: InlineStream;
-  readonly ttlSeconds: number;
-}
-
-interface PlannedPack extends PackBlock {
-  readonly offset: number;
-  readonly previous: number | null;
-  readonly outputs: EndedOutput[];
-  sizeBytes: number;
-}
 
 export class Packer {
   /** By TTL, the trim point up to which the index has forgotten its packs. */
@@ -42,6 +27,7 @@ export class Packer {
   constructor(
     private readonly context: StorageContext,
     private readonly spiller: Spiller,
+    private readonly planner: PackPlanner,
   ) {}
 
   /** Whether retention is off for some packs, and must be turned on again once the finished jobs have caught up. */
@@ -61,34 +47,21 @@ export class Packer {
     const { outputs, isFull } = this.#findEnded();
     if (outputs.length === 0) return false;
     await this.context.store();
+    await tryEnableNewLayouts(this.context);
     for (const [ttlSeconds, ofTtl] of Map.groupBy(outputs, (output) => output.ttlSeconds)) await this.#append(ttlSeconds, ofTtl);
     return isFull;
   }
 
   #findEnded(): { readonly outputs: EndedOutput[]; readonly isFull: boolean } {
-    const { state } = this.context;
-    const sourceIds = new Map<number, number | undefined>();
-    const hasEntry = ({ segmentId, offset, timestampMs }: JobOrigin): boolean => {
-      if (!sourceIds.has(segmentId)) sourceIds.set(segmentId, state.sourceIdOf(segmentId));
-      return state.entries.find(sourceIds.get(segmentId) ?? -1, offset)?.sentAtMs === timestampMs;
-    };
     const outputs: EndedOutput[] = [];
     let sizeBytes = 0;
-    for (const inline of state.inlineStreams.all()) {
-      const { name, texts, timesMs, ttlSeconds, isClosed } = inline;
-      const origin = isClosed && this.#isStaying(inline) ? parseOutputName(name)?.origin : undefined;
-      if (origin === undefined || ttlSeconds === null || (!isMarker(inline) && hasEntry(origin))) continue;
-      outputs.push({ origin, texts, timesMs, inline, ttlSeconds });
-      sizeBytes += inline.sizeBytes;
+    for (const output of endedOutputsOf(this.context.state)) {
+      if (!this.spiller.isStaying(output.inline)) continue;
+      outputs.push(output);
+      sizeBytes += output.inline.sizeBytes;
       if (sizeBytes >= APPEND_BYTES) return { outputs, isFull: true };
     }
     return { outputs, isFull: false };
-  }
-
-  /** Whether the output is not on its way into a stream of its own. */
-  #isStaying(inline: InlineStream): boolean {
-    if (inline.wantsStream || this.spiller.isMoving(inline.name)) return false;
-    return isMarker(inline) || !this.context.cluster.exists(inline.name);
   }
 
   async #append(ttlSeconds: number, outputs: readonly EndedOutput[]): Promise<void> {
@@ -96,38 +69,19 @@ export class Packer {
     const name = packStreamName(queueId, ttlSeconds);
     await this.createStream(ttlSeconds);
     const [tail = 0] = (await cluster.requireTails(name)).values();
-    const packs = this.#plan(ttlSeconds, outputs, tail);
+    const packs = await this.planner.plan(outputs, tail);
     // The packs name each other's offsets, so a late append of the previous coordinator must not come in between.
     const records = packs.map((pack) => encodePack(pack, pack.outputs));
     await cluster.append(name, records, null, undefined, { matchTail: tail, isSettlement: true });
+    for (const pack of packs) this.planner.remember(pack);
     for (const { segmentId, block, offset, outputs: packed } of packs) {
       state.packIndex.change({ ttlSeconds, segmentId, block, offset });
       for (const { inline } of packed) {
-        const isUnchanged = state.inlineStreams.find(inline.name) === inline && this.#isStaying(inline);
+        const isUnchanged = state.inlineStreams.find(inline.name) === inline && this.spiller.isStaying(inline);
         if (isUnchanged) state.inlineStreams.change({ kind: "packed", name: inline.name, packOffset: offset });
       }
     }
     write();
-  }
-
-  #plan(ttlSeconds: number, outputs: readonly EndedOutput[], tail: number): PlannedPack[] {
-    const packs: PlannedPack[] = [];
-    const newestByBlock = new Map<string, PlannedPack>();
-    for (const output of outputs) {
-      const { segmentId } = output.origin;
-      const block = blockOf(output.origin);
-      const key = `${segmentId} ${block}`;
-      let pack = newestByBlock.get(key);
-      if (pack === undefined || pack.sizeBytes >= PACK_BYTES) {
-        const previous = pack?.offset ?? this.context.state.packIndex.newestPackOf({ ttlSeconds, segmentId, block });
-        pack = { ttlSeconds, segmentId, block, offset: tail + packs.length, previous, outputs: [], sizeBytes: 0 };
-        packs.push(pack);
-        newestByBlock.set(key, pack);
-      }
-      pack.outputs.push(output);
-      pack.sizeBytes += output.inline.sizeBytes;
-    }
-    return packs;
   }
 
   /** Makes the index forget the packs that retention has removed. */

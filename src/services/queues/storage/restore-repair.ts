@@ -2,9 +2,10 @@
  * Puts records back into a queue's state if a restore has lost the place that they had moved to.
  *
  * A backup copies the metadata first, and then each node's WAL at a different moment. So the queue's state may say that an output was
- * spilled into a stream whose create the backup lacks, or packed at an offset that the backup lacks. That output may be much older than the
+ * spilled into a stream whose create the backup lacks, or packed or parked at an offset that the backup lacks. That output may be much older than the
  * backup. Its rows are still in the queue's hidden stream, because the trims of that are in the metadata too.
  */
+
 import type { View } from "../../../metadata/state/view.ts";
 import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
@@ -12,9 +13,13 @@ import type { CommandPosition, InlineRow, QueueRecord } from "../state/format/re
 import { type InlineStream, InlineStreams, isMarker, toRow } from "../state/job-streams/inline-streams.ts";
 import { PackIndex } from "../state/job-streams/pack-index.ts";
 import type { QueueState } from "../state/state.ts";
+import { isOutput, nameOfKey } from "./job-stream-names.ts";
 import type { JobRecord } from "./job-stream-types.ts";
+import { parkedPackOf } from "./loaded-streams.ts";
 import { packStreamName } from "./pack-format.ts";
-import { isOutput } from "./spiller.ts";
+import { parkedStreamName } from "./parked-format.ts";
+
+const REPAIRED = "repaired a queue that was ahead of the outputs and steps of its jobs";
 
 interface RepairedQueue {
   readonly log: StateLog<QueueRecord>;
@@ -27,7 +32,40 @@ interface RepairedQueue {
 type LostPacks = ReadonlyMap<number, number>;
 
 /** Changes only the state in memory. The caller must store it before anything else. */
-export async function repairJobStreams(deps: RestoreCheckDeps, { log, state, readRecords }: RepairedQueue): Promise<void> {
+export async function repairJobStreams(deps: RestoreCheckDeps, queue: RepairedQueue): Promise<void> {
+  await repairParked(deps, queue);
+  await repairPackedAndSpilled(deps, queue);
+}
+
+/** Records that have left a lost pack since need nothing, because the row that made them inline again has all of them. */
+async function repairParked(deps: RestoreCheckDeps, { log, state, readRecords }: RepairedQueue): Promise<void> {
+  const { parkedIndex, inlineStreams } = state;
+  const { end } = parkedIndex.progress;
+  const firstLost = end === 0 ? null : await findFirstLostPack(deps, log, parkedStreamName(log.streamId), end);
+  if (firstLost === null) return;
+  const lastParked = new Map<string, InlineStream>();
+  const replayed = new InlineStreams();
+  for (const record of await readRecords()) {
+    for (const row of record.inline ?? []) {
+      const before = row.kind === "parked" ? replayed.find(row.name) : undefined;
+      if (before !== undefined) lastParked.set(row.name, before);
+      replayed.apply({ inline: [row] });
+    }
+  }
+  let count = 0;
+  let lostCount = 0;
+  for (const key of parkedIndex.all().filter(({ origin }) => origin.packOffset >= firstLost)) {
+    const inline = lastParked.get(nameOfKey({ state, queueId: log.streamId }, key));
+    parkedIndex.set(key, null);
+    count += 1;
+    if (inline === undefined) lostCount += 1;
+    else inlineStreams.change(toRow(inline));
+  }
+  parkedIndex.setProgress({ end: firstLost });
+  deps.log.warn(REPAIRED, { reader: log.name, count, lostCount });
+}
+
+async function repairPackedAndSpilled(deps: RestoreCheckDeps, { log, state, readRecords }: RepairedQueue): Promise<void> {
   const { view } = deps.metadata;
   const lostPacks = await findLostPacks(deps, log, state.packIndex);
   if (lostPacks.size === 0 && !state.inlineStreams.loadedSpills.some((position) => isLost(view, position))) return;
@@ -39,12 +77,12 @@ export async function repairJobStreams(deps: RestoreCheckDeps, { log, state, rea
   for (const inline of homeless) {
     const current = state.inlineStreams.find(inline.name);
     const isReplaced = current !== undefined && (isMarker(inline) || !isMarker(current));
-    if (isReplaced || (!isMarker(inline) && deps.cluster.exists(inline.name))) continue;
+    if (isReplaced || parkedPackOf(state, inline.name) !== null || (!isMarker(inline) && deps.cluster.exists(inline.name))) continue;
     state.inlineStreams.change(toRow(inline));
     count += 1;
   }
   state.inlineStreams.noteRepair();
-  deps.log.warn("repaired a queue that was ahead of the outputs and steps of its jobs", { reader: log.name, count });
+  deps.log.warn(REPAIRED, { reader: log.name, count });
 }
 
 async function findLostPacks(deps: RestoreCheckDeps, log: StateLog<QueueRecord>, index: PackIndex): Promise<LostPacks> {
@@ -52,12 +90,19 @@ async function findLostPacks(deps: RestoreCheckDeps, log: StateLog<QueueRecord>,
   for (const { ttlSeconds, offset } of index.all()) ends.set(ttlSeconds, Math.max(ends.get(ttlSeconds) ?? 0, offset + 1));
   const lostPacks = new Map<number, number>();
   for (const [ttlSeconds, end] of ends) {
-    const stream = deps.metadata.view.streamByName(packStreamName(log.streamId, ttlSeconds));
-    // Such a stream is deleted only after its queue.
-    if (stream === null) lostPacks.set(ttlSeconds, 0);
-    else for (const [, to] of await findRewinds(deps, log, [[stream.streamId, end]])) lostPacks.set(ttlSeconds, to);
+    const firstLost = await findFirstLostPack(deps, log, packStreamName(log.streamId, ttlSeconds), end);
+    if (firstLost !== null) lostPacks.set(ttlSeconds, firstLost);
   }
   return lostPacks;
+}
+
+/** Returns null if the stream has all packs before `end`. */
+async function findFirstLostPack(deps: RestoreCheckDeps, log: StateLog<QueueRecord>, name: string, end: number): Promise<number | null> {
+  const stream = deps.metadata.view.streamByName(name);
+  // Such a stream is deleted only after its queue.
+  if (stream === null) return 0;
+  const [rewind] = await findRewinds(deps, log, [[stream.streamId, end]]);
+  return rewind?.[1] ?? null;
 }
 
 /**

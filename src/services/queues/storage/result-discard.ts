@@ -1,5 +1,5 @@
 /**
- * Discards a queue's old outputs from all three places. The caller says which of them are still needed.
+ * Discards a queue's old outputs from all four places. The caller says which of them are still needed.
  *
  * Invariants:
  * - Nothing is trimmed or deleted before the state that allows it is durable.
@@ -7,6 +7,7 @@
  * - An inline output becomes a marker, because a pack that stays, or one that is being appended, may have a copy of it.
  * - No output is copied in order to keep it, because the disk may be full. So a pack that is needed also keeps all later ones.
  */
+
 import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
@@ -16,9 +17,12 @@ import { type DiscardedResults, KEEP_REASONS, type KeepReason } from "../../../w
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { Effects } from "../../coordination/tracked-change.ts";
 import { type OutputStream, outputName, outputPrefix, parseOutputName } from "../output-streams.ts";
-import { type InlineStream, isMarker, toRow } from "../state/job-streams/inline-streams.ts";
+import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
+import type { ExpiryCheck } from "./job-stream-types.ts";
 import { packStreamPrefix } from "./pack-format.ts";
 import type { PackReader } from "./pack-reader.ts";
+import type { ParkedStreams } from "./parked-streams.ts";
+import type { ParkedTrimmer } from "./parked-trimmer.ts";
 import type { Spiller } from "./spiller.ts";
 import type { StorageContext } from "./storage-context.ts";
 
@@ -35,7 +39,7 @@ export interface NeededOutputs {
   readonly packedFromMs: ReadonlyMap<KeepReason, number>;
 }
 
-export interface DiscardRequest {
+export interface DiscardRequest extends Pick<ExpiryCheck, "findLetters"> {
   readonly beforeMs: number;
   readonly effects: Effects;
   findNeeded(): Promise<NeededOutputs>;
@@ -59,6 +63,8 @@ export class ResultDiscard {
   constructor(
     private readonly context: StorageContext,
     private readonly packs: PackReader,
+    private readonly parked: ParkedStreams,
+    private readonly parkedTrimmer: ParkedTrimmer,
     private readonly spiller: Spiller,
     private readonly request: DiscardRequest,
   ) {}
@@ -70,6 +76,7 @@ export class ResultDiscard {
     // These go first, or an upkeep could move them into a pack that is too new to be trimmed.
     await this.#discardInline(needed);
     await this.#trimPacks(oldPacks, needed);
+    await this.#discardParked(needed);
     // A read that began before the trim may be taking an output out of its pack.
     await this.spiller.afterAllMoves();
     await this.#discardInline(needed);
@@ -161,6 +168,31 @@ export class ResultDiscard {
       if (!isPicoError(error)) throw error;
       this.#kept.add("unavailable");
     }
+  }
+
+  /** Few parked outputs belong to ended jobs, unless dead letters were trimmed, or were purged while the disk was full. */
+  async #discardParked(needed: NeededOutputs): Promise<void> {
+    const { beforeMs, effects, findLetters } = this.request;
+    let isLetter: ((origin: JobOrigin) => boolean) | null = null;
+    for await (const slice of this.parked.slicesOfOutputs()) {
+      const outputs: OutputStream[] = [];
+      for (const origin of slice.filter(({ timestampMs }) => timestampMs - CLOCK_MARGIN_MS < beforeMs)) {
+        isLetter ??= await findLetters();
+        if (isLetter(origin)) this.#kept.add("unfinished");
+        else outputs.push({ name: this.#nameOf(origin), origin });
+      }
+      for (const { name } of await this.#withoutNeeded(outputs, needed)) {
+        await this.parked.with(name, (copy) => {
+          if (copy === null || (copy.timesMs.at(-1) ?? beforeMs) >= beforeMs) return;
+          effects.noteStateChange();
+          this.#noteDiscarded(sizeOfTexts(copy.texts));
+          // Only a closed output can also have a copy among the results.
+          if (copy.isClosed) this.parked.makeInline({ ...copy, texts: [], timesMs: [], streamSeq: null });
+          else this.parked.remove(name);
+        });
+      }
+    }
+    await this.parkedTrimmer.trim();
   }
 
   async #deleteOwnStreams(needed: NeededOutputs): Promise<void> {

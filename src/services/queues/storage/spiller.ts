@@ -3,10 +3,11 @@
  *
  * Invariants:
  * - The moves of one name run one at a time, and nothing is appended to it meanwhile.
- * - Inline records are the truth until their removal is durable. If their stream exists, it has the first of them or all, and nothing else.
+ * - Inline and parked records are the truth until their removal is durable. If their stream exists, it has the first of them or all, and nothing else.
  * - An output is marked with `wantsStream` before its stream is created, and is then never packed. A create that has timed out may take
  *   effect much later, and its stream would hide the packed copy.
  */
+
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
@@ -14,17 +15,14 @@ import { originOfEntry } from "../endings/ending-job.ts";
 import { outputTtlSecondsOf, parseOutputName } from "../output-streams.ts";
 import type { CommandPosition, InlineRecordsRow } from "../state/format/record.ts";
 import { type InlineStream, isMarker, toRow } from "../state/job-streams/inline-streams.ts";
+import { isOutput } from "./job-stream-names.ts";
 import type { OwnStreams } from "./own-streams.ts";
 import type { PackReader } from "./pack-reader.ts";
+import type { ParkedStreams } from "./parked-streams.ts";
 import type { StorageContext } from "./storage-context.ts";
 
 /** The creates of that many streams share a write to the database. */
 const CONCURRENT_SPILLS_MAX = 256;
-
-/** Steps are in hidden streams, whose names have no leading slash. */
-export function isOutput(name: string): boolean {
-  return name.startsWith("/");
-}
 
 /** Returns the row with which a job's stream begins. An output keeps the TTL that the queue has at this moment. */
 export function firstRowOf({ state, nowMs }: StorageContext, name: string): InlineRecordsRow {
@@ -51,10 +49,17 @@ export class Spiller {
     private readonly context: StorageContext,
     private readonly own: OwnStreams,
     private readonly packs: PackReader,
+    private readonly parked: ParkedStreams,
   ) {}
 
   isMoving(name: string): boolean {
     return this.#moves.isBusy(name);
+  }
+
+  /** Whether the records are not on their way into a stream of their own. Only then may they be packed or parked. */
+  isStaying(inline: InlineStream): boolean {
+    if (inline.wantsStream || this.isMoving(inline.name)) return false;
+    return isMarker(inline) || !this.own.exists(inline.name);
   }
 
   /** Never rejects. Another move may have begun by the time that the caller goes on. */
@@ -99,7 +104,7 @@ export class Spiller {
 
   #isSpilled(name: string): boolean {
     const inline = this.context.state.inlineStreams.find(name);
-    return (inline === undefined || isMarker(inline)) && this.own.exists(name);
+    return (inline === undefined || isMarker(inline)) && this.own.exists(name) && !this.parked.has(name);
   }
 
   async #spill(name: string, mayBeEmpty: boolean): Promise<void> {
@@ -113,6 +118,7 @@ export class Spiller {
   /** The lookup is repeated here, in the name's turn. An earlier one could bring back an output that was spilled and deleted since. */
   async #unpack(name: string): Promise<void> {
     const { state } = this.context;
+    if (this.parked.has(name)) return this.parked.unpark(name);
     const origin = isOutput(name) ? parseOutputName(name)?.origin : undefined;
     if (origin === undefined || state.inlineStreams.find(name) !== undefined || this.own.exists(name)) return;
     const entry = state.entries.find(state.sourceIdOf(origin.segmentId) ?? -1, origin.offset);

@@ -1,29 +1,46 @@
 /** Compares the list of a queue's outputs with a sorted reference. The packs are real, in streams that the test keeps. */
+
 import { expect, test } from "bun:test";
 import { outputName, outputPrefix } from "../../../../src/services/queues/output-streams.ts";
 import { InlineStreams } from "../../../../src/services/queues/state/job-streams/inline-streams.ts";
 import { PackIndex } from "../../../../src/services/queues/state/job-streams/pack-index.ts";
+import { ParkedIndex } from "../../../../src/services/queues/state/job-streams/parked-index.ts";
 import { listOutputsWithoutStreams } from "../../../../src/services/queues/storage/output-list.ts";
 import { BLOCK_OFFSETS, blockOf, encodePack, packStreamName } from "../../../../src/services/queues/storage/pack-format.ts";
 import { PackReader } from "../../../../src/services/queues/storage/pack-reader.ts";
+import { encodeParkedPack } from "../../../../src/services/queues/storage/parked-format.ts";
+import { ParkedStreams } from "../../../../src/services/queues/storage/parked-streams.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const QUEUE_ID = 40;
 const TTLS = [300, 600];
+/** The streams of results have their TTLs as ids. */
+const PARKED_STREAM_ID = 1;
 const PREFIX = outputPrefix("/jobs", QUEUE_ID);
 
 class Queue {
-  readonly state = { config: { settings: { source: "/jobs" } }, inlineStreams: new InlineStreams(), packIndex: new PackIndex() };
+  readonly state = {
+    config: { settings: { source: "/jobs" } },
+    inlineStreams: new InlineStreams(),
+    packIndex: new PackIndex(),
+    parkedIndex: new ParkedIndex(),
+  };
   /** What the list must have, by name. */
   readonly expected = new Map();
-  readonly #packsByTtl = new Map(TTLS.map((ttlSeconds) => [ttlSeconds, []]));
+  readonly #packsByStream = new Map([...TTLS, PARKED_STREAM_ID].map((streamId) => [streamId, []]));
   readonly #context = {
     queueId: QUEUE_ID,
     state: this.state,
     metadata: {
-      view: { streamByName: (name) => ({ name, streamId: TTLS.find((ttl) => name === packStreamName(QUEUE_ID, ttl)), startOffset: 0 }) },
+      view: {
+        streamByName: (name) => ({
+          name,
+          streamId: TTLS.find((ttl) => name === packStreamName(QUEUE_ID, ttl)) ?? PARKED_STREAM_ID,
+          startOffset: 0,
+        }),
+      },
     },
-    cluster: { readRange: async (ttlSeconds, offset) => ({ records: [this.#packsByTtl.get(ttlSeconds)[offset]] }) },
+    cluster: { readRange: async (streamId, offset) => ({ records: [this.#packsByStream.get(streamId)[offset]] }) },
   };
 
   /** Without texts, it stores a marker. */
@@ -37,17 +54,28 @@ class Queue {
       this.state.inlineStreams.change({ ...row, streamSeq: null, isClosed: true, wantsStream: false });
       return;
     }
-    const packs = this.#packsByTtl.get(ttlSeconds);
+    const packs = this.#packsByStream.get(ttlSeconds);
     const block = { ttlSeconds, segmentId: origin.segmentId, block: blockOf(origin) };
     const { body } = encodePack({ ...block, previous: this.state.packIndex.newestPackOf(block) }, [{ origin, texts, timesMs }]);
     this.state.packIndex.change({ ...block, offset: packs.length });
     packs.push({ offset: packs.length, timestampMs: 0, body });
   }
 
+  park(origin, ttlSeconds: number): void {
+    const name = outputName("/jobs", QUEUE_ID, origin);
+    this.expected.set(name, { name, ttlSeconds, isClosed: false, tail: 1 });
+    const packs = this.#packsByStream.get(PARKED_STREAM_ID);
+    const { body } = encodeParkedPack([{ name, texts: ["1"], timesMs: [0], ttlSeconds, streamSeq: null, isClosed: false }]);
+    this.state.parkedIndex.set({ kind: "output", origin }, packs.length);
+    packs.push({ offset: packs.length, timestampMs: 0, body });
+  }
+
   async pages(limit: number, start = PREFIX) {
     const pages = [];
     for (let after = start; after !== null; after = pages.at(-1).next) {
-      pages.push(await listOutputsWithoutStreams(this.#context, new PackReader(this.#context), after, limit));
+      pages.push(
+        await listOutputsWithoutStreams(this.#context, new PackReader(this.#context), new ParkedStreams(this.#context), after, limit),
+      );
     }
     return pages;
   }
@@ -68,6 +96,7 @@ test.each([1, 2, 3])("pages of any size, from any name, have the outputs in orde
     const place = below(5) === 0 ? "inline" : "packed";
     queue.store(place, origin, ttlSeconds, ["1", "2"].slice(below(2)));
     if (place === "packed" && below(4) === 0) queue.store(below(2) === 0 ? "inline" : "packed", origin, ttlSeconds, []);
+    if (below(3) === 0) queue.park({ segmentId: below(5), offset: offset + below(200), timestampMs: 2000 + at }, ttlSeconds);
   }
   queue.store("inline", { segmentId: 3, offset: 5, timestampMs: 1 }, 300, ["1"]);
   const sorted = queue.sorted();

@@ -181,7 +181,7 @@ test("an output that outgrows the state keeps its offsets, and still knows a rep
   expect(valuesOf(await queue.eventsOf(outputStreams(queue)[0]))).toEqual([1, large, 2]);
 });
 
-test("a wait keeps its deadline when its steps get a stream after ten minutes", async () => {
+test("a wait keeps its deadline when its steps are parked after ten minutes", async () => {
   await using cluster = new PayloadCluster();
   let queue = await JobRequests.create(cluster, SETTINGS);
   const { ref, receipt } = await running(queue);
@@ -189,11 +189,11 @@ test("a wait keeps its deadline when its steps get a stream after ten minutes", 
   await queue.settle({ snooze: [{ receipt, delayMs: 60 * MINUTE_MS }] });
   const before = await queue.call("GET", `/messages/${ref}/steps`);
   await pass(cluster, MINUTE_MS);
-  expect(namesOf(queue, "steps ")).toEqual([]);
+  expect(namesOf(queue, "parked ")).toEqual([]);
   // No request loads the queue after this crash.
   queue = await queue.restart();
   await pass(cluster, 10 * MINUTE_MS);
-  expect(namesOf(queue, "steps ")).toHaveLength(1);
+  expect([namesOf(queue, "parked ").length, namesOf(queue, "steps ")]).toEqual([1, []]);
   expect(await queue.call("GET", `/messages/${ref}/steps`)).toEqual(before);
 });
 

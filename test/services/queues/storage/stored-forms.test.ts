@@ -87,6 +87,6 @@ test("a pack is pinned", () => {
 });
 
 test("a pack of a later version is refused", () => {
-  const record = { offset: 18, timestampMs: 9, body: Buffer.from('{"version":2}\n') };
-  expect(() => decodePack(record, "results c-300")).toThrow("record 18 of results c-300 has version 2");
+  const record = { offset: 18, timestampMs: 9, body: Buffer.from('{"version":3}\n') };
+  expect(() => decodePack(record, "results c-300")).toThrow("record 18 of results c-300 has version 3");
 });

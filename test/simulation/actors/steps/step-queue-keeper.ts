@@ -2,8 +2,9 @@
  * Creates the queue of the jobs with steps, redrives it, and moves it and the streams of steps between nodes. Now and then it deletes the
  * queue with all its jobs, and creates another.
  */
+
 import { queueStreamName } from "../../../../src/services/queues/queue-service.ts";
-import { STEP_STREAM_PREFIX } from "../../../../src/services/queues/steps/step-format.ts";
+import { STEP_STREAM_PREFIX } from "../../../../src/services/queues/step-stream-names.ts";
 import { defaultDeadLetters } from "../../../../src/wire/queue-settings.ts";
 import { Operator } from "../../clients/operator.ts";
 import { ClientActor } from "../../clients/stage.ts";

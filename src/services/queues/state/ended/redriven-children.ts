@@ -19,7 +19,7 @@ export class RedrivenChildren implements StateTable {
   }
 
   parentOf(child: JobOrigin): string | undefined {
-    return this.#rows.get(formatRef("", child))?.parent;
+    return this.#rows.size === 0 ? undefined : this.#rows.get(formatRef("", child))?.parent;
   }
 
   add({ segmentId, offset, timestampMs }: JobOrigin, parent: string): void {

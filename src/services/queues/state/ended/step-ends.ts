@@ -57,6 +57,10 @@ export class StepEnds {
     return this.#deletionCandidates.size > 0;
   }
 
+  get deletionCandidateCount(): number {
+    return this.#deletionCandidates.size;
+  }
+
   get pending(): PendingStepEnds {
     return {
       ended: [...this.#ended, ...this.#urgent],
@@ -80,6 +84,11 @@ export class StepEnds {
   requestSweep(nowMs: number): void {
     this.#needsSweep = true;
     this.#sweepRequestedAtMs = Math.max(this.#sweepRequestedAtMs, nowMs);
+  }
+
+  /** Call it if the sweep in progress leaves some jobs out. */
+  repeatSweep(): void {
+    this.#needsSweep = true;
   }
 
   beginSweep(): void {

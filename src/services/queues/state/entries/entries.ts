@@ -24,7 +24,7 @@ import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
 import { KeyLocks } from "./key-locks.ts";
 import { KeySlots } from "./key-slots.ts";
 import { KeyTurns } from "./key-turns.ts";
-import { OffsetIndex } from "./offset-index.ts";
+import { BUCKET_OFFSETS, OffsetIndex } from "./offset-index.ts";
 import { ArrivalOrder, type ReadyOrder, type Turns } from "./ready-order.ts";
 
 /** Once the lease of a running suspect has been extended by this much, the next suspect may start, because the handler may hang. */
@@ -210,6 +210,16 @@ export class EntryTable {
 
   *all(): Generator<Entry> {
     for (const entries of this.#byStream.values()) yield* entries.values();
+  }
+
+  /** Skips the buckets of offsets that have none, so that a million sleepers cost little. */
+  *leased(): Generator<Entry> {
+    for (const { streamId, start } of this.indexes.leased.buckets()) {
+      for (let offset = start; offset < start + BUCKET_OFFSETS; offset++) {
+        const entry = this.find(streamId, offset);
+        if (entry?.state === "leased") yield entry;
+      }
+    }
   }
 
   /** Returns the entries whose stored state has changed since the last call. */

@@ -19,6 +19,11 @@ export class OffsetIndex {
     else if (buckets.delete(start) && buckets.size === 0) this.#byStream.delete(streamId);
   }
 
+  /** Yields the buckets that have items. */
+  *buckets(): Generator<{ readonly streamId: number; readonly start: number }> {
+    for (const [streamId, buckets] of this.#byStream) for (const start of buckets.keys()) yield { streamId, start };
+  }
+
   /**
    * Returns the lowest offset from `from` on whose bucket has items, or infinity. Every page of a list calls it, so it first tries the
    * buckets that follow, and looks at all buckets only once that has cost as much.

@@ -21,6 +21,8 @@ import type {
   OriginalRow,
   OverrideRow,
   PackRow,
+  ParkedRow,
+  ParkingProgress,
   QueueConfig,
   QueueRecord,
   RangeRow,
@@ -36,10 +38,12 @@ import type {
 } from "./record.ts";
 
 /** The highest version. Each has only added members and columns, so one decoder reads them all. */
-export const QUEUE_RECORD_VERSION = 6;
+export const QUEUE_RECORD_VERSION = 7;
 
-/** A record that has none of the members of version 6 is written in version 5. */
-export function versionOfRecord({ inline, packs, config, entries = [], finished = [], summaries }: QueueRecord): number {
+/** A record is written in the lowest version from 5 on that has all its members. */
+export function versionOfRecord(record: QueueRecord): number {
+  if (record.parked !== undefined || record.parkingProgress !== undefined) return 7;
+  const { inline, packs, config, entries = [], finished = [], summaries } = record;
   const isOfFairQueue = config?.settings.fair === true || entries.some(({ traits }) => traits?.priority !== undefined);
   const servesSummaries = summaries !== undefined || finished.some(({ firstOrigin }) => firstOrigin !== undefined);
   return inline === undefined && packs === undefined && !isOfFairQueue && !servesSummaries ? 5 : 6;
@@ -369,13 +373,15 @@ type StoredInline =
     ]
   | [kindCode: 1, name: string, packOffset: number]
   | [kindCode: 2, name: string, nodeId: number, nodeEpoch: number, batch: number]
-  | [kindCode: 3, name: string];
+  | [kindCode: 3, name: string]
+  | [kindCode: 4, name: string];
 
 const INLINE: Codec<InlineRow, StoredInline> = {
   encode(row) {
     if (row.kind === "packed") return [1, row.name, row.packOffset];
     if (row.kind === "spilled") return [2, row.name, row.createdBy.nodeId, row.createdBy.nodeEpoch, row.createdBy.batch];
     if (row.kind === "dropped") return [3, row.name];
+    if (row.kind === "parked") return [4, row.name];
     const { name, from, texts, beganAtMs, ttlSeconds, streamSeq } = row;
     const msAfterBeginning = row.timesMs.map((timeMs) => timeMs - beganAtMs);
     return [0, name, from, texts, msAfterBeginning, beganAtMs, ttlSeconds, streamSeq, row.isClosed ? 1 : 0, row.wantsStream ? 1 : 0];
@@ -383,6 +389,7 @@ const INLINE: Codec<InlineRow, StoredInline> = {
   decode(stored) {
     if (stored[0] === 1) return { kind: "packed", name: stored[1], packOffset: stored[2] };
     if (stored[0] === 3) return { kind: "dropped", name: stored[1] };
+    if (stored[0] === 4) return { kind: "parked", name: stored[1] };
     if (stored[0] === 2) {
       const [, name, nodeId, nodeEpoch, batch] = stored;
       return { kind: "spilled", name, createdBy: { nodeId, nodeEpoch, batch } };
@@ -427,4 +434,6 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   summaries: listOf(columns<SummaryRow>("name", "neededBelow", "text")),
   inline: listOf(INLINE),
   packs: listOf(columns<PackRow>("ttlSeconds", "segmentId", "block", "offset")),
+  parked: listOf(columns<ParkedRow>("kind", "segmentId", "group", "jobs")),
+  parkingProgress: columns<ParkingProgress>("end", "checkedAtMs"),
 });

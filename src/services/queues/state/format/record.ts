@@ -363,7 +363,26 @@ export type InlineRow =
   | InlineRecordsRow
   | { readonly kind: "packed"; readonly name: string; readonly packOffset: number }
   | { readonly kind: "spilled"; readonly name: string; readonly createdBy: CommandPosition }
-  | { readonly kind: "dropped"; readonly name: string };
+  | { readonly kind: "dropped"; readonly name: string }
+  /** Since version 7. The record's member `parked` has the pack. */
+  | { readonly kind: "parked"; readonly name: string };
+
+export type JobStreamKind = "output" | "steps";
+
+/** Replaces any earlier row of its group. `job-streams/parked-jobs.ts` explains the fields. */
+export interface ParkedRow {
+  readonly kind: JobStreamKind;
+  readonly segmentId: number;
+  readonly group: number;
+  readonly jobs: string;
+}
+
+export interface ParkingProgress {
+  /** The offset after the last pack of parked records. */
+  readonly end: number;
+  /** When the queue last looked for parked outputs that may expire. */
+  readonly checkedAtMs: number;
+}
 
 /** `storage/pack-format.ts` explains the fields. */
 export interface PackBlock {
@@ -417,4 +436,7 @@ export interface QueueRecord {
   readonly inline?: readonly InlineRow[];
   readonly packs?: readonly PackRow[];
   readonly isRepairOfJobStreams?: true;
+  /** These two are since version 7. */
+  readonly parked?: readonly ParkedRow[];
+  readonly parkingProgress?: ParkingProgress;
 }

@@ -39,10 +39,10 @@ export function coveringAllMembers<const Tables extends readonly StateTable[]>(
 }
 
 /** Splits rows among the records of a snapshot. It reads no row before its chunk is asked for. */
-export function* chunksOf<Row>(rows: Iterable<Row>): Generator<Row[]> {
+export function* chunksOf<Row>(rows: Iterable<Row>, rowsMax: number = SNAPSHOT_ROWS): Generator<Row[]> {
   let chunk: Row[] = [];
   for (const row of rows) {
-    if (chunk.push(row) < SNAPSHOT_ROWS) continue;
+    if (chunk.push(row) < rowsMax) continue;
     yield chunk;
     chunk = [];
   }

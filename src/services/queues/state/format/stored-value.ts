@@ -1,6 +1,6 @@
 /** A member of the queue's record that is a single value, and is written whole whenever it changes. Pure. */
-import type { QueueRecord } from "./format/record.ts";
-import type { RecordPart, StateTable } from "./format/state-table.ts";
+import type { QueueRecord } from "./record.ts";
+import type { RecordPart, StateTable } from "./state-table.ts";
 
 export class StoredValue<Member extends keyof QueueRecord> implements StateTable {
   #value: Required<QueueRecord>[Member] | undefined;

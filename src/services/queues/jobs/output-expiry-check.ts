@@ -1,0 +1,29 @@
+/** Decides which outputs may expire: those whose jobs have ended for good, and that no parent may still ask for. */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { LetterReader } from "../letters/letter-reader.ts";
+import type { ExpiryCheck } from "../storage/job-stream-types.ts";
+import type { Jobs } from "./jobs.ts";
+
+const CONCURRENT_PARENT_LOOKUPS_MAX = 16;
+
+export class OutputExpiryCheck implements ExpiryCheck {
+  constructor(
+    private readonly jobs: Jobs,
+    private readonly letters: LetterReader,
+    private readonly parentFinder: { releaseOutput(job: JobOrigin): Promise<boolean> },
+  ) {}
+
+  async mayExpire(origins: readonly JobOrigin[]): Promise<boolean[]> {
+    const haveEnded = await this.jobs.haveEnded(origins);
+    const isReleased = async ([at, origin]: [number, JobOrigin]): Promise<boolean> =>
+      haveEnded[at] === true && this.parentFinder.releaseOutput(origin);
+    return mapConcurrently([...origins.entries()], CONCURRENT_PARENT_LOOKUPS_MAX, isReleased);
+  }
+
+  /** The index shows that without a read of each letter, unless a dead-letter queue may have finished some. */
+  async findLetters(): Promise<(origin: JobOrigin) => boolean> {
+    const hasDeadLetterQueue = (await this.letters.findDeadLetterQueue()) !== null;
+    return hasDeadLetterQueue ? () => false : this.letters.index.remainingJobs();
+  }
+}

@@ -1,0 +1,119 @@
+/** Where each parked output and each job's parked steps are. Only `storage/` uses this table, and `storage/parker.ts` explains it. Pure. */
+import { SortedMap } from "../../../../lib/collections/sorted-map.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
+import type { JobStreamKind, ParkedRow, ParkingProgress, QueueRecord } from "../format/record.ts";
+import { chunksOf, type RecordPart, type StateTable } from "../format/state-table.ts";
+import { StoredValue } from "../format/stored-value.ts";
+import { groupOf, type ParkedJob, ParkedJobs } from "./parked-jobs.ts";
+
+/** A row has up to about a kilobyte. */
+export const PARKED_ROWS_PER_RECORD = 1000;
+
+const KINDS: readonly JobStreamKind[] = ["output", "steps"];
+const NO_PROGRESS: ParkingProgress = { end: 0, checkedAtMs: 0 };
+
+/** Identifies the output or the steps of a job within its queue. */
+export interface JobStreamKey {
+  readonly kind: JobStreamKind;
+  readonly origin: JobOrigin;
+}
+
+export type ReadonlyParkedJobs = Omit<ParkedJobs, "set" | "putGroup">;
+
+export class ParkedIndex implements StateTable {
+  readonly #jobs: Readonly<Record<JobStreamKind, ParkedJobs>> = { output: new ParkedJobs(), steps: new ParkedJobs() };
+  /** By the offset of each pack that is still in use, how many outputs and steps are parked in it. */
+  readonly #usesOfPacks = new SortedMap<number, number>(undefined, (left, right) => left - right);
+  readonly #progress = new StoredValue("parkingProgress");
+  readonly #changedGroups = new Map<string, Omit<ParkedRow, "jobs">>();
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get sizeBytes(): number {
+    return this.#jobs.output.sizeBytes + this.#jobs.steps.sizeBytes;
+  }
+
+  get progress(): ParkingProgress {
+    return this.#progress.value ?? NO_PROGRESS;
+  }
+
+  get usedPackCount(): number {
+    return this.#usesOfPacks.size;
+  }
+
+  /** No pack before this offset is needed. */
+  get firstUsedPack(): number {
+    return this.#usesOfPacks.minKey() ?? this.progress.end;
+  }
+
+  get hasChanges(): boolean {
+    return this.#changedGroups.size > 0 || this.#progress.hasChanges;
+  }
+
+  /** The number of rows that `takeChanges` would take. */
+  get changedCount(): number {
+    return this.#changedGroups.size;
+  }
+
+  of(kind: JobStreamKind): ReadonlyParkedJobs {
+    return this.#jobs[kind];
+  }
+
+  *all(): Generator<{ readonly kind: JobStreamKind; readonly origin: ParkedJob }> {
+    for (const kind of KINDS) for (const origin of this.#jobs[kind].all()) yield { kind, origin };
+  }
+
+  /** Null says that the records are no longer parked. */
+  set({ kind, origin }: JobStreamKey, packOffset: number | null): void {
+    const before = this.#jobs[kind].packOf(origin);
+    if (before === packOffset) return;
+    if (before !== null) this.#countUse(before, -1);
+    if (packOffset !== null) this.#countUse(packOffset, 1);
+    this.#jobs[kind].set(origin, packOffset);
+    const { segmentId } = origin;
+    const group = groupOf(origin);
+    this.#changedGroups.set(`${kind} ${segmentId} ${group}`, { kind, segmentId, group });
+  }
+
+  setProgress(changes: Partial<ParkingProgress>): void {
+    this.#progress.set({ ...this.progress, ...changes });
+  }
+
+  #countUse(packOffset: number, change: 1 | -1): void {
+    const count = (this.#usesOfPacks.get(packOffset) ?? 0) + change;
+    if (count === 0) this.#usesOfPacks.delete(packOffset);
+    else this.#usesOfPacks.set(packOffset, count);
+    this.#size += change;
+  }
+
+  takeChanges(into: RecordPart<"parked" | "parkingProgress">): void {
+    into.parked = Array.from(this.#changedGroups.values(), ({ kind, segmentId, group }) => {
+      return { kind, segmentId, group, jobs: this.#jobs[kind].textOf(segmentId, group) };
+    });
+    this.#changedGroups.clear();
+    if (this.#progress.hasChanges) this.#progress.takeChanges(into);
+  }
+
+  snapshotHead(): QueueRecord {
+    return this.#progress.snapshotHead();
+  }
+
+  *snapshot(): Generator<QueueRecord> {
+    for (const kind of KINDS) {
+      const rows = this.#jobs[kind].groups().map((group): ParkedRow => ({ kind, ...group }));
+      for (const parked of chunksOf(rows, PARKED_ROWS_PER_RECORD)) yield { parked };
+    }
+  }
+
+  apply(record: QueueRecord): void {
+    this.#progress.apply(record);
+    for (const row of record.parked ?? []) this.#jobs[row.kind].putGroup(row);
+  }
+
+  finishLoad(): void {
+    for (const { origin } of this.all()) this.#countUse(origin.packOffset, 1);
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * Maps jobs to the offsets of the packs in which their records are parked. Pure.
+ *
+ * An outage can leave millions of dead jobs, so a job takes about 10 bytes here. The jobs of 64 consecutive offsets share one text, which
+ * is also their stored form. It lists each job's offset, its timestamp and its pack, as the differences from those of the job before it:
+ *
+ *   640,1798677349609,17,1,0,0,2,35,1
+ */
+import { SortedMap } from "../../../../lib/collections/sorted-map.ts";
+import type { JobOrigin } from "../../../../wire/jobs.ts";
+
+const GROUP_OFFSETS = 64;
+/** The memory that a group takes besides its text. */
+const GROUP_OVERHEAD_BYTES = 70;
+
+export interface ParkedJob extends JobOrigin {
+  readonly packOffset: number;
+}
+
+export interface ParkedGroup {
+  readonly segmentId: number;
+  readonly group: number;
+  /** Empty if the group no longer has any. */
+  readonly jobs: string;
+}
+
+export function groupOf({ offset }: Pick<JobOrigin, "offset">): number {
+  return Math.floor(offset / GROUP_OFFSETS);
+}
+
+export class ParkedJobs {
+  /** By segment, and then by group. No map and no text is empty. */
+  readonly #texts = new Map<number, SortedMap<number, string>>();
+  #sizeBytes = 0;
+  /** One request looks its job up several times, and the next request is often about a neighbour. */
+  #lastDecoded: { readonly segmentId: number; readonly text: string; readonly jobs: readonly ParkedJob[] } | null = null;
+
+  get isEmpty(): boolean {
+    return this.#texts.size === 0;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  get segmentIds(): number[] {
+    return [...this.#texts.keys()];
+  }
+
+  packOf(origin: JobOrigin): number | null {
+    return this.#jobsOf(origin.segmentId, groupOf(origin)).find((job) => isSameJob(job, origin))?.packOffset ?? null;
+  }
+
+  /** Null removes the job. */
+  set(origin: JobOrigin, packOffset: number | null): void {
+    const { segmentId, offset, timestampMs } = origin;
+    const group = groupOf(origin);
+    const jobs = this.#jobsOf(segmentId, group).filter((job) => !isSameJob(job, origin));
+    if (packOffset !== null) {
+      const at = jobs.findLastIndex((job) => job.offset <= offset) + 1;
+      jobs.splice(at, 0, { segmentId, offset, timestampMs, packOffset });
+    }
+    const text = encodeJobs(jobs);
+    this.putGroup({ segmentId, group, jobs: text });
+    this.#lastDecoded = { segmentId, text, jobs };
+  }
+
+  textOf(segmentId: number, group: number): string {
+    return this.#texts.get(segmentId)?.get(group) ?? "";
+  }
+
+  putGroup({ segmentId, group, jobs }: ParkedGroup): void {
+    const texts = this.#texts.get(segmentId) ?? new SortedMap<number, string>(undefined, (left, right) => left - right);
+    this.#sizeBytes += sizeOfGroup(jobs) - sizeOfGroup(texts.get(group) ?? "");
+    if (jobs === "") texts.delete(group);
+    else texts.set(group, jobs);
+    if (texts.size > 0) this.#texts.set(segmentId, texts);
+    else this.#texts.delete(segmentId);
+  }
+
+  /** The jobs may change between two groups. Each group is current, and one that was there at the start is not missed. */
+  *groups(): Generator<ParkedGroup> {
+    for (const [segmentId, texts] of [...this.#texts]) {
+      for (const group of texts.keysArray()) {
+        const jobs = this.textOf(segmentId, group);
+        if (jobs !== "") yield { segmentId, group, jobs };
+      }
+    }
+  }
+
+  *all(): Generator<ParkedJob> {
+    for (const { segmentId, jobs } of this.groups()) yield* decodeJobs(segmentId, jobs);
+  }
+
+  /** Yields the segment's jobs with offsets in `[from, to)`, in order. */
+  *between(segmentId: number, from: number, to: number): Generator<ParkedJob> {
+    for (const [, text] of this.#texts.get(segmentId)?.entries(groupOf({ offset: from })) ?? []) {
+      for (const job of decodeJobs(segmentId, text)) {
+        if (job.offset >= to) return;
+        if (job.offset >= from) yield job;
+      }
+    }
+  }
+
+  /** Later changes do not affect the copy. It is cheap, because the two share their trees until then. */
+  copy(): ParkedJobs {
+    const copy = new ParkedJobs();
+    for (const [segmentId, texts] of this.#texts) copy.#texts.set(segmentId, texts.clone());
+    copy.#sizeBytes = this.#sizeBytes;
+    return copy;
+  }
+
+  #jobsOf(segmentId: number, group: number): readonly ParkedJob[] {
+    const text = this.textOf(segmentId, group);
+    if (text === "") return [];
+    if (this.#lastDecoded?.text !== text || this.#lastDecoded.segmentId !== segmentId) {
+      this.#lastDecoded = { segmentId, text, jobs: decodeJobs(segmentId, text) };
+    }
+    return this.#lastDecoded.jobs;
+  }
+}
+
+/** Two jobs of a segment have the same offset if their source was created again in between. */
+function isSameJob(left: JobOrigin, right: JobOrigin): boolean {
+  return left.offset === right.offset && left.timestampMs === right.timestampMs;
+}
+
+function sizeOfGroup(text: string): number {
+  return text === "" ? 0 : text.length + GROUP_OVERHEAD_BYTES;
+}
+
+const BEFORE_FIRST_JOB: ParkedJob = { segmentId: 0, offset: 0, timestampMs: 0, packOffset: 0 };
+
+function encodeJobs(jobs: readonly ParkedJob[]): string {
+  const differences: number[] = [];
+  let previous = BEFORE_FIRST_JOB;
+  for (const job of jobs) {
+    differences.push(job.offset - previous.offset, job.timestampMs - previous.timestampMs, job.packOffset - previous.packOffset);
+    previous = job;
+  }
+  return differences.join();
+}
+
+function decodeJobs(segmentId: number, text: string): ParkedJob[] {
+  const differences: number[] = JSON.parse(`[${text}]`);
+  const jobs: ParkedJob[] = [];
+  let { offset, timestampMs, packOffset } = BEFORE_FIRST_JOB;
+  for (let at = 0; at < differences.length; at += 3) {
+    offset += differences[at] ?? 0;
+    timestampMs += differences[at + 1] ?? 0;
+    packOffset += differences[at + 2] ?? 0;
+    jobs.push({ segmentId, offset, timestampMs, packOffset });
+  }
+  return jobs;
+}
