@@ -25,6 +25,7 @@ import { makeOriginPolicy } from "../api/http/server/origin-policy.ts";
 import { RequestBodies } from "../api/http/server/request-body.ts";
 import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
+import { discardCodeUnderPressure } from "../domain/memory/code-pressure.ts";
 import { logMemoryLevels } from "../domain/memory/level-log.ts";
 import { type GarbageMeter, MemoryGovernor, systemHeap } from "../domain/memory/memory-governor.ts";
 import { MemoryGuard } from "../domain/memory/memory-guard.ts";
@@ -32,7 +33,7 @@ import { watchStreamCount } from "../domain/memory/stream-capacity.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
 import { enforcedBytesOf } from "../io/memory-limit.ts";
 import { createPortProbe } from "../io/port-probe.ts";
-import { systemMemory } from "../io/process-memory.ts";
+import { systemCode, systemMemory } from "../io/process-memory.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
 import { PostgresOutbox } from "../io/sql/outbox/postgres-outbox.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
@@ -205,6 +206,7 @@ class Node implements RunningNode {
     for (const warning of startWarnings(settings)) this.#log.warn(warning);
     // It covers the recovery at the start, and the last upload at the end.
     const guard = new MemoryGuard(systemClock, systemMemory, settings.memoryLimit?.bytes ?? null);
+    discardCodeUnderPressure(systemClock, systemCode, guard);
     this.#memoryGuard = guard;
     logMemoryLevels(systemClock, this.#log, guard);
     if (settings.tls !== undefined) await this.#openTls(settings.tls);

@@ -7,4 +7,5 @@ export const KNOWN_DAYS = {
   largeReceives: 989705,
   endlessTopics: 6554,
   topicsAtCapacity: 8893,
+  manyFeatures: 4,
 } as const;
