@@ -11,6 +11,7 @@
  */
 import { hashKey } from "../../../domain/key-hash.ts";
 import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS } from "../../../domain/limits.ts";
+import { PackedRecords } from "../../../engine/records/packed-records.ts";
 import { isLastingId } from "../../../engine/records/producer-slots.ts";
 import type { ProducerState } from "../../../engine/records/tail-state.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
@@ -18,6 +19,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { PARENT_HEADER } from "../../../wire/jobs.ts";
 import type { AppendRequest } from "../stream-service.ts";
 import type { StreamSession } from "./session.ts";
 
@@ -95,6 +97,8 @@ export class ProducerMemory {
   /** Call while the node's memory is full. Over the budget, throws `unavailable` if the append would add to a stream's many producers. */
   checkRoom(session: StreamSession, request: AppendRequest): void {
     if (!this.isOverBudget || !hasManyProducers(session) || !addsClientProducer(session, request)) return;
+    // A parent holds memory until its children have run. The senders of a queue share few ids, which bounds what they can add.
+    if (hasChildJobs(request)) return;
     const message = `cannot add a producer to ${session.entry.name}, because this node's memory is full; ${REMEDY}`;
     throw new PicoError("unavailable", message, { retryAfterSeconds: 5, subcode: "overloaded" });
   }
@@ -136,6 +140,12 @@ function addsClientProducer({ tail }: StreamSession, { producer, kafka, isSettle
   if (kafka !== undefined) return !tail.kafkaProducers.has(kafka.stamp.producerId);
   if (producer === null || isSettlement === true) return false;
   return !isLastingId(producer.producerId) && !tail.producers.has(producer.producerId);
+}
+
+/** An HTTP request's records are packed only if none of them has a header. */
+function hasChildJobs({ producer, records }: AppendRequest): boolean {
+  if (producer === null || records instanceof PackedRecords) return false;
+  return records.some(({ headers }) => headers.some(({ name }) => name === PARENT_HEADER));
 }
 
 /** An HTTP producer can continue after being forgotten only if it writes to a topic by key, because its sequences then have gaps anyway. */

@@ -6,6 +6,7 @@ import { TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
 import { KIB } from "../../../../src/lib/units.ts";
 import { ProducerMemory } from "../../../../src/services/streams/sessions/producer-memory.ts";
+import { PARENT_HEADER } from "../../../../src/wire/jobs.ts";
 import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";
 import { ManualMemory } from "../../../support/manual-memory.ts";
 import { noted } from "../../../support/noted-log.ts";
@@ -39,6 +40,15 @@ async function crowded(names, stampOf, settings = {}) {
   }
   return { clock, node, lines, memoryPressure };
 }
+
+test("a full node accepts a new producer that sends a job's children", async () => {
+  const { node, memoryPressure } = await crowded(["/jobs"], plain, limitedTo(KIB));
+  const job = { key: null, headers: [], body: Buffer.from("job") };
+  const child = { ...job, headers: [{ name: PARENT_HEADER, value: Buffer.from("ref") }] };
+  memoryPressure.measure("full");
+  await expect(append(node, "/jobs", { ...plain(500), records: [job] })).rejects.toThrow("cannot add a producer");
+  expect(await append(node, "/jobs", { ...plain(500), records: [job, child] })).toBe("appended");
+});
 
 describe.each([
   ["HTTP", plain],
