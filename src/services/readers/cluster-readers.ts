@@ -162,7 +162,7 @@ export class ClusterReaders {
     const unloaded: StreamEntry[] = [];
     for (const readerId of readerIds) {
       const entry = liveEntry(view, readerId);
-      const reader = entry === null ? null : (this.#kindOf(entry)?.ifKnown(entry) ?? null);
+      const reader = entry === null ? null : (this.#kindOf(entry)?.ifKnown(entry, wanted) ?? null);
       if (reader !== null) addToReply(readerId, reader);
       else if (entry !== null) unloaded.push(entry);
       else reply.elsewhereIds.push(readerId);
@@ -172,7 +172,7 @@ export class ClusterReaders {
     await mapConcurrently(unloaded.slice(0, LOADS_PER_SURVEY_MAX), CONCURRENT_LOADS_MAX, async (entry) => {
       try {
         const route = await router.route(entry.name, listenerOf(view, entry.streamId));
-        const reader = route.kind === "here" ? await this.#load(entry) : null;
+        const reader = route.kind === "here" ? await this.#load(entry, wanted) : null;
         if (reader === null) reply.elsewhereIds.push(entry.streamId);
         else addToReply(entry.streamId, reader);
       } catch (error) {
@@ -186,9 +186,9 @@ export class ClusterReaders {
     return reply;
   }
 
-  async #load(entry: StreamEntry): Promise<LocalReader | null> {
+  async #load(entry: StreamEntry, names: ReadonlySet<string>): Promise<LocalReader | null> {
     try {
-      return (await this.#kindOf(entry)?.load(entry)) ?? null;
+      return (await this.#kindOf(entry)?.load(entry, names)) ?? null;
     } catch (error) {
       // Unlike an unreachable reader, this one will not come back. So the queues wait for it only once.
       if (isPicoError(error, "corrupt")) return UNREADABLE;

@@ -28,10 +28,13 @@ export interface ReaderKind {
   /** The names of the hidden streams begin with this. */
   readonly streamPrefix: string;
   nameOf(entry: StreamEntry): ReaderName;
-  /** Returns null unless this node owns the reader, and knows its current state without reading its stream. */
-  ifKnown(entry: StreamEntry): LocalReader | null;
+  /**
+   * Returns null unless this node owns the reader, and knows its current state without reading its stream. Here and in `load`, the
+   * result is valid only for the streams and topics in `names`.
+   */
+  ifKnown(entry: StreamEntry, names: ReadonlySet<string>): LocalReader | null;
   /** Resolves with null if the reader has been deleted. Rejects as `CoordinatorHost.find` does. */
-  load(entry: StreamEntry): Promise<LocalReader | null>;
+  load(entry: StreamEntry, names: ReadonlySet<string>): Promise<LocalReader | null>;
   /**
    * Whether a reader's pattern can match a name that has this prefix and no further slash. It reads only the view, and is cheap. It is
    * absent if such readers renew `JobOutputs.followPrefixes` instead.

@@ -3,6 +3,7 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator/coordinator.ts";
 import type { Groups } from "../../../src/services/groups/groups.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
+import { Trimmer } from "../../../src/services/queues/trimming/trimmer.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, entryOf, ownerOf, startTransfer } from "../ownership/node-group.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -200,6 +201,28 @@ test("a delete does not wait, and logs the group", async () => {
   expect(warnings).toEqual([{ queue: "jobs", stream: "/jobs", group: "audit" }]);
 });
 
+test("a node keeps the offsets of an idle group only once a queue has needed them", async () => {
+  await using cluster = new PayloadCluster();
+  const first = await QueueRequests.create(cluster);
+  await first.node.create("/later");
+  await commit(first.node.core, 1, "/later");
+  await finish(first, 1);
+  await cluster.clock.advance(IDLE_MS);
+  using loads = spyOn(GroupCoordinator, "load");
+  await finish(first, 1);
+  expect(trimPoints(first)).toEqual([2]);
+  expect(loads).toHaveBeenCalledTimes(0);
+
+  const later = new QueueRequests(cluster, first.node, "later");
+  await later.call("PUT", "", { trim: true });
+  for (let round = 0; round < 2; round++) {
+    await finish(later, 2);
+    await cluster.clock.advance(IDLE_MS);
+    expect(trimPoints(later)).toEqual([1]);
+    expect(loads).toHaveBeenCalledTimes(1);
+  }
+});
+
 describe("in a cluster", () => {
   test("only purged jobs are trimmed while a group's node is unreachable", async () => {
     await using cluster = new PayloadCluster();
@@ -219,6 +242,19 @@ describe("in a cluster", () => {
     await cluster.start(2);
     await cluster.clock.advance(WAKE_MS);
     expect(trimPoints(queue)).toEqual([4]);
+  });
+
+  test("a queue does not remember each of the groups that it cannot reach", async () => {
+    await using cluster = new PayloadCluster();
+    const other = await cluster.start(2);
+    using trims = spyOn(Trimmer.prototype, "trim");
+    const queue = await QueueRequests.create(cluster);
+    for (const group of ["a", "b", "c"]) await commit(other.core, 0, "/jobs", group);
+    cluster.unreachable.add(2);
+    await finish(queue, 2);
+    const { lags, unreachableIds } = (trims.mock.contexts.at(-1) as Trimmer).progress;
+    expect(lags).toMatchObject([{ isUnreachable: true }]);
+    expect(unreachableIds.size).toBe(1);
   });
 
   test("a node forgets the offsets of an idle group that another node has owned since", async () => {

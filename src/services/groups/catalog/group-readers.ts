@@ -2,7 +2,8 @@
  * Tells queues what this node's groups have yet to read (`readers/reader.ts`).
  *
  * Queues ask about every group every few seconds, and most groups are idle. A group's mark in the view cannot answer, because it may be
- * outdated. So when a group leaves memory, its streams and offsets are kept here, and it is loaded only once while this node owns it.
+ * outdated. So when a group leaves memory, the names of its streams are kept here. Its offsets take far more memory, and few groups read
+ * the source of a queue. So those are kept only once a queue has asked about one of the names.
  */
 import { formatRegistration } from "../../../domain/identity/registration.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -23,8 +24,16 @@ export interface GroupReadersDeps {
   readonly metadata: Metadata;
 }
 
+type Positions = Omit<LocalReader, "whenDurable">;
+
+/** Stands for a group that reads none of the streams in question. */
+const UNRELATED: LocalReader = { activeAtMsIn: () => 0, select: () => [], positionIn: () => 0, whenDurable: async () => {} };
+
 interface IdleGroup {
-  readonly reader: LocalReader;
+  /** The streams and topics that it may read. */
+  readonly names: readonly string[];
+  /** Null unless a queue has asked about one of those. */
+  readonly reader: LocalReader | null;
   /** What `#stampOf` returned when the group was loaded. */
   readonly stamp: string;
 }
@@ -33,6 +42,8 @@ export class GroupReaders implements ReaderKind {
   readonly streamPrefix = groupStreamName("");
   /** By the id of the hidden stream. It stays empty on a node that no queue asks. */
   readonly #idle = new Map<number, IdleGroup>();
+  /** The loaded groups whose offsets a queue has needed. */
+  readonly #needed = new WeakSet<Coordinator>();
   #hasBeenAsked = false;
   #lossCount = 0;
 
@@ -50,31 +61,40 @@ export class GroupReaders implements ReaderKind {
     return { kind: "group", name: groupOfStream(name) };
   }
 
-  ifKnown({ streamId }: StreamEntry): LocalReader | null {
+  ifKnown({ streamId }: StreamEntry, names: ReadonlySet<string>): LocalReader | null {
     this.#hasBeenAsked = true;
     const coordinator = this.host.running.get(streamId);
-    if (coordinator !== undefined) return readerOf(this.deps, coordinator);
+    if (coordinator !== undefined) return this.#ask(coordinator, names);
     const idle = this.#idle.get(streamId);
-    return idle?.stamp === this.#stampOf(streamId) ? idle.reader : null;
+    if (idle?.stamp !== this.#stampOf(streamId)) return null;
+    return idle.names.some((name) => names.has(name)) ? idle.reader : UNRELATED;
   }
 
-  async load({ name }: StreamEntry): Promise<LocalReader | null> {
+  async load({ name }: StreamEntry, names: ReadonlySet<string>): Promise<LocalReader | null> {
     const coordinator = await this.host.find(name);
-    return coordinator === null ? null : readerOf(this.deps, coordinator);
+    return coordinator === null ? null : this.#ask(coordinator, names);
   }
 
   /** Call it for each coordinator before it starts. */
   follow(coordinator: Coordinator): void {
     const { streamId } = coordinator.log;
     const stamp = this.#stampOf(streamId);
+    if (this.#idle.get(streamId)?.reader) this.#needed.add(coordinator);
     this.#idle.delete(streamId);
     coordinator.ended.addEventListener("abort", () => {
       if (!this.#hasBeenAsked || coordinator.memberCount > 0 || stamp === null || stamp !== this.#stampOf(streamId)) return;
-      const reader = readerOf(this.deps, coordinator);
-      this.#idle.set(streamId, { reader, stamp });
+      const durable = coordinator.log.whenDurable();
+      const { names, positions } = progressOf(this.deps, coordinator);
+      this.#idle.set(streamId, { names, reader: this.#needed.has(coordinator) ? idleReaderOf(positions, durable) : null, stamp });
       // After a failed write, the memory has offsets that the stream lacks.
-      reader.whenDurable().catch(() => this.#idle.delete(streamId));
+      durable.catch(() => this.#idle.delete(streamId));
     });
+  }
+
+  #ask(coordinator: Coordinator, wanted: ReadonlySet<string>): LocalReader {
+    const { names, positions } = progressOf(this.deps, coordinator);
+    if (names.some((name) => wanted.has(name))) this.#needed.add(coordinator);
+    return { ...positions, whenDurable: () => coordinator.log.whenDurable() };
   }
 
   /**
@@ -89,10 +109,15 @@ export class GroupReaders implements ReaderKind {
   }
 }
 
+/** The callback must not share a scope with the coordinator, or that would stay in memory. */
+function idleReaderOf(positions: Positions, durable: Promise<unknown>): LocalReader {
+  return { ...positions, whenDurable: () => durable };
+}
+
 /** The offsets of an open transaction make the group a reader of their streams. They are not positions yet, because it may abort. */
-function readerOf(deps: GroupReadersDeps, coordinator: Coordinator): LocalReader {
+function progressOf(deps: GroupReadersDeps, coordinator: Coordinator): { names: string[]; positions: Positions } {
   const { view } = deps.metadata;
-  const { log, memberCount } = coordinator;
+  const { memberCount } = coordinator;
   const topicNames = coordinator.trimmed.topicNames();
   const currentNames = new Set([...coordinator.streamNames(), ...topicNames]);
   const offsets = coordinator.offsets.byStreamId;
@@ -109,10 +134,10 @@ function readerOf(deps: GroupReadersDeps, coordinator: Coordinator): LocalReader
     // The two times come from different clocks, so an offset overrules them.
     return streamsOf(view, name).some(({ streamId }) => offsets.has(streamId) || pendingIds.includes(streamId));
   };
-  return {
+  const positions: Positions = {
     activeAtMsIn,
     select: (names) => [...activeAtByName.keys()].filter((name) => names.has(name) && hasSeen(name)),
     positionIn: (streamId) => offsets.get(streamId)?.position ?? 0,
-    whenDurable: () => log.whenDurable(),
   };
+  return { names: [...activeAtByName.keys()], positions };
 }

@@ -119,7 +119,9 @@ export class Trimmer {
       }
       const points = await findTrimPoints(context, deps, { name, ownNeeds, previous, time });
       const { offsets, thinning, lags, purgedReaders, unreachableIds } = points;
-      this.#unreachableIds = unreachableIds;
+      // After a start, that may be thousands of readers, and each queue that leaves memory would take a copy.
+      const laggingIds = new Set([...this.#lags, ...current, ...lags].map(({ readerId }) => readerId));
+      this.#unreachableIds = laggingIds.intersection(unreachableIds);
       const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
       const neededOffsets = new Map(ownNeeds.map(([streamId, firstNeeded]) => [streamId, firstNeeded]));
       for (const [streamId, offset] of due) {
