@@ -48,6 +48,7 @@ function holdingLines(memory) {
   const largest = element("ul", {}, queues.largest.map(queueLine));
   return [
     line(usedBytes, `In use: ${formatBytes(usedBytes)} of ${formatBytes(limitBytes)}`),
+    queues.tooLarge.map((name) => element("li", {}, queueLink(name), " is too large to load; delete it, or give the node more memory")),
     line(queues.count, `${formatNumberOf(queues.count, "loaded queue")} with ${queueSizes(queues)}`, largest),
     line(
       streams.count,
@@ -63,7 +64,11 @@ function holdingLines(memory) {
 }
 
 function queueLine(queue) {
-  return element("li", {}, element("a", { href: queueHref(queue.name) }, queue.name), `: ${queueSizes(queue)}`);
+  return element("li", {}, queueLink(queue.name), `: ${queueSizes(queue)}`);
+}
+
+function queueLink(name) {
+  return element("a", { href: queueHref(name) }, name);
 }
 
 function queueSizes({ jobs, ids }) {

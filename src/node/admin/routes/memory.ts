@@ -12,7 +12,7 @@ const EXAMPLE: MemoryUse = {
   usedBytes: 157_286_400,
   limitBytes: 268_435_456,
   streams: { count: 1200, open: 40 },
-  queues: { count: 2, jobs: 90_000, ids: 50_000, largest: [{ name: "emails", jobs: 90_000, ids: 50_000 }] },
+  queues: { count: 2, jobs: 90_000, ids: 50_000, largest: [{ name: "emails", jobs: 90_000, ids: 50_000 }], tooLarge: [] },
   groups: { count: 3, members: 12 },
   subscriptions: 1,
   producers: { count: 200, bytes: 70_000 },

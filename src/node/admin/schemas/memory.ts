@@ -27,6 +27,7 @@ export const MemoryResponse = t.Object(
       largest: t.Array(t.Object({ name: t.String({ description: "The queue's name" }), ...QUEUE_SIZES }), {
         description: `At most ${LARGEST_QUEUES_MAX}, the largest first. A token that is limited to some streams sees only their queues`,
       }),
+      tooLarge: t.Array(t.String(), { description: "Queues that failed to load in the last minute, because they do not fit even alone" }),
     }),
     groups: t.Object({ count: Count("Groups in this node's memory"), members: Count("Their members") }),
     subscriptions: Count("Subscriptions that this node runs"),

@@ -17,7 +17,7 @@ export function describeMemory(core: NodeCore, { traffic, kafka, memoryLimitByte
     usedBytes: memoryPressure.usedBytes,
     limitBytes: memoryLimitBytes,
     streams: { count: metadata.view.streamCount, open: streams.sessionCount },
-    queues: describeQueues(core.queues.loadedMemory(), grant),
+    queues: describeQueues(core.queues, grant),
     groups: { count: memberCounts.length, members: sum(memberCounts) },
     subscriptions: core.subscriptions.stats.runningCount,
     producers: { count: streams.producerStats.count, bytes: streams.producerStats.bytes },
@@ -27,7 +27,8 @@ export function describeMemory(core: NodeCore, { traffic, kafka, memoryLimitByte
   };
 }
 
-function describeQueues(queues: readonly QueueMemory[], grant: Grant | null): MemoryUse["queues"] {
+function describeQueues(service: NodeCore["queues"], grant: Grant | null): MemoryUse["queues"] {
+  const queues = service.loadedMemory();
   const access = new QueueAccess(grant?.isConfined === true ? grant : null);
   const weightOf = ({ jobs, ids }: QueueMemory): number => jobs * IDS_PER_JOB + ids;
   const largest = queues
@@ -35,7 +36,11 @@ function describeQueues(queues: readonly QueueMemory[], grant: Grant | null): Me
     .sort((left, right) => weightOf(right) - weightOf(left))
     .slice(0, LARGEST_QUEUES_MAX)
     .map(({ name, jobs, ids }) => ({ name, jobs, ids }));
-  return { count: queues.length, jobs: sum(queues.map(({ jobs }) => jobs)), ids: sum(queues.map(({ ids }) => ids)), largest };
+  const tooLarge = service
+    .listTooLarge()
+    .filter(({ name, source }) => access.isListed(name, source))
+    .map(({ name }) => name);
+  return { count: queues.length, jobs: sum(queues.map(({ jobs }) => jobs)), ids: sum(queues.map(({ ids }) => ids)), largest, tooLarge };
 }
 
 function sum(counts: readonly number[]): number {

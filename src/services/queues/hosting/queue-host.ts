@@ -79,6 +79,11 @@ export class QueueHost implements UnloadedQueueHost {
     return this.loaded.running.size + this.#unloaded.size;
   }
 
+  /** Returns the hidden streams of the queues whose loads have recently been abandoned, because they do not fit even alone. */
+  listTooLarge(): StreamEntry[] {
+    return [...this.#tooLarge.keys()].flatMap((queueId) => liveEntry(this.deps.metadata.view, queueId) ?? []);
+  }
+
   standInFor(queueId: number): UnloadedQueue | undefined {
     return this.#unloaded.get(queueId);
   }

@@ -1,10 +1,11 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { MEMORY_LEVELS } from "../../../../src/domain/memory/memory-level.ts";
 import { MetricsCollector } from "../../../../src/node/admin/metrics/collector.ts";
 import { RecentErrorLogger } from "../../../../src/node/admin/metrics/recent-errors.ts";
 import type { MemoryUse } from "../../../../src/node/admin/schemas/memory.ts";
 import { describeMemory } from "../../../../src/node/admin/service/memory.ts";
+import { Queues } from "../../../../src/services/queues/service/queues.ts";
 import { AUTH, issue, ok, ROOT, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { ManualMemory } from "../../../support/manual-memory.ts";
@@ -21,12 +22,15 @@ test("lists the largest queues among those that the token may see", async () => 
     await Promise.all(Array.from({ length: size }, () => queue.send("job")));
     await queue.receive({ max: size });
   }
+  const tooLarge = [1, 2].map((tenant) => ({ name: `huge${tenant}`, source: `/tenant${tenant}/huge` }));
+  using _ = spyOn(Queues.prototype, "listTooLarge").mockReturnValue(tooLarge);
   const url = `${node.admin}/admin/memory`;
   const { queues }: MemoryUse = await ok(ROOT, url);
   expect([queues.count, queues.jobs, queues.largest.map(({ name }) => name)]).toEqual([6, 21, ["q6", "q5", "q4", "q3", "q2"]]);
   const scope = { streams: [{ prefix: "/tenant1/" }], audiences: ["admin"] } as const;
   const confined: MemoryUse = await ok(await issue(node, { ...scope, ops: ["cluster_read"] }), url);
   expect(confined.queues.largest).toMatchObject([{ name: "q1", jobs: 1 }]);
+  expect([queues.tooLarge, confined.queues.tooLarge]).toEqual([["huge1", "huge2"], ["huge1"]]);
   expect(await statusOf(await issue(node, { ...scope, ops: ["read"] }), url)).toBe(403);
 }, 60_000);
 

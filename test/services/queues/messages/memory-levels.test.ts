@@ -117,7 +117,9 @@ test("a queue that does not fit alone says what it needs, and can be deleted wit
   memory.measure("full", 220 * MIB);
   await quiet();
   expect((await outcomeOf(receive("huge", 1))).reason.message).toContain("give the node at least 512.0 MiB");
+  expect(node.queues.listTooLarge()).toEqual([{ name: "huge", source: "/huge" }]);
   expect(await outcomeOf(node.queues.delete("huge"))).toMatchObject({ status: "fulfilled" });
+  expect(node.queues.listTooLarge()).toEqual([]);
   expect((await settled(node.queues.list("", null, 10))).queues).toEqual([]);
   expect(node.cluster.exists("/huge")).toBe(true);
 });
