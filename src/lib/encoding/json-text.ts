@@ -127,8 +127,12 @@ export function depthOf(text: string): number {
   return deepest;
 }
 
+/** Returns the length of the text if the string does not end. On a long string, `indexOf` is many times as fast as a loop. */
 function closingQuote(text: string, openingQuote: number): number {
-  let at = openingQuote + 1;
-  while (at < text.length && text[at] !== '"') at += text[at] === "\\" ? 2 : 1;
-  return at;
+  for (let at = text.indexOf('"', openingQuote + 1); at >= 0; at = text.indexOf('"', at + 1)) {
+    let backslashCount = 0;
+    while (text[at - backslashCount - 1] === "\\") backslashCount++;
+    if (backslashCount % 2 === 0) return at;
+  }
+  return text.length;
 }

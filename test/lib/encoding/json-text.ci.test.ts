@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { isPortableJson } from "../../../src/lib/encoding/json-text.ts";
+import { elementsOf, isPortableJson } from "../../../src/lib/encoding/json-text.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 /** Makes a text too long to be parsed. */
@@ -18,4 +18,9 @@ test("a long text is judged like a short one", () => {
   const accepted = texts.filter((text) => isPortableJson(text));
   expect(accepted.length).toBeWithin(50, 350);
   expect(texts.filter((text) => isPortableJson(PADDING + text))).toEqual(accepted);
+});
+
+test("a string ends at its first quote that is not escaped", () => {
+  const elements = ["", "\\", '"', '\\",', "\\\\", '"]"\\'].map((text) => JSON.stringify(text));
+  expect(elementsOf(`[${elements.join(",")}]`)).toEqual(elements);
 });
