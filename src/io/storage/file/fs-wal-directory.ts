@@ -270,14 +270,25 @@ class FsWalFile implements WalFile {
   }
 }
 
+/** The writes between two syncs start together. Each would otherwise take a turn of the event loop, and a busy node's WAL would stall. */
 async function fillWithZeros(handle: FileHandle, sizeBytes: number): Promise<void> {
   const zeros = new Uint8Array(Math.min(FILL_BYTES, sizeBytes));
-  let at = 0;
-  while (at < sizeBytes) {
-    const { bytesWritten } = await handle.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at);
-    if (bytesWritten === 0) throw new Error(`write made no progress at byte ${at} of ${sizeBytes}`);
+  for (let start = 0; start < sizeBytes; start += FILL_SYNC_BYTES) {
+    const end = Math.min(start + FILL_SYNC_BYTES, sizeBytes);
+    const writes: Promise<void>[] = [];
+    for (let at = start; at < end; at += FILL_BYTES) writes.push(writeFully(handle, zeros.subarray(0, end - at), at));
+    // After a failure the file is closed, so no write may still be in flight.
+    await Promise.allSettled(writes);
+    await Promise.all(writes);
+    if (end < sizeBytes) await handle.datasync();
+  }
+}
+
+async function writeFully(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
+  for (let at = 0; at < bytes.length; ) {
+    const { bytesWritten } = await handle.write(bytes, at, bytes.length - at, position + at);
+    if (bytesWritten === 0) throw new Error(`write made no progress at byte ${position + at}`);
     at += bytesWritten;
-    if (at % FILL_SYNC_BYTES === 0 && at < sizeBytes) await handle.datasync();
   }
 }
 

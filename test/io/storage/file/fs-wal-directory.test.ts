@@ -47,6 +47,20 @@ describe("FsWalDirectory", () => {
     expect(await directory.list()).toEqual(["empty", "wal-1"]);
   });
 
+  test("the writes that fill a new file do not wait for each other", async () => {
+    await using handle = await fsPromises.open(join(folder.path, "other"), "w");
+    const prototype = Object.getPrototypeOf(handle);
+    const { write } = prototype;
+    let startedCount = 0;
+    const startedCountsAtEnds: number[] = [];
+    using _ = spyOn(prototype, "write").mockImplementation(function (this: unknown, ...values: unknown[]) {
+      startedCount += 1;
+      return write.apply(this, values).finally(() => startedCountsAtEnds.push(startedCount));
+    });
+    await (await directory.create("a", 500_000)).close();
+    expect(startedCountsAtEnds).toEqual([4, 4, 4, 4]);
+  });
+
   test("written bytes read back at their position, before and after reopening", async () => {
     const file = await directory.create("a", 100);
     file.write([bytesOf("one"), new Uint8Array(0), bytesOf("two"), bytesOf("three")], 10);
