@@ -11,6 +11,7 @@ import { messageOf, PicoError, unavailable } from "../lib/errors.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import { type Backlog, largeStateBytes } from "./log-cache/backlog.ts";
+import { BacklogWaiters } from "./log-cache/backlog-waiters.ts";
 import type { CachedSegment } from "./log-cache/cached-segment.ts";
 import type { LogCache } from "./log-cache/log-cache.ts";
 import { type EntryCompletion, PendingAppends } from "./log-cache/pending-appends.ts";
@@ -39,6 +40,7 @@ export interface AppenderDeps {
 }
 
 export class Appender {
+  readonly backlogWaiters: BacklogWaiters;
   readonly #deps: AppenderDeps;
   readonly #pending: PendingAppends;
   #newest: CachedSegment | null = null;
@@ -52,6 +54,7 @@ export class Appender {
   constructor(deps: AppenderDeps) {
     const { clock, log } = deps;
     this.#deps = deps;
+    this.backlogWaiters = new BacklogWaiters(clock, deps.backlog);
     this.#pending = new PendingAppends(clock, log);
     this.#outage = new OutageLog({
       log,
@@ -131,6 +134,7 @@ export class Appender {
     backlog.remove(segments);
     void this.#deps.space.refresh();
     if (!backlog.isFull) this.#backlogOutage.succeeded();
+    this.backlogWaiters.wake();
   }
 
   /** Call regularly. Ends the clients' wait for appends that a stalled WAL has held for too long. */

@@ -395,7 +395,7 @@ class Node implements RunningNode {
     const bound = this.#bound;
     // A raised `--max-request-size` wins over the budget, and still leaves room for other requests.
     const bytesInFlightMax = Math.max(budgetsOf(this.#settings).requestBodiesBytes, requestBytesMax * 1.5);
-    const bodies = new RequestBodies(requestBytesMax, { bytesInFlightMax, memory });
+    const bodies = new RequestBodies(requestBytesMax, { bytesInFlightMax, memory, engine: core.engine });
     const forwardHeaders = new ForwardHeaders(() => secret.value);
     const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
     this.#handovers = new Handovers({

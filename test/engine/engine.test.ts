@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import fs from "node:fs/promises";
 import { SEGMENT_BYTES_MAX, STORE_QUIET_PERIOD_MS } from "../../src/domain/limits.ts";
+import { BACKLOG_WAIT_MS } from "../../src/engine/log-cache/backlog-waiters.ts";
 import { TailFold } from "../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -170,6 +171,31 @@ describe("the engine", () => {
       expect.stringMatching(/^warn: upload backlog is full .* the limit is 2000/),
       "info: upload backlog is no longer full; accepting appends again",
     ]);
+    node.kill();
+  });
+
+  test("a wait for a full backlog ends with the upload, or else after a short time", async () => {
+    const clock = new ManualClock();
+    const node = await settled(new TestNode({ clock, settings: { backlogBytesMax: 2000 } }).start(1));
+    await settled(node.create("/a"));
+    expect(node.engine.waitForBacklog()).toBeNull();
+    const upload = holdUpload(node.store);
+    await settled(node.append("/a", "x".repeat(2000)));
+    const ended: string[] = [];
+    void node.engine.waitForBacklog()?.then(() => ended.push("first"));
+    await clock.advance(BACKLOG_WAIT_MS - 1);
+    // Each of these fills the backlog again, so it would be rejected if it went on together with another.
+    for (const name of ["second", "third"]) {
+      void node.engine.waitForBacklog()?.then(async () => {
+        await node.append("/a", "x".repeat(2000));
+        ended.push(name);
+      });
+    }
+    await clock.advance(1);
+    expect(ended).toEqual(["first"]);
+    upload.letGo();
+    await clock.advance(BACKLOG_WAIT_MS / 2);
+    expect(ended).toEqual(["first", "second", "third"]);
     node.kill();
   });
 

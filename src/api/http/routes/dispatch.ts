@@ -61,7 +61,7 @@ function serveMatch(
   if (routes.length === 0) throw new PicoError("not_found", family.unknownPath?.message ?? "no such route", { what: "path" });
   if (route === undefined) throw methodNotAllowed(exchange);
   // `authorize` sets this only if auth is on.
-  if (route.traffic === "settle") exchange.traffic = "settle";
+  if (route.traffic === "settle" || route.traffic === "append") exchange.traffic = route.traffic;
   const { root: rawRoot, ...rawParams } = parameters;
   const root = rawRoot ? parseStreamName(rawRoot) : "";
   const params = Object.entries(rawParams).map(([name, raw = ""]) => [name, family.parameters[name]?.parse(raw, exchange)] as const);

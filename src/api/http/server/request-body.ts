@@ -8,12 +8,16 @@
  * Declared lengths may use only a share of the budget; beyond that, small bodies are read like large ones. Each token gets only a
  * fair share of it.
  *
+ * A large append waits for a full upload backlog before it is parsed. Parsing and rejecting the retries of many clients would otherwise
+ * take nearly all of the event loop, and starve the upload that makes room for them.
+ *
  * The runtime aborts an upload that averages less than 16 KiB/s over the idle timeout. This file restarts the timeout at 1
  * KiB/s, so that clients on slow links succeed, while a client that holds budget must keep sending.
  */
 
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import type { GarbageMeter } from "../../../domain/memory/memory-governor.ts";
+import type { Engine } from "../../../engine/engine.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -52,6 +56,8 @@ export interface RequestBodiesOptions {
   readonly idleSeconds?: number;
   /** Told of the large bodies of failed requests. */
   readonly memory?: GarbageMeter | undefined;
+  /** @default no append waits */
+  readonly engine?: Pick<Engine, "waitForBacklog"> | undefined;
 }
 
 /** Reads and accounts for the bodies of all requests in flight on one node. */
@@ -61,6 +67,7 @@ export class RequestBodies {
   readonly #bytesInFlightMax: number;
   readonly #idleSeconds: number;
   readonly #memory: GarbageMeter | undefined;
+  readonly #engine: RequestBodiesOptions["engine"];
   readonly #shares = new FairShares();
   #bytesInFlight = 0;
   /** The part of `#bytesInFlight` that is reserved for small bodies that have not arrived yet. */
@@ -70,12 +77,13 @@ export class RequestBodies {
 
   constructor(
     bytesMax: number,
-    { bytesInFlightMax = AMPLE_BUDGETS.requestBodiesBytes, idleSeconds = IDLE_SECONDS, memory }: RequestBodiesOptions = {},
+    { bytesInFlightMax = AMPLE_BUDGETS.requestBodiesBytes, idleSeconds = IDLE_SECONDS, memory, engine }: RequestBodiesOptions = {},
   ) {
     this.bytesMax = bytesMax;
     this.#bytesInFlightMax = bytesInFlightMax;
     this.#idleSeconds = idleSeconds;
     this.#memory = memory;
+    this.#engine = engine;
   }
 
   get bytesInFlight(): number {
@@ -105,6 +113,15 @@ export class RequestBodies {
 
   /** Like `read`, but passes the body to `use`, which saves the caller a promise. */
   readThen<T>(exchange: Exchange, use: (body: Uint8Array) => MaybePromise<T>, extraBytes = 0): MaybePromise<T> {
+    return this.#read(exchange, use, extraBytes, "serve");
+  }
+
+  #read<T>(
+    exchange: Exchange,
+    use: (body: Uint8Array) => MaybePromise<T>,
+    extraBytes: number,
+    purpose: "serve" | "forward",
+  ): MaybePromise<T> {
     if (exchange.body !== null) return use(exchange.body);
     const bytesMax = this.bytesMax + extraBytes;
     const length = this.#checkedLength(exchange, bytesMax);
@@ -116,7 +133,14 @@ export class RequestBodies {
     if (length !== null) this.#assertRoom(exchange, length);
     // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
     const { body } = exchange.request;
-    return body === null ? use(EMPTY_BYTES) : this.#readCounted(exchange, body, length, bytesMax).then(use);
+    if (body === null) return use(EMPTY_BYTES);
+    return this.#readCounted(exchange, body, length, bytesMax).then(async (bytes) => {
+      const isAppend = exchange.operation === "append" || exchange.traffic === "append";
+      if (isAppend && bytes.length > SMALL_BYTES_MAX && purpose === "serve") await this.#engine?.waitForBacklog();
+      exchange.grant?.checkValid();
+      exchange.body = bytes;
+      return use(bytes);
+    });
   }
 
   /** Adds a body that was read before the exchange had its grant to the token's share. Throws `unavailable` if that has no room. */
@@ -142,7 +166,7 @@ export class RequestBodies {
     if (!this.#shares.allows(holderOf(exchange), neededBytes, this.#bytesInFlightMax - this.#bytesInFlight)) return;
     this.#bytesBeingKept += sizeBytes;
     try {
-      const { length } = await this.read(exchange);
+      const { length } = await this.#read(exchange, (body) => body, 0, "forward");
       // It cannot be freed like a stored body, because a socket may still refer to it.
       if (length > SMALL_BYTES_MAX) this.#memory?.noteGarbage(length);
     } finally {
@@ -281,9 +305,7 @@ export class RequestBodies {
       buffer.set(chunk, size);
       size = end;
     }
-    exchange.grant?.checkValid();
-    exchange.body = buffer.subarray(0, size);
-    return exchange.body;
+    return buffer.subarray(0, size);
   }
 
   #reserve(exchange: Exchange, count: number): void {

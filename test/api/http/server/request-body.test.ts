@@ -1,7 +1,7 @@
 /** Tests the memory budget shared by the bodies of requests in flight, over real sockets. */
 
 import { heapStats } from "bun:jsc";
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { connect, type Socket } from "node:net";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
@@ -24,6 +24,7 @@ class HangingStore extends MemoryObjectStore {
   }
 }
 
+let engine: TestNode["engine"];
 let bodies: RequestBodies;
 let garbageBytes: number;
 let listeners: TestListeners;
@@ -32,11 +33,12 @@ const sockets: Socket[] = [];
 beforeEach(async () => {
   const node = await new TestNode().start(1);
   await node.create("/s");
+  engine = node.engine;
   garbageBytes = 0;
   const noteGarbage = (bytes: number): void => {
     garbageBytes += bytes;
   };
-  bodies = new RequestBodies(200 * KIB, { bytesInFlightMax: BUDGET_BYTES, memory: { noteGarbage } });
+  bodies = new RequestBodies(200 * KIB, { bytesInFlightMax: BUDGET_BYTES, memory: { noteGarbage }, engine });
   listeners = listenTo(node.streams, { bodies });
 });
 
@@ -82,6 +84,25 @@ test("a body that exceeds the budget gets 503 with Retry-After, and earlier bodi
   expect(await Promise.all(statuses)).toEqual([200, 200]);
   expect(bodies.bytesInFlight).toBe(0);
   expect((await append(BODY_BYTES)).status).toBe(200);
+});
+
+test("only a large append waits for the upload backlog, and its body counts meanwhile", async () => {
+  const room = Promise.withResolvers<void>();
+  using waits = spyOn(engine, "waitForBacklog").mockReturnValue(room.promise);
+  const large = append(BODY_BYTES);
+  await eventually(() => waits.mock.calls.length === 1);
+  expect(bodies.bytesInFlight).toBe(BODY_BYTES);
+  expect((await append(KIB)).headers.get("pico-next-seq")).toBe("1");
+  const receive = await fetch(`${listeners.pico}/_sys/queues/jobs/receive`, { method: "POST", body: "x".repeat(BODY_BYTES) });
+  expect(receive.status).toBe(400);
+  room.resolve();
+  expect((await large).headers.get("pico-next-seq")).toBe("2");
+});
+
+test("large steps wait for the upload backlog too, even without auth", async () => {
+  using waits = spyOn(engine, "waitForBacklog");
+  await fetch(`${listeners.pico}/_sys/queues/jobs/steps`, { method: "POST", body: "x".repeat(BODY_BYTES) });
+  expect(waits).toHaveBeenCalledTimes(1);
 });
 
 test("a declared body that cannot fit is rejected before any of it has arrived", async () => {
