@@ -2,7 +2,8 @@
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { DeadLetter } from "../../client/queue/core/message.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
-import { RETRY_FLAG } from "../connection/client-flags.ts";
+import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
@@ -50,7 +51,7 @@ export const QUEUE_REDRIVE_COMMAND: CommandDefinition = {
     "With filters, it redrives only the letters that match, and prints the reference of each.",
   ],
   operands: [QUEUE_OPERAND],
-  flags: [...JOB_FILTER_FLAGS, { ...RETRY_FLAG, help: `with a filter: ${RETRY_FLAG.help}` }],
+  flags: [...JOB_FILTER_FLAGS, RETRY_FLAG],
   isClient: true,
   examples: [
     { line: "pico queue redrive emails", description: "retry the dead letters after a fix" },
@@ -59,7 +60,9 @@ export const QUEUE_REDRIVE_COMMAND: CommandDefinition = {
   run(call) {
     const filters = readJobFilters(call.values);
     if (filters !== null) return changeMatches(call, { change: "redriven", filters, state: "dead" });
-    return withQueue(call, async ({ queue }) => call.self.errors.write(`redriven=${await queue.redrive()}\n`));
+    // A large redrive may outlast the timeout of a request, and the repeat then waits for its count.
+    const notice = new OutageNotice(call.self, readRetryMs(call.values));
+    return withQueue(call, async ({ queue }) => call.self.errors.write(`redriven=${await queue.redrive()}\n`), notice);
   },
 };
 

@@ -168,6 +168,16 @@ test.each([
   expect(result).toMatchObject({ refs: [refs[1]], errors: expect.stringMatching(/cancelled=1\n$/) });
 });
 
+test("a redrive without a filter is retried for as long as --retry-sec says, and prints its whole count", async () => {
+  await createWithLetters("slow");
+  const gatewayTimeout = { kind: "answer", status: 504 } as const;
+  const result = await pico("redrive slow --retry-sec 100", (_, index) => {
+    if (index < 5) return gatewayTimeout;
+    return index === 5 ? { kind: "lose-answer" } : PASS;
+  });
+  expect(result).toMatchObject({ exitCode: 0, errors: expect.stringMatching(/redriven=3\n$/) });
+});
+
 test("a cancel with --state leaves a job that has left that state just before the request arrives", async () => {
   const { queue, refs } = await createWithLetters("revived");
   const result = await pico("cancel revived --state dead --where .shop=7", async ({ method, target }) => {

@@ -1,6 +1,6 @@
 /** The groups of errors in the tab of dead letters, a job's stack, and the editing of a letter. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { z } from "zod";
 import { PicoClient } from "../../../src/client/index.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
@@ -32,6 +32,27 @@ describeInBrowser("dead letters", () => {
     await jobsOf(queue, "dead");
     return ref;
   }
+
+  test(
+    "a redrive of all letters that is confirmed again after a timeout shows its whole count",
+    async () => {
+      for (const body of ["a", "b"]) await addLetter("slow", "no mailbox", { body });
+      const page = await dashboard.open("#/queues/slow");
+      dashboard.expectFailures(/status of 504/);
+      const timeOut = async (route: Route): Promise<void> => {
+        await route.fetch();
+        await route.fulfill({ status: 504, json: { message: "the gateway has timed out" } });
+      };
+      await page.route(/\/redrive/, timeOut, { times: 1 });
+      await button(page, "Redrive all 2").click();
+      const dialog = page.getByRole("dialog");
+      await dialog.getByRole("button", { name: "Redrive" }).click();
+      await dialog.getByText("the gateway has timed out").waitFor();
+      await dialog.getByRole("button", { name: "Redrive" }).click();
+      expect(await page.getByText(/^Redrove/).textContent()).toContain("Redrove 2 dead letters");
+    },
+    TEST_MS_MAX,
+  );
 
   test(
     "a click on an error shows its letters, and a redrive takes only those, in the order of their key",
