@@ -111,7 +111,10 @@ const moveInlineRecords: Task = {
 };
 
 const letOutputsExpire: Task = {
-  needs: ({ context }) => (context.jobStreams.hasRestingOutputs ? "upkeep" : "nothing"),
+  needs({ context: { jobStreams } }) {
+    if (jobStreams.expiry.isDue) return "memory";
+    return jobStreams.hasRestingOutputs ? "upkeep" : "nothing";
+  },
   isRunning: ({ context }) => context.jobStreams.expiry.isRunning,
   keepUp: ({ context, expiryCheck }) => context.jobStreams.expiry.keepUp(expiryCheck),
   needsUpkeepWhileUnloaded: ({ context }) => context.jobStreams.expiry.isDue,
