@@ -14,8 +14,10 @@ import { Client } from "./clients/client.ts";
 import { Requests } from "./clients/requests.ts";
 import type { Stage } from "./clients/stage.ts";
 import { CLUSTER_ID, Cluster, type NodeFactory } from "./cluster/cluster.ts";
+import { hastenParking } from "./cluster/hasten-parking.ts";
 import { restoreSnapshots } from "./cluster/hasten-snapshots.ts";
 import type { SimNode } from "./cluster/sim-node.ts";
+import { watchParking } from "./cluster/watch-parking.ts";
 import { Model } from "./model/model.ts";
 import type { StreamIncarnation } from "./model/stream-history.ts";
 import { TopicHistory } from "./model/topics/topic-history.ts";
@@ -71,6 +73,8 @@ export async function runSimulation(
     unhandled.push(error);
   };
   process.on("unhandledRejection", onUnhandled);
+  const parkingPatches = watchParking((kind) => world.trace.count(kind));
+  if ((options.outputs ?? options.queues)?.hastensParking === true) parkingPatches.push(hastenParking(() => world.faultsOn));
   const restore = forbidRealWorld();
   const run = new Run(world, options, makeNode);
   try {
@@ -81,6 +85,7 @@ export async function runSimulation(
     restore();
     restoreSnapshots();
     run.dispose();
+    for (const undo of parkingPatches) undo();
   }
   await new Promise((resolve) => setTimeout(resolve, 0));
   process.off("unhandledRejection", onUnhandled);

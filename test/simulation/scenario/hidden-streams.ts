@@ -6,6 +6,7 @@ import { groupStreamName } from "../../../src/services/groups/core/group-service
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { STEP_STREAM_PREFIX } from "../../../src/services/queues/step-stream-names.ts";
 import { PACK_STREAM_PREFIX } from "../../../src/services/queues/storage/pack-format.ts";
+import { PARKED_STREAM_PREFIX } from "../../../src/services/queues/storage/parked-format.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
 import { COORDINATOR_STREAMS } from "../../../src/services/transactions/coordinator-table.ts";
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
@@ -26,6 +27,7 @@ export function isDeletableHiddenStream(name: string): boolean {
     OUTPUT_SOURCE,
     STEP_STREAM_PREFIX,
     PACK_STREAM_PREFIX,
+    PARKED_STREAM_PREFIX,
     queueStreamName(STEP_QUEUE_PREFIX),
     `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`,
   ];
@@ -41,6 +43,7 @@ export function isHiddenStream(name: string): boolean {
     QUEUE_SOURCE,
     STEP_STREAM_PREFIX,
     PACK_STREAM_PREFIX,
+    PARKED_STREAM_PREFIX,
     SUBSCRIPTION_STREAM_PREFIX,
     WAKE_STREAM_PREFIX,
     COMPACTED_STREAM,

@@ -1,4 +1,5 @@
 import { JOB_STREAM_KINDS } from "../cluster/watch-job-streams.ts";
+import { PARKING_KINDS } from "../cluster/watch-parking.ts";
 
 /** The event kinds that must occur at least once across a suite's seeds. A missing kind means that the simulator no longer tests it. */
 export function requiredKinds(isCluster: boolean): readonly string[] {
@@ -147,6 +148,8 @@ const COMMON_KINDS: readonly string[] = [
   "output read after its expiry",
   "output TTL changed",
   ...JOB_STREAM_KINDS,
+  ...PARKING_KINDS,
+  "records struck by a crash during a parking",
   "records struck by a crash during a pack",
   "records struck by a crash during a spill",
   "redrive of a job with output",

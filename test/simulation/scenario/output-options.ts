@@ -28,10 +28,12 @@ export interface OutputOptions {
   readonly skipEveryMs: number | null;
   /** Mean time between transfers of the queue's stream, or null for never. Only for clusters. */
   readonly moveEveryMs: number | null;
-  /** The probability that a pack or a spill meets a crash or a pause. */
+  /** The probability that a move of records meets a crash or a pause. */
   readonly strikeChance: number;
   /** Whether the queue's upkeep runs more often than in a server. */
   readonly hastensUpkeep: boolean;
+  /** Whether records are parked as soon as their job stops running. */
+  readonly hastensParking: boolean;
 }
 
 /** Added to a run's operations, so that the other clients still get about their share. */
@@ -52,6 +54,7 @@ export function withOutputs(options: SimulationOptions, fixed: Partial<OutputOpt
     moveEveryMs: prng.chance(0.7) ? size(3000, 20_000) : null,
     hastensUpkeep: prng.chance(0.7),
     strikeChance: prng.magnitude(0.03, 0.3),
+    hastensParking: new Prng(`parking ${options.seed}`).chance(0.6),
     ...fixed,
   };
   return {

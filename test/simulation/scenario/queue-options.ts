@@ -49,6 +49,8 @@ export interface QueueOptions {
   readonly hasGroup: boolean;
   /** Whether the queues trim and thin their sources more often than a server does. */
   readonly hastensUpkeep: boolean;
+  /** Whether records are parked as soon as their job stops running. */
+  readonly hastensParking: boolean;
   /** Whether queues of parents and children, which keep their finished jobs, take the place of the other queues. */
   readonly hasChildren?: boolean;
   /** The number of further queues with the same settings. If there are any, some workers serve all queues with shared receives. */
@@ -103,11 +105,12 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     hastensUpkeep: prng.chance(0.5),
     sideQueues: fixed.hasChildren === true ? 0 : choicePrng.pick([0, 1, 2, 3]),
     fairness: choicePrng.pick(["off", "on", "on", "toggled", "toggled"] as const),
+    hastensParking: new Prng(`parking ${options.seed}`).chance(0.6),
     ...fixed,
   };
   // With these limits, a job that is delayed or retried counts as a sleeper, so the sources are thinned.
   const cleaning = { thinningWaitMs: 100, thinningRecordsMin: 1 };
-  // With such a budget, many or all steps and outputs get streams of their own, often in the middle of a wait or a call.
+  // With such a budget, many or all steps and outputs are parked or spilled, often in the middle of a wait or a call.
   const budget = prng.chance(0.5) ? { inlineBytes: Math.round(prng.magnitude(200, 10_000)) } : {};
   const operations = options.operations + QUEUE_OPERATIONS + queues.sideQueues * SIDE_QUEUE_OPERATIONS;
   return { ...options, ...budget, operations, queues, cleaning };

@@ -7,6 +7,7 @@ import { liveEntry } from "../../../src/metadata/live-entry.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import type { Queues } from "../../../src/services/queues/service/queues.ts";
 import { parseStepStreamName, STEP_STREAM_PREFIX } from "../../../src/services/queues/step-stream-names.ts";
+import { PARKED_STREAM_PREFIX } from "../../../src/services/queues/storage/parked-format.ts";
 import { Signaller } from "../actors/steps/signaller.ts";
 import { StepOperator } from "../actors/steps/step-operator.ts";
 import { StepQueueKeeper } from "../actors/steps/step-queue-keeper.ts";
@@ -99,10 +100,13 @@ export class StepScenario {
   #leftovers(queue: string): string[] {
     const { state } = this.deps.checker;
     const names = state.listStreams(STEP_STREAM_PREFIX, null, Number.POSITIVE_INFINITY).map(({ name }) => name);
-    return names.filter((name) => {
+    const steps = names.filter((name) => {
       const owner = liveEntry(state, parseStepStreamName(name)?.queueId ?? 0);
       return owner === null || owner.name === queueStreamName(queue);
     });
+    const parked = state.listStreams(PARKED_STREAM_PREFIX, null, Number.POSITIVE_INFINITY).map(({ name }) => name);
+    const isOrphaned = (name: string): boolean => liveEntry(state, Number.parseInt(name.slice(PARKED_STREAM_PREFIX.length), 36)) === null;
+    return [...steps, ...parked.filter(isOrphaned)];
   }
 
   async #until(what: string, isReached: () => Promise<boolean>, pauseMs = 100): Promise<void> {

@@ -4,6 +4,8 @@ import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts
 import { QUEUE_RECORD } from "../../../src/services/queues/state/format/record-format.ts";
 import { InlineStreams } from "../../../src/services/queues/state/job-streams/inline-streams.ts";
 import { PACK_STREAM_PREFIX } from "../../../src/services/queues/storage/pack-format.ts";
+import { parkedStreamName } from "../../../src/services/queues/storage/parked-format.ts";
+import { ParkedTrimmer } from "../../../src/services/queues/storage/parked-trimmer.ts";
 import { Spiller } from "../../../src/services/queues/storage/spiller.ts";
 import { OUTPUT_TTLS_MS } from "../scenario/output-options.ts";
 import { patchMethod } from "./patch-method.ts";
@@ -39,7 +41,7 @@ export function storeNoSequence(): () => void {
   });
 }
 
-/** The stored form of a pack does not point to its block's previous pack. */
+/** The stored form of a pack does not point to its block's earlier packs. */
 export function storeNoPreviousPack(): () => void {
   return patchMethod(
     ClusterStreams.prototype,
@@ -48,7 +50,7 @@ export function storeNoPreviousPack(): () => void {
       function (this: ClusterStreams, name, records, ...rest) {
         if (!name.startsWith(PACK_STREAM_PREFIX)) return append.call(this, name, records, ...rest);
         const unlinked = records.map((record) => {
-          const text = utf8Decoder.decode(record.body ?? undefined).replace(/"previous":\d+/, '"previous":null');
+          const text = utf8Decoder.decode(record.body ?? undefined).replace(/"previous":\d+(,"directory":\[.*?\])?/, '"previous":null');
           return { ...record, body: utf8Encoder.encode(text) };
         });
         return append.call(this, name, unlinked, ...rest);
@@ -70,6 +72,25 @@ export function shareRetention(): () => void {
       function (this: ClusterStreams, name, contentType, ttlSeconds, contents) {
         const retention = name.startsWith(PACK_STREAM_PREFIX) ? { retention: { ms: 1.1 * OUTPUT_TTLS_MS[0], bytes: null } } : {};
         return ensure.call(this, name, contentType, ttlSeconds, { ...contents, ...retention });
+      },
+  );
+}
+
+/** The queue's record does not say where records are parked, so only the coordinator's memory does. */
+export function storeNoParkedRows(): () => void {
+  return patchMethod(QUEUE_RECORD, "encode", (encode) => (record) => encode({ ...record, parked: undefined }));
+}
+
+/** A trim of the parked packs also removes those that are in use. */
+export function trimUsedPacks(): () => void {
+  return patchMethod(
+    ParkedTrimmer.prototype,
+    "trim",
+    () =>
+      async function (this: ParkedTrimmer) {
+        const { state, metadata, cluster, queueId } = this.context;
+        const stream = metadata.view.streamByName(parkedStreamName(queueId));
+        if (stream !== null) await cluster.trim(stream.streamId, state.parkedIndex.progress.end);
       },
   );
 }

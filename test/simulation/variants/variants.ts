@@ -42,8 +42,10 @@ import {
   shareRetention,
   skipRenewals,
   spillWithoutMarker,
+  storeNoParkedRows,
   storeNoPreviousPack,
   storeNoSequence,
+  trimUsedPacks,
 } from "./output-faults.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
 import {
@@ -740,6 +742,20 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory(),
     outputs: {},
     install: storeNoPreviousPack,
+  },
+  {
+    name: "parking-not-stored",
+    fault: "the queue's record does not say where records are parked, so a crash loses them",
+    factory: composeNodeFactory(),
+    outputs: { hastensParking: true },
+    install: storeNoParkedRows,
+  },
+  {
+    name: "trim-of-used-packs",
+    fault: "a trim removes packs in which records are still parked",
+    factory: composeNodeFactory(),
+    outputs: { hastensParking: true, hastensUpkeep: true },
+    install: trimUsedPacks,
   },
   {
     name: "read-renews-nothing",

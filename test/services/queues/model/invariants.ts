@@ -5,6 +5,7 @@ import { offsetsOf } from "../../../../src/services/queues/state/entries/delayed
 import { SHOWN_STATES } from "../../../../src/services/queues/state/entries/entry.ts";
 import { isOut } from "../../../../src/services/queues/state/entries/key-chains.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { parkedPackOf } from "../../../../src/services/queues/storage/loaded-streams.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { fail } from "./difference.ts";
 import { ReloadChecker } from "./reloads.ts";
@@ -41,6 +42,7 @@ export class InvariantChecker {
       checkTurns(state);
       checkDelayedBlocks(state);
       checkFinishedJobs(state);
+      checkParkedRecords(state);
     } catch (error) {
       this.#failure ??= error;
     }
@@ -75,6 +77,7 @@ function checkCounts({ entries, totals }: QueueState): void {
   for (const [state, count] of Object.entries(entries.counts)) {
     check(all.filter((entry) => entry.state === state).length === count, "the counts agree with the entries", { state, count });
   }
+  check([...entries.leased()].length === entries.counts.leased, "the index finds each leased entry", entries.counts);
   check(entries.dead.size === entries.counts.dead, "only dead entries wait for their letters", entries.counts);
   check(totals.dead >= 0 && totals.lost >= 0, "no total is negative", totals);
 }
@@ -146,4 +149,14 @@ function checkFinishedJobs({ finished, recordsFinishedJobs }: QueueState): void 
     check(endSequenceOf(row) <= (rows[index + 1]?.sequence ?? nextSequence), "each finished job has its own sequence number", row);
     check(row.storedCount <= row.count, "a row keeps only its own records", row);
   }
+}
+
+function checkParkedRecords(state: QueueState): void {
+  const { size, progress, usedPackCount, firstUsedPack } = state.parkedIndex;
+  for (const { name } of state.inlineStreams.all())
+    check(parkedPackOf(state, name) === null, "a name is never both inline and parked", name);
+  const packs = Array.from(state.parkedIndex.all(), ({ origin }) => origin.packOffset);
+  check(packs.length === size && new Set(packs).size === usedPackCount, "the counts agree with the parked records", packs);
+  check(Math.max(-1, ...packs) < progress.end, "no records are parked beyond the last pack", { packs, progress });
+  check(firstUsedPack === Math.min(progress.end, ...packs), "a trim ends at the first pack that is in use", { packs, firstUsedPack });
 }

@@ -18,7 +18,7 @@ import { ManualMemory } from "../../../support/manual-memory.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { testContext } from "../../../support/test-listener.ts";
-import { StoredInlineStreams } from "./outputs/stored-inline-streams.ts";
+import { StoredJobStreams } from "./outputs/stored-job-streams.ts";
 
 /** No request of the model waits on purpose, so one that takes this long is stuck. */
 const REQUEST_MS_MAX = 60_000;
@@ -78,7 +78,7 @@ export class ModelNode {
   /** The queues' appends to this `stream` fail, also after a restart. With `isStored`, they do so after the records are stored. */
   failingAppends = null;
   readonly #memory = new ManualMemory(MEMORY_BYTES);
-  readonly #inline = new StoredInlineStreams();
+  readonly #jobStreams = new StoredJobStreams();
   #edges = 0;
   #core;
   #listeners;
@@ -156,18 +156,18 @@ export class ModelNode {
     return this.#core.metadata.view.appliedIndex;
   }
 
-  /** The names under which the steps of jobs are stored, in streams or inline. No route lists them. */
+  /** The names under which the steps of jobs are stored, in any place. No route lists them. */
   async storedSteps() {
     const streams = this.#core.metadata.view.listStreams("steps ", null, Number.POSITIVE_INFINITY);
-    const inline = (await this.finish(this.#inline.read(this.#core))).filter(({ name }) => name.startsWith("steps "));
-    return [...new Set([...streams, ...inline].map(({ name }) => name))];
+    const shared = (await this.finish(this.#jobStreams.read(this.#core))).filter(({ name }) => name.startsWith("steps "));
+    return [...new Set([...streams, ...shared].map(({ name }) => name))];
   }
 
   /** Counts the stored steps under this name. Like `storedSteps`, it does not load or use any queue. */
   async countSteps(name) {
     const { metadata, cluster } = this.#core;
-    const inline = (await this.finish(this.#inline.read(this.#core))).find((each) => each.name === name);
-    if (inline !== undefined) return inline.texts.length;
+    const stored = (await this.finish(this.#jobStreams.read(this.#core))).find((each) => each.name === name);
+    if (stored !== undefined) return stored.texts.length;
     const entry = metadata.view.streamByName(name);
     return entry === null ? 0 : (await this.finish(cluster.tails([entry.streamId]))).get(entry.streamId);
   }

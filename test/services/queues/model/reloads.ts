@@ -3,6 +3,7 @@ import { toEntryRows } from "../../../../src/services/queues/state/entries/entry
 import type { QueueRecord } from "../../../../src/services/queues/state/format/record.ts";
 import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState, type StreamLookups } from "../../../../src/services/queues/state/state.ts";
+import { formatRef } from "../../../../src/wire/jobs.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { expectEqual } from "./difference.ts";
 
@@ -97,6 +98,16 @@ function findOriginal({ originals, duplicateLinks }: QueueState, row): unknown {
   return row.kind === "link" ? [duplicateLinks.find(duplicate), duplicateLinks.parentsOf(row.original)] : originals.of(duplicate);
 }
 
+function describeParked({ parkedIndex }: QueueState): object {
+  const { size, sizeBytes, progress, usedPackCount, firstUsedPack } = parkedIndex;
+  const packs = byName(
+    parkedIndex.all(),
+    ({ kind, origin }) => formatRef(kind, origin),
+    ({ origin }) => origin.packOffset,
+  );
+  return { packs, size, sizeBytes, progress, usedPackCount, firstUsedPack };
+}
+
 /** The part of the state that never changes without a write. Other rows expire silently, and a slow write prolongs leases and the rate. */
 function describeWritten(state: QueueState): object {
   const { entries, schedules } = state;
@@ -118,6 +129,7 @@ function describeWritten(state: QueueState): object {
       ({ name }) => name,
       (stream) => stream,
     ),
+    parked: describeParked(state),
     totals: { ...state.totals, rate: undefined },
     deliveries: byName(entries.all(), positionOf, ({ attempts, leaseId, sinceMs, traits }) => ({ attempts, leaseId, sinceMs, traits })),
   };

@@ -1,20 +1,23 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals] [--memory] [--no-table | --half-table | --every-set-up]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals] [--memory] [--parking]
+ *     [--no-table | --half-table | --every-set-up]
  *
  * The table runs in two set-ups, or in six with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.
  *
  * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, three nodes,
  * or limits and waiting workers. Some seeds are short of memory, and unload their queues between steps. With `--memory`, all sequences do.
+ * Some seeds also park outputs and steps long before a server would. With `--parking`, all sequences do.
  */
 import { parseArgs } from "node:util";
+import { PARKING_KINDS } from "../../../simulation/cluster/watch-parking.ts";
 import { closeSuite } from "../../../support/test-report.ts";
 import { FAMILY_ENDINGS, WITH_CALLS } from "./calls/endings.ts";
 import { RESTORE_SET_UPS, restoreSequences } from "./cluster/restores.ts";
 import { MORE_SET_UPS, placesAndEndings, SET_UPS } from "./places.ts";
-import { coverage, formatFailure, runSeed, runSteps, shortageOf, shorten } from "./search.ts";
+import { coverage, earlyParkingOf, formatFailure, runSeed, runSteps, shortageOf, shorten } from "./search.ts";
 
 const { values } = parseArgs({
   options: {
@@ -22,16 +25,19 @@ const { values } = parseArgs({
     from: { type: "string", default: "1" },
     with: { type: "string" },
     memory: { type: "boolean" },
+    parking: { type: "boolean" },
     "no-table": { type: "boolean" },
     "half-table": { type: "boolean" },
     "every-set-up": { type: "boolean" },
   },
 });
 
-/** From this many seeds on, the run fails unless a source is thinned. */
-const SEEDS_FOR_THINNING = 40;
+/** From this many seeds on, the run fails unless a source is thinned, and records are parked, unparked and trimmed. */
+const SEEDS_FOR_COVERAGE = 40;
 /** One seed in this many is short of memory. */
 const SEEDS_PER_SHORTAGE = 3;
+/** These of every seven seeds park early. No other share depends on that number, so each kind of set-up is among them. */
+const EARLY_PARKING_SEEDS = [1, 4, 6];
 
 let passed = 0;
 let failed = 0;
@@ -50,7 +56,9 @@ async function judge(name, failure) {
 }
 
 async function runFromTable(name, setUp, steps) {
-  await judge(name, await runSteps(values.memory ? { ...setUp, memory: "short", unloadsEvery: 1 } : setUp, steps));
+  const shortage = values.memory ? { memory: "short", unloadsEvery: 1 } : {};
+  const parking = values.parking ? { parksAtOnce: true } : {};
+  await judge(name, await runSteps({ ...setUp, ...shortage, ...parking }, steps));
 }
 
 const setUps = values["no-table"] ? [] : values["every-set-up"] ? [...SET_UPS, ...MORE_SET_UPS] : SET_UPS;
@@ -67,13 +75,18 @@ if (values["every-set-up"]) {
 }
 const withFlag = values.with === undefined ? "" : ` --with ${values.with}`;
 const memoryFlag = values.memory ? " --memory" : "";
+const parkingFlag = values.parking ? " --parking" : "";
 const first = Number(values.from);
 for (let seed = first; seed < first + Number(values.seeds); seed++) {
+  const shortage = values.memory || seed % SEEDS_PER_SHORTAGE === 0 ? shortageOf(seed) : {};
+  const parking = values.parking || EARLY_PARKING_SEEDS.includes(seed % 7) ? earlyParkingOf(seed) : {};
   await judge(
-    `seed ${seed}; repeat it with: bun test/services/queues/model/run.ts --no-table --from ${seed} --seeds 1${withFlag}${memoryFlag}`,
-    await runSeed(seed, values.with, values.memory || seed % SEEDS_PER_SHORTAGE === 0 ? shortageOf(seed) : {}),
+    `seed ${seed}; repeat it with: bun test/services/queues/model/run.ts --no-table --from ${seed} --seeds 1${withFlag}${memoryFlag}${parkingFlag}`,
+    await runSeed(seed, values.with, { ...shortage, ...parking }),
   );
 }
 console.log(`the source was thinned in ${coverage.thinnedCount} sequences, and ${coverage.unloadCount} coordinators were unloaded`);
-if (values.with === undefined && Number(values.seeds) >= SEEDS_FOR_THINNING && coverage.thinnedCount === 0) failed += 1;
+for (const kind of PARKING_KINDS) console.log(`${kind}: ${coverage.parking[kind] ?? 0}`);
+const isCovered = coverage.thinnedCount > 0 && PARKING_KINDS.every((kind) => kind in coverage.parking);
+if (values.with === undefined && Number(values.seeds) >= SEEDS_FOR_COVERAGE && !isCovered) failed += 1;
 process.exit(closeSuite(passed, failed));

@@ -1,4 +1,6 @@
 /** Runs sequences, and shortens one that finds a difference. */
+import { hastenParking } from "../../../simulation/cluster/hasten-parking.ts";
+import { watchParking } from "../../../simulation/cluster/watch-parking.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { randomClusterSequence } from "./cluster/random-steps.ts";
 import { ClusterSession } from "./cluster/session.ts";
@@ -21,9 +23,10 @@ const REMOVAL_SEED = 10;
 const FAIR_SEEDS = [5, 12, 15];
 /** A shortage has its own generator, so that a seed has the same set-up with and without it. */
 const SHORTAGE_SEED_OFFSET = 1_000_003;
+const PARKING_SEED_OFFSET = 2_000_003;
 
-/** Counts the sequences of this process in which thinning has removed a record, and the coordinators that were unloaded. */
-export const coverage = { thinnedCount: 0, unloadCount: 0 };
+/** Counts the sequences of this process in which thinning has removed a record, the unloaded coordinators, and the moves of parking. */
+export const coverage = { thinnedCount: 0, unloadCount: 0, parking: {} };
 
 /** Returns null, or the failure: the `setUp`, the `steps` up to it, the `law` that is broken and a `message`. */
 export function runSteps(setUp, steps) {
@@ -40,20 +43,29 @@ export function shortageOf(seed) {
   return { memory: random.pick(["short", "full"]), unloadsEvery: random.pick([1, 1, 2, 5]) };
 }
 
+/**
+ * Returns what a set-up needs to park records before they are old: `parksAtOnce` for all those of jobs that are not running, or a budget of
+ * `inlineBytes` that a few jobs exceed.
+ */
+export function earlyParkingOf(seed) {
+  const random = new SeededRandom(seed + PARKING_SEED_OFFSET);
+  return random.pick([{ parksAtOnce: true }, { parksAtOnce: true }, { inlineBytes: 1500 }, { inlineBytes: 4000 }]);
+}
+
 /** `wanted` is "finished", "calls" or "fair" for a set-up with that feature, "cluster" for three nodes, or "removals" for waiting workers. */
-export function runSeed(seed, wanted = undefined, shortage = {}) {
+export function runSeed(seed, wanted = undefined, additions = {}) {
   const random = new SeededRandom(seed);
   if (wanted === "cluster" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === 0)) {
     const { setUp, steps } = randomClusterSequence(random);
-    return runSteps({ ...setUp, ...shortage }, steps);
+    return runSteps({ ...setUp, ...additions }, steps);
   }
   if (wanted === "removals" || (wanted === undefined && seed % SEEDS_PER_CLUSTER === REMOVAL_SEED)) {
-    return runRandomSteps(random, { ...randomRemovalSetUp(random), ...shortage }, RandomRemovalSteps);
+    return runRandomSteps(random, { ...randomRemovalSetUp(random), ...additions }, RandomRemovalSteps);
   }
   if (wanted === "fair" || (wanted === undefined && FAIR_SEEDS.includes(seed % SEEDS_PER_CLUSTER))) {
-    return runRandomSteps(random, { ...randomFairSetUp(random), ...shortage }, RandomFairSteps);
+    return runRandomSteps(random, { ...randomFairSetUp(random), ...additions }, RandomFairSteps);
   }
-  return runRandomSteps(random, { ...randomSetUp(random, wanted), ...shortage }, RandomSteps);
+  return runRandomSteps(random, { ...randomSetUp(random, wanted), ...additions }, RandomSteps);
 }
 
 function runRandomSteps(random, setUp, Steps) {
@@ -69,9 +81,15 @@ function sessionOf(setUp) {
   return setUp.limits === undefined ? new Session(setUp) : new RemovalSession(setUp);
 }
 
+function countParking(kind) {
+  coverage.parking[kind] = (coverage.parking[kind] ?? 0) + 1;
+}
+
 async function run(setUp, sourceOf) {
   using invariants = new InvariantChecker();
   using _droppedSteps = watchDroppedSteps();
+  using patches = new DisposableStack();
+  for (const undo of [...watchParking(countParking), hastenParking(() => setUp.parksAtOnce === true)]) patches.defer(undo);
   const session = sessionOf(setUp);
   const nextStep = sourceOf(session);
   const steps = [];

@@ -8,7 +8,7 @@ import { checkSourceIsTrimmed } from "./group-steps.ts";
 import { checkStoredSteps } from "./job-steps.ts";
 import { Crashed, ModelNode } from "./node.ts";
 import { Senders } from "./senders.ts";
-import { arrange, HOUR_MS } from "./set-ups.ts";
+import { arrange, budgetsOf, HOUR_MS } from "./set-ups.ts";
 import { checkSourceIsThinned } from "./sleeper-steps.ts";
 import { STEPS } from "./steps.ts";
 import { World } from "./world.ts";
@@ -26,7 +26,7 @@ export class Session {
   #crashAt;
 
   constructor(readonly setUp) {
-    this.node = setUp.failsOver ? new ClusterNode() : new ModelNode(setUp.thins ? EAGER_THINNING : {});
+    this.node = setUp.failsOver ? new ClusterNode() : new ModelNode({ budgets: budgetsOf(setUp), ...(setUp.thins && EAGER_THINNING) });
     this.world = new World(this.node);
     this.senders = new Senders(this.node, this.world);
   }

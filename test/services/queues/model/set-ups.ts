@@ -5,6 +5,7 @@
  * Durations lie between the moments at which steps run, so that the few seconds of a restart never decide whether one has run out.
  * Steps run shortly after a full hour. Leases, delays and windows end at a quarter past, and retention at a quarter to.
  */
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { succeeded } from "./api.ts";
 import { FINISHED_STREAMS } from "./finished/rules.ts";
 
@@ -56,6 +57,10 @@ export function randomSetUp(random, wanted = undefined) {
   // SQS asks that both queues be of one kind.
   if (setUp.letters === "policy") delete setUp.ordered;
   return setUp;
+}
+
+export function budgetsOf({ inlineBytes = AMPLE_BUDGETS.inlineBytes }) {
+  return { ...AMPLE_BUDGETS, inlineBytes };
 }
 
 export async function arrange(session) {

@@ -1,7 +1,9 @@
-/** Crashes or pauses a node during a pack or a spill. Both are so short that the other faults would seldom hit one. */
+/** Crashes or pauses a node while it moves records. Moves are so short that the other faults would seldom hit one. */
 import { queueStreamName } from "../../../../src/services/queues/queue-service.ts";
 import { OwnStreams } from "../../../../src/services/queues/storage/own-streams.ts";
 import { Packer } from "../../../../src/services/queues/storage/packer.ts";
+import { ParkedTrimmer } from "../../../../src/services/queues/storage/parked-trimmer.ts";
+import { Parker } from "../../../../src/services/queues/storage/parker.ts";
 import type { SimNode } from "../../cluster/sim-node.ts";
 import { OUTPUT_QUEUE } from "../../scenario/output-options.ts";
 import { patchMethod } from "../../variants/patch-method.ts";
@@ -13,7 +15,7 @@ const POINTS_MAX = 15;
 /** Often longer than the failover timeout, so that a fenced node goes on with its move. */
 const PAUSE_MS_MAX = 15_000;
 
-type Move = "pack" | "spill";
+type Move = "pack" | "spill" | "parking" | "trim";
 
 export class MoveStriker {
   readonly #prng: Prng;
@@ -41,6 +43,22 @@ export class MoveStriker {
         (createFrom) =>
           function (this: OwnStreams, inline) {
             return striker.#during("spill", () => createFrom.call(this, inline));
+          },
+      ),
+      patchMethod(
+        Parker.prototype,
+        "park",
+        (park) =>
+          function (this: Parker, streams) {
+            return streams.length > 0 ? striker.#during("parking", () => park.call(this, streams)) : park.call(this, streams);
+          },
+      ),
+      patchMethod(
+        ParkedTrimmer.prototype,
+        "trim",
+        (trim) =>
+          function (this: ParkedTrimmer) {
+            return striker.#during("trim", () => trim.call(this));
           },
       ),
     ];

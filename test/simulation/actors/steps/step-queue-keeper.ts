@@ -5,6 +5,7 @@
 
 import { queueStreamName } from "../../../../src/services/queues/queue-service.ts";
 import { STEP_STREAM_PREFIX } from "../../../../src/services/queues/step-stream-names.ts";
+import { PARKED_STREAM_PREFIX } from "../../../../src/services/queues/storage/parked-format.ts";
 import { defaultDeadLetters } from "../../../../src/wire/queue-settings.ts";
 import { Operator } from "../../clients/operator.ts";
 import { ClientActor } from "../../clients/stage.ts";
@@ -75,7 +76,9 @@ export class StepQueueKeeper extends ClientActor {
   async #move(): Promise<void> {
     const { cluster, checker, stage } = this.deps;
     if (cluster.nodes.length === 1) return;
-    const stepStreams = checker.state.listStreams(STEP_STREAM_PREFIX, null, Number.POSITIVE_INFINITY);
+    const stepStreams = [STEP_STREAM_PREFIX, PARKED_STREAM_PREFIX].flatMap((prefix) =>
+      checker.state.listStreams(prefix, null, Number.POSITIVE_INFINITY),
+    );
     const name = stepStreams.length > 0 && this.prng.chance(0.3) ? this.prng.pick(stepStreams).name : queueStreamName(this.#queue);
     const toNodeId = this.prng.between(1, cluster.nodes.length);
     checker.cluster.noteTransferRequest(name, toNodeId);

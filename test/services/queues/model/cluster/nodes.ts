@@ -22,9 +22,10 @@ export class Nodes {
   backup = null;
   #loss = { what: null, untilMs: 0 };
   readonly #site = new Site();
-  readonly #nodes = NODE_IDS.map((nodeId) => new ModelNode({ nodeId }, this.#site));
+  readonly #nodes;
 
-  constructor() {
+  constructor(settings = {}) {
+    this.#nodes = NODE_IDS.map((nodeId) => new ModelNode({ ...settings, nodeId }, this.#site));
     this.#site.peers = { send: ({ node }, message, signal) => this.#deliver(this.byId(node.nodeId), message, signal) };
   }
 

@@ -4,6 +4,7 @@ import { PARTS } from "./session.ts";
 export const RESTORE_SET_UPS = [
   { cluster: true, finished: "stream" },
   { cluster: true, finished: "topic", sourcesApart: true },
+  { cluster: true, finished: "stream", parksAtOnce: true },
 ];
 
 export const BATCH = { do: "pass", forMs: 250 };

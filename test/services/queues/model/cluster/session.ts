@@ -7,7 +7,7 @@
  * was acknowledged, and `laws.ts` compares that with what the cluster shows in the end.
  */
 import { QueueApi, succeeded } from "../api.ts";
-import { LONG_MS } from "../set-ups.ts";
+import { budgetsOf, LONG_MS } from "../set-ups.ts";
 import { checkCalls, checkFinishedJobs, checkResultsAreStable, FINISHED } from "./laws.ts";
 import { Nodes } from "./nodes.ts";
 
@@ -24,14 +24,16 @@ const QUIET_MS = 35_000;
 const LOSS_MS = 1500;
 
 export class ClusterSession {
-  readonly node = new Nodes();
+  readonly node;
   readonly jobs = [];
   /** Each has its `parent`, `name` and `children`, and by index the `ends` that a delivery has seen. */
   readonly calls = [];
   /** When each backup began (`fromMs`) and was restored (`toMs`). What happened in between may have been undone. */
   readonly restores = [];
 
-  constructor(readonly setUp) {}
+  constructor(readonly setUp) {
+    this.node = new Nodes({ budgets: budgetsOf(setUp) });
+  }
 
   async start() {
     const { node, setUp } = this;

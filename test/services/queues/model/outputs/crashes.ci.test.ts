@@ -1,10 +1,11 @@
 /** A node crashes at each edge of the WAL writes with which outputs and steps move. */
 import { expect, test } from "bun:test";
-import { spillWithoutMarker, storeNoPreviousPack } from "../../../../simulation/variants/output-faults.ts";
+import { spillWithoutMarker, storeNoPreviousPack, trimUsedPacks } from "../../../../simulation/variants/output-faults.ts";
 import { Crashed } from "../node.ts";
 import { KEPT, STAYS_GONE } from "./ledger.ts";
 import { checkAftermath, MOVES } from "./moves.ts";
 import { LoneStage } from "./stages.ts";
+import { HAS_PACKS } from "./stored-job-streams.ts";
 
 const TEST_MS = 300_000;
 
@@ -39,6 +40,7 @@ test.each(Object.entries(MOVES))(
 test.each([
   ["leaves no marker", spillWithoutMarker, "the delete of a packed output", STAYS_GONE],
   ["does not link its packs", storeNoPreviousPack, "a pack", KEPT],
+  ["trims a pack that is in use", trimUsedPacks, "the return of parked records and the trim of their pack", HAS_PACKS],
 ])(
   "the model notices if a queue %s",
   async (_name, install, move, law) => {

@@ -1,5 +1,6 @@
-/** Notes which inline steps the queues have dropped. A queue stores that only with its next write, which may be an upkeep away. */
+/** Notes which inline or parked steps the queues have dropped. A queue stores that only with its next write, which may be an upkeep away. */
 import { InlineStreams } from "../../../../../src/services/queues/state/job-streams/inline-streams.ts";
+import { ParkedStreams } from "../../../../../src/services/queues/storage/parked-streams.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 
 const droppedNames = new Set<string>();
@@ -7,7 +8,7 @@ const droppedNames = new Set<string>();
 /** Only one sequence runs at a time. */
 export function watchDroppedSteps(): Disposable {
   droppedNames.clear();
-  const uninstall = patchMethod(
+  const unwatchInline = patchMethod(
     InlineStreams.prototype,
     "change",
     (change) =>
@@ -17,7 +18,21 @@ export function watchDroppedSteps(): Disposable {
         change.call(this, row);
       },
   );
-  return { [Symbol.dispose]: uninstall };
+  const unwatchParked = patchMethod(
+    ParkedStreams.prototype,
+    "remove",
+    (remove) =>
+      function (this: ParkedStreams, name) {
+        if (this.has(name) && this.context.state.inlineStreams.find(name) === undefined) droppedNames.add(name);
+        remove.call(this, name);
+      },
+  );
+  return {
+    [Symbol.dispose]() {
+      unwatchInline();
+      unwatchParked();
+    },
+  };
 }
 
 export function areStepsDropped(name: string): boolean {

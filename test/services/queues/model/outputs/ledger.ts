@@ -30,8 +30,7 @@ export class Ledger {
   /** Sends a job, and leases it for longer than any story. */
   async start(name) {
     const { ref } = await this.api.call("POST", "/messages", { body: name, output: true });
-    const { messages } = await this.api.call("POST", "/receive", { max: 100, leaseMs: LONG_MS });
-    const { receipt } = messages.find((message) => message.ref === ref);
+    const receipt = await this.#lease(ref);
     const isCertain = !this.isBackupRunning;
     this.#jobs.set(name, { name, ref, receipt, isCertain, events: [], eventCount: 0, steps: [], stepCount: 0, removal: null });
   }
@@ -56,6 +55,23 @@ export class Ledger {
     job.mayHaveEnded = true;
     await this.#write(job, { result: value }, { type: "result", value });
     await this.api.call("POST", "/settle", { ack: [job.receipt] });
+  }
+
+  /** The job sleeps for longer than any story. */
+  async snooze(name) {
+    await this.api.call("POST", "/settle", { snooze: [{ receipt: this.#jobs.get(name).receipt, delayMs: LONG_MS }] });
+  }
+
+  async wake(name) {
+    const job = this.#jobs.get(name);
+    await this.api.call("POST", `/messages/${job.ref}/retry`);
+    job.receipt = await this.#lease(job.ref);
+  }
+
+  async cancel(name) {
+    const job = this.#jobs.get(name);
+    job.mayHaveEnded = true;
+    await this.api.call("DELETE", `/messages/${job.ref}`);
   }
 
   /** Reads the output by its name, as a page does. */
@@ -112,6 +128,11 @@ export class Ledger {
   /** A restore may remove any other job from the source. */
   #certainJobs() {
     return [...this.#jobs.values()].filter(({ isCertain }) => isCertain);
+  }
+
+  async #lease(ref) {
+    const { messages } = await this.api.call("POST", "/receive", { max: 100, leaseMs: LONG_MS });
+    return messages.find((message) => message.ref === ref).receipt;
   }
 
   async #write(job, report, event) {

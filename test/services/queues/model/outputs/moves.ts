@@ -2,12 +2,13 @@
  * The ways in which records move. Each has what comes `before`, the `move` itself, and the `place` of the job "a" before and after that.
  * An earlier job is in the packs from the start, so a pack has a predecessor. The stage can `pass` time and `skip` it.
  */
+import { expectEqual } from "../difference.ts";
 import { UPKEEP_MS } from "../set-ups.ts";
 
 export const TTL_MS = 3_600_000;
 /** Two of these are too large to stay inline. */
 const LARGE = "x".repeat(40_000);
-/** Older records get a stream. */
+/** Older records are parked, unless their job is running. */
 const INLINE_MS_MAX = 600_000;
 const PAST_UPKEEP_MS = UPKEEP_MS + 1000;
 
@@ -30,6 +31,26 @@ async function finish(stage, name = "a") {
 async function finishAndPack(stage) {
   await finish(stage);
   await stage.pass(PAST_UPKEEP_MS);
+}
+
+async function snooze(stage, name = "a") {
+  await run(stage, name);
+  await stage.ledger.snooze(name);
+}
+
+async function letRecordsAge(stage) {
+  await stage.skip(INLINE_MS_MAX);
+  await stage.pass(PAST_UPKEEP_MS);
+}
+
+async function park(stage, name = "a") {
+  await snooze(stage, name);
+  await letRecordsAge(stage);
+}
+
+async function goOn({ ledger }) {
+  await ledger.report("a", "nearly done");
+  await ledger.step("a", "shipped");
 }
 
 export const MOVES = {
@@ -66,13 +87,61 @@ export const MOVES = {
     },
     places: ["inline", "stream"],
   },
-  "a spill of old records": {
-    before: run,
+  "the first parking": {
+    before: snooze,
+    move: letRecordsAge,
+    places: ["inline", "parked"],
+  },
+  "a later parking": {
+    async before(stage) {
+      await park(stage, "asleep");
+      await snooze(stage);
+    },
+    move: letRecordsAge,
+    places: ["inline", "parked"],
+  },
+  "the return of parked records and the trim of their pack": {
+    async before(stage) {
+      await park(stage);
+      await park(stage, "asleep");
+      await stage.ledger.wake("a");
+    },
     async move(stage) {
-      await stage.skip(INLINE_MS_MAX);
+      await goOn(stage);
+      await stage.pass(PAST_UPKEEP_MS);
+      expectEqual("an unused pack is trimmed", "the trim point", stage.parkedStream.startOffset > 0, true);
+    },
+    places: ["parked", "inline"],
+  },
+  "a second parking of the same job": {
+    async before(stage) {
+      await park(stage);
+      await stage.ledger.wake("a");
+    },
+    async move(stage) {
+      await goOn(stage);
+      await stage.ledger.snooze("a");
+      await letRecordsAge(stage);
+    },
+    places: ["parked", "parked"],
+  },
+  "a spill of a parked output": {
+    before: park,
+    move: ({ ledger }) => ledger.follow("a"),
+    places: ["parked", "stream"],
+  },
+  "the cancel of a parked job and its pack": {
+    before: park,
+    async move(stage) {
+      await stage.ledger.cancel("a");
       await stage.pass(PAST_UPKEEP_MS);
     },
-    places: ["inline", "stream"],
+    places: ["parked", "packed"],
+  },
+  "the delete of a parked output": {
+    before: park,
+    move: ({ ledger }) => ledger.delete("a"),
+    places: ["parked", "nowhere"],
   },
   "a spill of a packed output": {
     before: finishAndPack,
@@ -130,6 +199,8 @@ export async function checkAftermath(stage) {
   const { ledger } = stage;
   await ledger.checkByRef();
   await finish(stage, "later");
+  // This pack may get the offset of one that a restore has lost.
+  if (stage.parkedStream !== null) await park(stage, "asleep later");
   await stage.pass(PAST_UPKEEP_MS);
   await stage.restart();
   await ledger.checkByRef();

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { InlineStreams } from "../../../../../src/services/queues/state/job-streams/inline-streams.ts";
 import { PackIndex } from "../../../../../src/services/queues/state/job-streams/pack-index.ts";
+import { ParkedIndex } from "../../../../../src/services/queues/state/job-streams/parked-index.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { inLongRun } from "../../../../support/long-run.ts";
 import { KEPT } from "./ledger.ts";
@@ -23,6 +24,7 @@ async function checkRestore({ hasPacks, early }, { before, move, places }) {
   using stage = await ClusterStage.start(hasPacks);
   const { node, ledger } = stage;
   if (hasPacks) await before(stage);
+  if (stage.parkedStream !== null) await node.transfer(stage.parkedStream.name, node.ownerIdOf(stage.packStream));
   await node.beginBackup();
   ledger.isBackupRunning = true;
   // The queue's first report creates the stream of packs.
@@ -60,7 +62,21 @@ function trustPacks() {
   return patchMethod(PackIndex.prototype, "all", () => () => [].values());
 }
 
+/** A load does not know where the parked packs should end. */
+function trustParkedPacks() {
+  return patchMethod(
+    ParkedIndex.prototype,
+    "apply",
+    (apply) =>
+      function (this: ParkedIndex, { parked }) {
+        apply.call(this, { parked });
+      },
+  );
+}
+
 test.each([
+  ["stream of parked records", trustParkedPacks, NEWER_QUEUE, "the first parking", KEPT],
+  ["parked pack", trustParkedPacks, NEWER_QUEUE, "a later parking", "GET messages succeeds"],
   ["spill", trustSpills, NEWER_QUEUE, "a spill for a page that follows midway", KEPT],
   ["pack", trustPacks, NEW_PACKS, "a pack", "GET messages succeeds"],
 ])(

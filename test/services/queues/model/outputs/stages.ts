@@ -1,12 +1,13 @@
 /** The queue "jobs" with a ledger, on one node or on three. */
 import { queueStreamName } from "../../../../../src/services/queues/queue-service.ts";
 import { packStreamName } from "../../../../../src/services/queues/storage/pack-format.ts";
+import { parkedStreamName } from "../../../../../src/services/queues/storage/parked-format.ts";
 import { succeeded } from "../api.ts";
 import { Nodes } from "../cluster/nodes.ts";
 import { ModelNode } from "../node.ts";
 import { Ledger } from "./ledger.ts";
 import { packEarlierJob, TTL_MS } from "./moves.ts";
-import { StoredInlineStreams } from "./stored-inline-streams.ts";
+import { StoredJobStreams } from "./stored-job-streams.ts";
 
 export const QUEUE_STREAM = queueStreamName("jobs");
 const SETTINGS = { outputTtlMs: TTL_MS, deduplicationMs: 0, trim: true };
@@ -30,6 +31,11 @@ abstract class Stage {
     return packStreamName(this.#queueId, TTL_MS / 1000);
   }
 
+  /** Null until the queue has parked something. */
+  get parkedStream() {
+    return this.first.core.metadata.view.streamByName(parkedStreamName(this.#queueId));
+  }
+
   async start(settings = {}) {
     await this.node.start();
     succeeded("create", await this.node.request("PUT", "/_sys/queues/jobs", { ...SETTINGS, ...settings }));
@@ -39,8 +45,8 @@ abstract class Stage {
   async placeOf(name) {
     const { first, ledger } = this;
     const stream = ledger.streamOf(name);
-    const inline = (await first.finish(new StoredInlineStreams().read(first.core))).find((each) => each.name === stream);
-    if (inline?.texts.length > 0) return "inline";
+    const stored = (await first.finish(new StoredJobStreams().read(first.core))).find((each) => each.name === stream);
+    if (stored?.texts.length > 0) return stored.place;
     if (first.core.cluster.exists(stream)) return "stream";
     return ledger.isRemoved(name) ? "nowhere" : "packed";
   }
