@@ -92,7 +92,7 @@ const notifyParents: Task = {
 
 const deleteSteps: Task = {
   needs: ({ context }) => (context.state.stepEnds.isTracking ? "upkeep" : "nothing"),
-  isRunning: ({ stepCleaner }) => stepCleaner.isBusy,
+  isRunning: ({ stepCleaner }) => stepCleaner.isBusy || stepCleaner.isSweepDue,
   react: withoutTimer(({ stepCleaner }) => stepCleaner.react()),
   keepUp: ({ context, stepCleaner }) => context.inBackground(stepCleaner.keepUp()),
   needsUpkeepWhileUnloaded: ({ context, stepCleaner }, hasChanged) =>
@@ -111,13 +111,12 @@ const moveInlineRecords: Task = {
 };
 
 const letOutputsExpire: Task = {
-  needs({ context: { jobStreams } }) {
-    if (jobStreams.expiry.isDue) return "memory";
+  needs({ context: { jobStreams }, expiryCheck }) {
+    if (jobStreams.expiry.isOwed(expiryCheck)) return "memory";
     return jobStreams.hasRestingOutputs ? "upkeep" : "nothing";
   },
-  isRunning: ({ context }) => context.jobStreams.expiry.isRunning,
   keepUp: ({ context, expiryCheck }) => context.jobStreams.expiry.keepUp(expiryCheck),
-  needsUpkeepWhileUnloaded: ({ context }) => context.jobStreams.expiry.isDue,
+  needsUpkeepWhileUnloaded: ({ context, expiryCheck }) => context.jobStreams.expiry.isOwed(expiryCheck),
 };
 
 const sendTicks: Task = {

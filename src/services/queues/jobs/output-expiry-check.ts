@@ -1,18 +1,36 @@
 /** Decides which outputs may expire: those whose jobs have ended for good, and that no parent may still ask for. */
+
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import type { LetterReader } from "../letters/letter-reader.ts";
+import type { QueueContext } from "../messages/context.ts";
 import type { ExpiryCheck } from "../storage/job-stream-types.ts";
 import type { Jobs } from "./jobs.ts";
+import type { Outputs } from "./outputs.ts";
 
 const CONCURRENT_PARENT_LOOKUPS_MAX = 16;
 
 export class OutputExpiryCheck implements ExpiryCheck {
   constructor(
+    private readonly context: QueueContext,
     private readonly jobs: Jobs,
+    private readonly outputs: Outputs,
     private readonly letters: LetterReader,
     private readonly parentFinder: { releaseOutput(job: JobOrigin): Promise<boolean> },
   ) {}
+
+  get lettersVersion(): number {
+    const { state, view, ledger } = this.context;
+    return streamsOf(view, state.config.settings.deadLetters).reduce(
+      (sum, { streamId }) => sum + streamId + ledger.firstOffset(streamId),
+      0,
+    );
+  }
+
+  addMissingEnd(origin: JobOrigin): Promise<void> {
+    return this.outputs.addMissingEnd(origin);
+  }
 
   async mayExpire(origins: readonly JobOrigin[]): Promise<boolean[]> {
     const haveEnded = await this.jobs.haveEnded(origins);

@@ -148,12 +148,29 @@ export class LetterIndex {
         sentFromMs = Math.min(sentFromMs, origins.hashes.timestampMs, origins.firstHashes.timestampMs);
         sentToMs = Math.max(sentToMs, origins.hashes.timestampMs, origins.firstHashes.timestampMs);
       }
-      pages.push({ from, next: from + hashes.length, hashes, firstHashes, sentFromMs, sentToMs });
+      addPage(pages, { from, next: from + hashes.length, hashes, firstHashes, sentFromMs, sentToMs });
       from += hashes.length;
       // Reads from the cache never wait for I/O, so the loop would block other requests.
       if (from < end) await new Promise<void>((resolve) => clock.soon(resolve));
     }
   }
+}
+
+/** Joins small pages. If jobs die one by one while clients look them up, each letter would otherwise get its own. */
+function addPage(pages: Page[], page: Page): void {
+  const last = pages.at(-1);
+  if (last === undefined || page.next - last.from > PAGE_RECORDS) {
+    pages.push(page);
+    return;
+  }
+  pages[pages.length - 1] = {
+    from: last.from,
+    next: page.next,
+    hashes: Uint32Array.of(...last.hashes, ...page.hashes),
+    firstHashes: Uint32Array.of(...last.firstHashes, ...page.firstHashes),
+    sentFromMs: Math.min(last.sentFromMs, page.sentFromMs),
+    sentToMs: Math.max(last.sentToMs, page.sentToMs),
+  };
 }
 
 function hashOf(origin: JobOrigin): number {

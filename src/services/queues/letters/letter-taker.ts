@@ -23,7 +23,7 @@ import { endJobs } from "../endings/endings.ts";
 import { firstOriginOf, fromDeadLetter, messageIdOf, originOf, parentOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { OtherQueues, QueueContext, StreamOffsets } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import { LATE_MS } from "../state/deduplication/message-ids.ts";
+import { digestOf, LATE_MS } from "../state/deduplication/message-ids.ts";
 import type { Position } from "../state/entries/entry.ts";
 import { isRedriving } from "../state/format/cursors.ts";
 import type { LetterAppender } from "./appender.ts";
@@ -285,11 +285,12 @@ export class LetterTaker {
     if (sinceMs === Number.POSITIVE_INFINITY) return jobs;
     const matters = (letter: StoredRecord): boolean => {
       const message = fromDeadLetter(letter);
-      const hasId = messageIdOf(message.record) !== null;
+      const id = messageIdOf(message.record);
       const hasRoom = jobs.length < PURGED_JOBS_SHARE * state.sleepersMax;
-      if (hasRoom) return hasId || wantsOutput(letter) || (mayHaveParents && this.#hasSteps(letter));
+      if (hasRoom) return id !== null || wantsOutput(letter) || (mayHaveParents && this.#hasSteps(letter));
       const origin = originOf(message);
-      return (hasId && letter.timestampMs >= idsSinceMs) || (!jobStreams.isResting(origin) && state.lookups.hasOutput(origin));
+      const holdsId = id !== null && letter.timestampMs >= idsSinceMs && state.ids.timesOf(digestOf(id)) !== null;
+      return holdsId || (!jobStreams.isResting(origin) && state.lookups.hasOutput(origin));
     };
     for await (const { listed } of this.deps.reader.pages(null, tails, sinceMs)) {
       for (const letter of listed) if (matters(letter)) jobs.push(this.#jobOf(letter));

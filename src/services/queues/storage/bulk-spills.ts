@@ -1,4 +1,5 @@
 /** Gives many outputs or steps their own streams: for a pattern that begins to match them, and before their queue is deleted. */
+import { PicoError } from "../../../lib/errors.ts";
 import { listOutputs } from "../output-streams.ts";
 import { chunksOf } from "../state/format/state-table.ts";
 import { isMarker } from "../state/job-streams/inline-streams.ts";
@@ -10,8 +11,10 @@ import type { ParkedStreams } from "./parked-streams.ts";
 import type { Spiller } from "./spiller.ts";
 import type { StorageContext } from "./storage-context.ts";
 
-/** The most outputs that get a stream together, for a reader of the view that comes late. As many parked ones may come on top. */
+/** The most outputs that get a stream together, for a reader of the view that comes late. Parked ones come on top. */
 export const SPILLED_OUTPUTS_MAX = 10_000;
+/** The most parked outputs or steps that do, as a share of the queue's limit of sleepers, which follows the node's memory. */
+const SPILLED_PARKED_SHARE = 0.5;
 const SLICE_JOBS = 1000;
 
 export class BulkSpills {
@@ -32,13 +35,17 @@ export class BulkSpills {
     return isComplete && parked.isComplete;
   }
 
+  get #parkedMax(): number {
+    return Math.ceil(SPILLED_PARKED_SHARE * this.context.state.sleepersMax);
+  }
+
   #newestParkedOutputs(countsRevealed: boolean): { readonly names: string[]; readonly isComplete: boolean } {
     const { state, metadata, queueId } = this.context;
-    const revealed = countsRevealed ? listOutputs(metadata.view, state.config.settings.source, queueId, SPILLED_OUTPUTS_MAX) : [];
-    const countMax = SPILLED_OUTPUTS_MAX - revealed.length;
+    const revealed = countsRevealed ? listOutputs(metadata.view, state.config.settings.source, queueId, this.#parkedMax) : [];
+    const countMax = this.#parkedMax - revealed.length;
     let newest: ParkedJob[] = [];
     let count = 0;
-    for (const jobs of chunksOf(state.parkedIndex.of("output").all(), SPILLED_OUTPUTS_MAX)) {
+    for (const jobs of chunksOf(state.parkedIndex.of("output").all(), this.#parkedMax)) {
       count += jobs.length;
       newest = [...jobs.reverse(), ...newest].sort((left, right) => right.timestampMs - left.timestampMs).slice(0, countMax);
     }
@@ -71,22 +78,36 @@ export class BulkSpills {
     return isComplete;
   }
 
-  /** Spills at least those steps that name children. */
+  /** Spills at least the steps that name a child without a result. Throws `conflict`, and spills nothing, if there are too many. */
   async spillStepsWithCalls(): Promise<void> {
-    const { state } = this.context;
-    const parked = state.parkedIndex.of("steps").copy();
-    await this.spiller.spillEach(Array.from(state.inlineStreams.all(), ({ name }) => name).filter((name) => !isOutput(name)));
-    for (const slice of chunksOf(parked.all(), SLICE_JOBS)) {
-      const names: string[] = [];
+    const { state, clock } = this.context;
+    const inline = Array.from(state.inlineStreams.all(), ({ name }) => name).filter((name) => !isOutput(name));
+    const parked: string[] = [];
+    for (const slice of chunksOf(state.parkedIndex.of("steps").copy().all(), SLICE_JOBS)) {
       for (const origin of slice.sort((left, right) => left.packOffset - right.packOffset)) {
         const name = nameOfKey(this.context, { kind: "steps", origin });
-        if (await this.parked.with(name, (copy) => copy === null || hasCall(copy))) names.push(name);
+        if (await this.parked.with(name, (copy) => copy === null || mayHaveUnfinishedChild(copy))) parked.push(name);
       }
-      await this.spiller.spillEach(names);
+      if (parked.length > this.#parkedMax) throw tooManyParents(this.#parkedMax);
+      await new Promise<void>((resolve) => clock.soon(resolve));
     }
+    await this.spiller.spillEach([...inline, ...parked]);
   }
 }
 
-function hasCall({ texts }: ParkedCopy): boolean {
-  return texts.some((text) => JSON.parse(text).type === "call");
+/** `steps/call-format.ts` describes these records. */
+function mayHaveUnfinishedChild({ texts }: ParkedCopy): boolean {
+  const withResult = new Set<string>();
+  let childCount = 0;
+  for (const text of texts) {
+    const { type, name, value } = JSON.parse(text);
+    if (type === "call") childCount += value.refs.length;
+    if (type === "ended" && value.end.type === "result") withResult.add(`${value.index} ${name}`);
+  }
+  return withResult.size < childCount;
+}
+
+function tooManyParents(countMax: number): PicoError {
+  const problem = `more than ${countMax} of the queue's jobs have unfinished or dead children, and a delete lacks the memory to cancel them`;
+  return new PicoError("conflict", `${problem}; purge its jobs and its dead letters, which does that, and delete it a few minutes later`);
 }

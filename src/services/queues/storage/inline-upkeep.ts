@@ -1,10 +1,10 @@
 /** Keeps a queue's inline records few and young, by packing, parking and spilling them in the background. */
-import { settlesWithin } from "../../../lib/clock.ts";
-import { unavailable } from "../../../lib/errors.ts";
+import type { Engine } from "../../../engine/engine.ts";
+import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { InlineStream } from "../state/job-streams/inline-streams.ts";
 import { findDueMoves } from "./due-moves.ts";
-import type { InlineBudget } from "./inline-budget.ts";
+import type { InlineBudget, InlineHolder } from "./inline-budget.ts";
 import { mayUseNewLayouts, tryEnableNewLayouts } from "./new-layouts.ts";
 import type { Packer } from "./packer.ts";
 import type { Parker } from "./parker.ts";
@@ -13,12 +13,10 @@ import type { StorageContext } from "./storage-context.ts";
 
 /** A busy queue packs once this much has been closed, without waiting for its next upkeep. */
 const PACK_AFTER_BYTES = MIB;
-/** How long new records wait for room, before they get a stream instead. */
-const ROOM_WAIT_MS = 2000;
 
-export class InlineUpkeep {
+export class InlineUpkeep implements InlineHolder {
   #running: Promise<void> | null = null;
-  /** After a failure, only the next upkeep tries again. */
+  /** After a failure, only the next upkeep tries again. A full upload backlog does not count, because it comes and goes in a burst. */
   #hasFailed = false;
   /** The size of the outputs that have been closed since packing last began. */
   #closedBytes = 0;
@@ -26,6 +24,7 @@ export class InlineUpkeep {
   constructor(
     private readonly context: StorageContext,
     private readonly budget: InlineBudget,
+    private readonly engine: Pick<Engine, "isBusy">,
     private readonly packer: Packer,
     private readonly parker: Parker,
     private readonly spiller: Spiller,
@@ -45,7 +44,7 @@ export class InlineUpkeep {
   /** Call it after each change of the state. */
   react(): void {
     this.#reportSize();
-    if (this.#hasFailed || this.context.state.inlineStreams.size === 0) return;
+    if (this.#hasFailed || this.context.state.inlineStreams.size === 0 || this.engine.isBusy) return;
     if (this.#closedBytes >= PACK_AFTER_BYTES || this.budget.excessOf(this) > 0) this.start();
   }
 
@@ -55,16 +54,9 @@ export class InlineUpkeep {
     this.context.inBackground(this.#running);
   }
 
-  /** Slows a burst down while earlier records are leaving the state. Never rejects. */
-  async waitForRoom(addedBytes: number): Promise<void> {
-    const { clock } = this.context;
-    const untilMs = clock.monotonicMs() + ROOM_WAIT_MS;
-    // The run that is in progress may have chosen its records before the burst.
-    for (let runCount = 0; runCount < 2 && !this.hasRoom(addedBytes); runCount++) {
-      this.react();
-      if (this.#running === null) return;
-      if (!(await settlesWithin(clock, Promise.allSettled([this.#running]), Math.max(0, untilMs - clock.monotonicMs())))) return;
-    }
+  makeRoom(): Promise<unknown> | null {
+    this.react();
+    return this.#running === null ? null : Promise.allSettled([this.#running]);
   }
 
   async #run(): Promise<void> {
@@ -74,9 +66,12 @@ export class InlineUpkeep {
       await Promise.resolve();
       // If the stream of packs is on a node that is down, the other moves must still free the memory.
       const [packing] = await Promise.allSettled([this.#pack()]);
-      await this.#moveDue(packing.status === "fulfilled");
+      await this.#moveDue(packing.status === "fulfilled" || isOverload(packing.reason));
       if (packing.status === "rejected") throw packing.reason;
       this.#hasFailed = false;
+    } catch (error) {
+      this.#hasFailed = !this.engine.isBusy;
+      throw error;
     } finally {
       this.#running = null;
       this.#reportSize();
@@ -98,20 +93,35 @@ export class InlineUpkeep {
     this.#reportSize();
     const { toPark, toSpill } = findDueMoves(this.context, this.budget.excessOf(this), isPacking);
     if (toPark.length > 0) await tryEnableNewLayouts(this.context);
-    if (mayUseNewLayouts(this.context)) await this.parker.park(toPark).finally(() => this.#spill(toSpill));
+    if (mayUseNewLayouts(this.context)) await this.#park(toPark).finally(() => this.#spill(toSpill));
     else await this.#spill([...toSpill, ...toPark]);
   }
 
+  async #park(streams: readonly InlineStream[]): Promise<void> {
+    try {
+      await this.parker.park(streams);
+    } catch (error) {
+      // The stream of parked records may be on a node that stays down. This queue must not keep the budget from all others meanwhile.
+      if (isPicoError(error) && !isOverload(error) && this.budget.excessOf(this) > 0) await this.#spill(streams);
+      throw error;
+    }
+  }
+
   async #spill(streams: readonly InlineStream[]): Promise<void> {
-    const { metadata } = this.context;
+    const { metadata, state } = this.context;
     if (streams.length === 0) return;
     // A spill holds up the appends of its job, which would otherwise need no database. So none begins unless that responds.
     await metadata.catchUp();
     if (metadata.isProposalOverdue) throw unavailable("the database confirms no writes");
-    await this.spiller.spillEach(streams.map(({ name }) => name));
+    await this.spiller.spillEach(streams.map(({ name }) => name).filter((name) => state.inlineStreams.find(name) !== undefined));
   }
 
   #reportSize(): void {
     if (!this.context.ended.aborted) this.budget.setSize(this, this.context.state.inlineStreams.sizeBytes);
   }
+}
+
+/** Whether the upload backlog or the disk is full, so that no other place would take the records either. */
+function isOverload(error: unknown): boolean {
+  return isPicoError(error, "unavailable") && error.details.subcode === "overloaded";
 }

@@ -43,6 +43,10 @@ export interface AppendTerms {
 export type Appended = { readonly status: "stored"; readonly offset: number } | { readonly status: "repeat" | "closed" };
 
 export interface ExpiryCheck {
+  /** Changes whenever a trim, a purge or a delete has removed dead letters. */
+  readonly lettersVersion: number;
+  /** Appends the event of the job's end to its output, if a crash or a full disk has left it out. */
+  addMissingEnd(origin: JobOrigin): Promise<void>;
   /** Answers for the output of each job. That may take a read for each. */
   mayExpire(origins: readonly JobOrigin[]): Promise<boolean[]>;
   /** Returns a quick test for very many jobs. If that is true, the job was a dead letter during this call. False proves nothing. */

@@ -21,7 +21,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { OutputList } from "../../streams/listing/output-cursor.ts";
 import { outputName, outputTtlSecondsOf } from "../output-streams.ts";
-import { type InlineStream, isMarker, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
+import { type InlineStream, isMarker, sizeOfStream, sizeOfTexts, toRow } from "../state/job-streams/inline-streams.ts";
 import { BulkSpills } from "./bulk-spills.ts";
 import { InlineRoom, type InlineRoomDeps } from "./inline-room.ts";
 import { InlineUpkeep } from "./inline-upkeep.ts";
@@ -92,8 +92,15 @@ export class JobStreams implements JobStreamSource {
     this.#bulkSpills = new BulkSpills(context, this.#spiller, this.#packs, this.#parked);
     this.#packer = new Packer(context, this.#spiller, new PackPlanner(context, this.#packs));
     this.#followers = new OutputFollowers(context, deps.readers);
-    this.#upkeep = new InlineUpkeep(context, deps.inlineBudget, this.#packer, new Parker(context, this.#spiller), this.#spiller);
-    this.#room = new InlineRoom(deps, this.#upkeep);
+    this.#upkeep = new InlineUpkeep(
+      context,
+      deps.inlineBudget,
+      deps.engine,
+      this.#packer,
+      new Parker(context, this.#spiller),
+      this.#spiller,
+    );
+    this.#room = new InlineRoom(context.clock, deps, this.#upkeep);
     this.#trimmer = new ParkedTrimmer(context, this.#parked, this.#room, this.#upkeep);
     this.expiry = new ParkedExpiry(context, this.#parked, this.#room, this.#upkeep);
   }
@@ -234,9 +241,7 @@ export class JobStreams implements JobStreamSource {
   }
 
   async #prepareSlowly(name: string, sizeBytes: number): Promise<void> {
-    await this.#makeRoom(name, sizeBytes);
-    while (this.#parked.has(name)) await this.#unpark(name);
-    if (this.#fitsInline(name, sizeBytes)) return;
+    if (await this.#whenInline(name, sizeBytes, () => true)) return;
     try {
       await this.requireStream(name);
     } catch (error) {
@@ -248,29 +253,34 @@ export class JobStreams implements JobStreamSource {
   async append(name: string, texts: readonly string[], terms: AppendTerms): Promise<Appended> {
     const sizeBytes = sizeOfTexts(texts);
     if (this.#fitsInline(name, sizeBytes)) return this.#appendInline(name, texts, terms);
-    await this.#makeRoom(name, sizeBytes);
-    while (this.#spiller.isMoving(name) || this.#parked.has(name)) {
-      await this.#spiller.afterMoves(name);
-      await this.#unpark(name);
-    }
-    if (this.#fitsInline(name, sizeBytes)) return this.#appendInline(name, texts, terms);
+    // A closed output may be packed during the wait for room, and would then begin again.
+    if (await this.#parked.with(name, (copy) => (copy ?? this.#findInline(name))?.isClosed)) return { status: "closed" };
+    const appended = await this.#whenInline(name, sizeBytes, () => this.#appendInline(name, texts, terms));
+    if (appended !== null) return appended;
     if (isOutput(name) && this.#followers.exist) this.context.warnings.logOnce("outputsFollowed");
     await this.#spiller.spill(name);
     return this.#own.append(name, texts, terms);
   }
 
-  /** Does what it can so that the records need no stream. */
-  async #makeRoom(name: string, addedBytes: number): Promise<void> {
-    if (this.#own.exists(name)) return;
+  /** Calls `use` at a moment at which the records are inline, and this much more fits. Returns null if they need a stream instead. */
+  async #whenInline<Result>(name: string, addedBytes: number, use: () => Result): Promise<Result | null> {
     await this.#enableFor(name);
-    if (addedBytes <= INLINE_STREAM_BYTES_MAX) await this.#upkeep.waitForRoom(addedBytes);
+    const sinceMs = this.context.clock.monotonicMs();
+    for (;;) {
+      if (this.#spiller.isMoving(name)) await this.#spiller.afterMoves(name);
+      else if (this.#parked.has(name)) await this.#unparkOrWait(name, addedBytes, sinceMs);
+      else if (!this.#belongsInline(name, addedBytes)) return null;
+      else if (this.#room.has(addedBytes)) return use();
+      else if (this.#room.needsStream(addedBytes)) return null;
+      else await this.#room.wait(sinceMs);
+    }
   }
 
-  #unpark(name: string): Promise<void> {
-    return this.#parked.with(name, (copy) => {
+  #unparkOrWait(name: string, addedBytes: number, sinceMs: number): Promise<void> {
+    return this.#parked.with(name, async (copy) => {
       if (copy === null) return;
-      this.#room.requireStorage(sizeOfTexts(copy.texts));
-      this.#parked.makeInline(copy);
+      if (this.#room.hasForParked(sizeOfStream(copy) + addedBytes)) this.#parked.makeInline(copy);
+      else await this.#room.wait(sinceMs);
     });
   }
 
@@ -295,12 +305,16 @@ export class JobStreams implements JobStreamSource {
    */
   async prepareDelete(keepsOutputs: boolean): Promise<boolean> {
     const { state, clock } = this.context;
+    let expectedForMs = DELETE_MS_MAX;
     this.#expectedDelete = { untilMs: Number.POSITIVE_INFINITY, keepsOutputs };
     try {
       if (state.config.hasCalls) await this.#bulkSpills.spillStepsWithCalls();
       return !keepsOutputs || (await this.#bulkSpills.spillNewestOutputs({ countsRevealed: this.#followers.exist }));
+    } catch (error) {
+      if (isPicoError(error, "conflict")) expectedForMs = 0;
+      throw error;
     } finally {
-      this.#expectedDelete = { untilMs: clock.monotonicMs() + DELETE_MS_MAX, keepsOutputs };
+      this.#expectedDelete = { untilMs: clock.monotonicMs() + expectedForMs, keepsOutputs };
     }
   }
 
@@ -346,6 +360,10 @@ export class JobStreams implements JobStreamSource {
   }
 
   #fitsInline(name: string, addedBytes: number): boolean {
+    return this.#belongsInline(name, addedBytes) && this.#room.has(addedBytes);
+  }
+
+  #belongsInline(name: string, addedBytes: number): boolean {
     const { state, clock, metadata } = this.context;
     const { untilMs, keepsOutputs } = this.#expectedDelete;
     if (clock.monotonicMs() < untilMs && (keepsOutputs || !isOutput(name))) return false;
@@ -356,7 +374,7 @@ export class JobStreams implements JobStreamSource {
     // Records that want a stream and are not moving have failed to get one.
     const isOutage = metadata.isProposalOverdue || inline?.wantsStream === true;
     const bytesMax = isOutage ? INLINE_STREAM_BYTES_MAX_IN_OUTAGE : INLINE_STREAM_BYTES_MAX;
-    return (inline?.sizeBytes ?? 0) + addedBytes <= bytesMax && this.#room.has(addedBytes);
+    return (inline?.sizeBytes ?? 0) + addedBytes <= bytesMax;
   }
 
   #appendInline(name: string, texts: readonly string[], { streamSeq = null, matchTail, close = false }: AppendTerms): Appended {

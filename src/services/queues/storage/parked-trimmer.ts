@@ -4,7 +4,7 @@
  */
 import { MIB } from "../../../lib/units.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { sizeOfTexts } from "../state/job-streams/inline-streams.ts";
+import { sizeOfStream } from "../state/job-streams/inline-streams.ts";
 import type { InlineRoom } from "./inline-room.ts";
 import type { InlineUpkeep } from "./inline-upkeep.ts";
 import { nameOfKey } from "./job-stream-names.ts";
@@ -54,14 +54,21 @@ export class ParkedTrimmer {
   async #run(): Promise<void> {
     this.#isRunning = true;
     try {
-      await this.trim();
+      await this.#trim();
       await this.#moveOldest();
     } finally {
       this.#isRunning = false;
     }
   }
 
-  async trim(): Promise<void> {
+  /** Frees what it can without waiting for the next upkeeps. Returns false if many unused packs are left. */
+  async freeNow(): Promise<boolean> {
+    await this.#moveOldest();
+    await this.#trim();
+    return !this.#isMostlyUnused;
+  }
+
+  async #trim(): Promise<void> {
     const { state, cluster, store } = this.context;
     // The caller may be in the middle of a change, which must not be stored yet.
     await Promise.resolve();
@@ -79,7 +86,7 @@ export class ParkedTrimmer {
       const offset = state.parkedIndex.firstUsedPack;
       const pack = await this.parked.readPack(offset);
       const copies = [...(pack?.values() ?? [])].filter(({ name }) => parkedPackOf(state, name) === offset);
-      const sizeBytes = sizeOfTexts(copies.flatMap(({ texts }) => texts));
+      const sizeBytes = copies.reduce((sum, copy) => sum + sizeOfStream(copy), 0);
       if (!this.room.has(sizeBytes)) break;
       for (const copy of copies) this.parked.makeInline(copy, LONG_AGO_MS);
       movedBytes += sizeBytes;

@@ -192,7 +192,7 @@ export class ResultDiscard {
         });
       }
     }
-    await this.parkedTrimmer.trim();
+    if (!(await this.parkedTrimmer.freeNow())) this.#kept.add("unavailable");
   }
 
   async #deleteOwnStreams(needed: NeededOutputs): Promise<void> {

@@ -110,17 +110,50 @@ test("while the database is down, a running job may report more than the state o
   expect(events).toEqual([{ type: "result", value: 7 }]);
 });
 
-test.each([
-  ["the upload backlog is full", (engine) => Object.defineProperty(engine, "isBusy", { value: true })],
-  ["the disk could not hold their snapshots", (engine) => spyOn(engine.space, "allowedBytes").mockReturnValue(30_000)],
-])("reports leave the reserve of the queue's state alone if %s", async (_, fill) => {
+test("reports leave the reserve of the queue's state alone if the disk could not hold their snapshots", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const [early, late] = [await running(queue), await running(queue)];
   await report(queue, early, { progress: ["x".repeat(20_000)] });
-  fill(queue.node.core.engine);
+  spyOn(queue.node.core.engine.space, "allowedBytes").mockReturnValue(30_000);
   await report(queue, late, { progress: [1] });
   expect(outputStreams(queue)).toEqual([streamOf(queue, late.ref)]);
+});
+
+test("while the upload backlog is full, a report is refused, and neither it nor a death leaves a stream", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const [dying, late] = [await running(queue), await running(queue)];
+  await report(queue, dying, { progress: [1] });
+  const { engine } = queue.node.core;
+  Object.defineProperty(engine, "isBusy", { value: true, configurable: true });
+  const refused = await queue.fetch("POST", `/messages/${late.ref}/output`, { receipt: late.receipt, progress: [1] });
+  expect([refused.status, await refused.text()]).toEqual([503, expect.stringContaining("the upload backlog is full")]);
+  await queue.settle({ reject: [{ receipt: dying.receipt, error: "down" }] });
+  await cluster.clock.advance(UPKEEP_MS);
+  delete engine.isBusy;
+  await report(queue, late, { progress: [2] });
+  await cluster.clock.advance(UPKEEP_MS);
+  expect(valuesOf((await outputOf(queue, late.ref)).events)).toEqual([2]);
+  expect([(await outputOf(queue, dying.ref)).end, outputStreams(queue)]).toEqual([{ type: "dead", error: "down" }, []]);
+});
+
+test("a purge of dead jobs waits for room in the budget, and gets no streams", async () => {
+  await using cluster = new PayloadCluster();
+  cluster.budgets = { ...cluster.budgets, inlineBytes: 100_000 };
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  for (let count = 0; count < 30; count++) await queue.post({ output: true });
+  const value = "x".repeat(9000);
+  for (const job of await queue.receive({ max: 30 })) {
+    await report(queue, job, { progress: [value] });
+    await queue.settle({ reject: [{ receipt: job.receipt, error: "down" }] });
+  }
+  await pass(cluster, 11 * MINUTE_MS);
+  // Each output becomes inline again for its last event, and together they are three times the budget.
+  await cluster.during(queue.call("POST", "/purge", { dead: true }));
+  await cluster.clock.advance(2 * UPKEEP_MS);
+  const { view } = queue.node.core.metadata;
+  expect([outputStreams(queue), view.listStreams("parked ", null, 1)[0].startOffset > 0]).toEqual([[], true]);
 });
 
 test("a queue can be deleted although the disk has no room for the streams of its results", async () => {

@@ -435,5 +435,5 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   inline: listOf(INLINE),
   packs: listOf(columns<PackRow>("ttlSeconds", "segmentId", "block", "offset")),
   parked: listOf(columns<ParkedRow>("kind", "segmentId", "group", "jobs")),
-  parkingProgress: columns<ParkingProgress>("end", "checkedAtMs"),
+  parkingProgress: columns<ParkingProgress>("end", "checkedAtMs", "checkedLetters"),
 });

@@ -382,6 +382,8 @@ export interface ParkingProgress {
   readonly end: number;
   /** When the queue last looked for parked outputs that may expire. */
   readonly checkedAtMs: number;
+  /** What `ExpiryCheck.lettersVersion` was then. */
+  readonly checkedLetters: number;
 }
 
 /** `storage/pack-format.ts` explains the fields. */

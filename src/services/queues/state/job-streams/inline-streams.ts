@@ -33,6 +33,11 @@ export function sizeOfTexts(texts: readonly string[]): number {
   return sizeBytes;
 }
 
+/** Returns the size that these records have once they are inline. */
+export function sizeOfStream({ name, texts }: Pick<InlineStream, "name" | "texts">): number {
+  return STREAM_OVERHEAD_BYTES + name.length + sizeOfTexts(texts);
+}
+
 export class InlineStreams implements StateTable {
   /** Oldest first. */
   readonly #streams = new Map<string, MutableStream>();

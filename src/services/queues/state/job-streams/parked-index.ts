@@ -10,7 +10,7 @@ import { groupOf, type ParkedJob, ParkedJobs } from "./parked-jobs.ts";
 export const PARKED_ROWS_PER_RECORD = 1000;
 
 const KINDS: readonly JobStreamKind[] = ["output", "steps"];
-const NO_PROGRESS: ParkingProgress = { end: 0, checkedAtMs: 0 };
+const NO_PROGRESS: ParkingProgress = { end: 0, checkedAtMs: 0, checkedLetters: 0 };
 
 /** Identifies the output or the steps of a job within its queue. */
 export interface JobStreamKey {
