@@ -10,6 +10,7 @@ const job = "j";
 const SEND = { do: "send", name: job, id: "x", unique: "u", key: "a", output: true };
 const RECEIVE = { do: "receive", leaseMs: LONG_MS };
 const STEP = { do: "exchange", job, type: "step", name: "charge", value: 1 };
+const REPORT = { do: "report", job };
 const WAIT = { do: "exchange", job, type: "wait", name: "approval" };
 const SIGNAL = { do: "signal", job, name: "approval", value: 1 };
 const DIE = [SEND, RECEIVE, STEP, { do: "reject", job }];
@@ -62,6 +63,7 @@ export const MORE_SET_UPS = [
   { source: "stream", letters: "trims" },
   { source: "own", twin: "shared letters" },
   { source: "own", letters: "trims", finished: "stream" },
+  { source: "own", parksAtOnce: true },
 ];
 
 /** Yields each place with each ending, with and without a restart between them. */
@@ -80,7 +82,11 @@ export function* placesAndEndings(setUp) {
                 { do: "follow", job },
                 { do: "follow", job: name },
               ];
-        const steps = [...place.steps, ...follow, ...restart, ...ending(name), { do: "checkLease", job: name }];
+        // An output is parked only if it has an event, and no page follows it.
+        const before = setUp.parksAtOnce
+          ? place.steps.flatMap((step) => (step === STEP ? [step, REPORT] : step))
+          : [...place.steps, ...follow];
+        const steps = [...before, ...restart, ...ending(name), { do: "checkLease", job: name }];
         yield { name: `${placeName}, ${restart.length > 0 ? "a restart, " : ""}${endingName}`, steps };
       }
     }

@@ -122,11 +122,18 @@ export class RandomSteps {
   }
 
   /** Some rules show only after several steps that concern one job, which chance seldom lines up. Returns such steps to follow a send. */
-  #sequelsOf({ name: job, key, id, losesResponse }) {
+  #sequelsOf({ name: job, key, id, output, losesResponse }) {
     const { random } = this;
     const queue = this.session.world.queues.get("jobs");
     const restart = { do: random.pick(["crash", "stop", "describe"]) };
     const receive = { do: "receive" };
+    const { parksAtOnce, inlineBytes } = this.session.setUp;
+    if (output && (parksAtOnce || inlineBytes !== undefined) && !this.#oneIn(3)) {
+      const report = () => ({ do: random.pick(["report", "report", "result"]), job });
+      const rest = { do: random.pick(["reject", "reject", "retry", "snooze"]), job, forMs: LONG_MS };
+      const goOn = this.#oneIn(2) ? [restart, { do: "runNow", job }, receive, report()] : [];
+      return [receive, report(), rest, ...goOn];
+    }
     if (losesResponse && this.#oneIn(2)) return [receive, { do: "ack", job }, { do: "idle" }, restart];
     if (queue.settings.ordered && key !== undefined && this.#oneIn(2)) {
       const cancel = { do: "cancel", job, endsLeaseSoon: this.#sometimes(3, true) };

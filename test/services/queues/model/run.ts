@@ -4,7 +4,7 @@
  *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--with finished|calls|fair|cluster|removals] [--memory] [--parking]
  *     [--no-table | --half-table | --every-set-up]
  *
- * The table runs in two set-ups, or in six with `--every-set-up`. It has each place with each ending twice, with and without a restart
+ * The table runs in two set-ups, or in seven with `--every-set-up`. It has each place with each ending twice, with and without a restart
  * between them. `--half-table` takes the two in turn, and the second set-up starts with the other one.
  *
  * `--every-set-up` adds the tables of families and of restores. `--with` gives each seed that feature, three nodes,
@@ -64,7 +64,7 @@ async function runFromTable(name, setUp, steps) {
 const setUps = values["no-table"] ? [] : values["every-set-up"] ? [...SET_UPS, ...MORE_SET_UPS] : SET_UPS;
 for (const [setUpIndex, setUp] of setUps.entries()) {
   const isInTurn = (_, index) => index % 2 === (Math.floor(index / 2) + setUpIndex) % 2;
-  const table = [...placesAndEndings(setUp)];
+  const table = [...placesAndEndings(values.parking ? { ...setUp, parksAtOnce: true } : setUp)];
   for (const { name, steps } of values["half-table"] ? table.filter(isInTurn) : table) await runFromTable(name, setUp, steps);
 }
 if (values["every-set-up"]) {

@@ -4,9 +4,10 @@ import { join } from "node:path";
 import { setupIn } from "../../../../src/node/ops/backup/core/setup.ts";
 import { Server } from "../../../cli/copy/servers.ts";
 import { open, snapshotOf } from "../../../node/ops/open/opened.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { countStreams, EXPECTED, hasPacks, JobsQueue, sendTo } from "./outputs-in-every-place.ts";
+import { countStreams, EXPECTED, hasPacks, JobsQueue, type Send, sendTo } from "./outputs-in-every-place.ts";
 
 setDefaultTimeout(180_000);
 
@@ -14,6 +15,7 @@ const cleanup = new AsyncDisposableStack();
 let folder: string;
 let server: Server;
 let queue: JobsQueue;
+let admin: Send;
 let archive: string;
 let jobs: Awaited<ReturnType<JobsQueue["fill"]>>;
 
@@ -27,9 +29,10 @@ beforeAll(async () => {
   const node = cleanup.use(await MemoryNode.start(setupIn(join(folder, "data"), "picomq")));
   server = new Server(node.pico);
   queue = new JobsQueue(sendTo(node.pico));
-  jobs = await queue.fill(hasPacks(sendTo(node.admin)));
+  admin = sendTo(node.admin);
+  jobs = await queue.fill(hasPacks(admin));
   archive = await backUp("archive");
-  expect(await countStreams(sendTo(node.admin), "/jobs/output/")).toBe(1);
+  expect(await countStreams(admin, "/jobs/output/")).toBe(1);
 });
 afterAll(() => cleanup.disposeAsync());
 
@@ -65,6 +68,19 @@ test.each(["running", "packed"])("pico copy finds the output of a %s job in a ba
 test("pico copy does not bring back an output that was deleted before the backup", async () => {
   expect(await server.pico(["copy", jobs.deleted.stream, "--from", archive, "--as", "/copy-of-deleted"])).toMatchObject({ exitCode: 1 });
   expect(await queue.eventsOf("/copy-of-deleted")).toEqual([]);
+});
+
+test("a restored node and an opened backup have the outputs that were parked", async () => {
+  const { ref, events } = await queue.exceedBudget();
+  await eventually("dead jobs are parked", async () => (await countStreams(admin, "parked ")) === 1, 60_000);
+  const withParked = await backUp("parked");
+  const directory = join(folder, "restored with parked outputs");
+  await server.succeed("restore", "--from", withParked, "--data-dir", directory);
+  await using node = await MemoryNode.start(setupIn(directory, "picomq"));
+  await using opened = await open(withParked);
+  for (const send of [sendTo(node.pico), opened.request]) {
+    expect((await new JobsQueue(send).call("GET", `/messages/${ref}/output?from=0`)).events).toEqual(events);
+  }
 });
 
 test.each([

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { PostgresCluster } from "../../../e2e/cluster/postgres-cluster.ts";
 import { extractRelease, FLOOR_COMMIT, isReleaseThere, RELEASE_MISSING } from "../../../e2e/compatibility/release.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
@@ -35,8 +36,13 @@ describeOnPostgres("a node of the floor release", (server) => {
         // The node that creates a queue coordinates it.
         const jobs = await queueOn(NEW_NODE).fill(hasPacks(admin));
         expect(await queueOn(OLD_NODE).readAll(jobs, "by name")).toEqual(EXPECTED);
+        const countBefore = await countStreams(admin, "/jobs/output/");
+        const spilled = await queueOn(NEW_NODE).exceedBudget();
+        await eventually("dead jobs get streams", async () => (await countStreams(admin, "/jobs/output/")) > countBefore, START_MS_MAX);
+        expect(await countStreams(admin, "parked ")).toBe(0);
         expect(await cluster.node(NEW_NODE).process.stop()).toBe(0);
         expect(await queueOn(OLD_NODE).readAll(jobs, "by reference")).toEqual(EXPECTED);
+        expect((await queueOn(OLD_NODE).call("GET", `/messages/${spilled.ref}/output?from=0`)).events).toEqual(spilled.events);
 
         await start(NEW_NODE);
         expect(await cluster.node(OLD_NODE).process.stop()).toBe(0);
@@ -47,6 +53,10 @@ describeOnPostgres("a node of the floor release", (server) => {
         await upgraded.succeed(later, "later");
         expect(await countStreams(admin, "/jobs/output/")).toBe(streamCount);
         expect((await upgraded.call("GET", `/messages/${later.ref}/output`)).end).toEqual({ type: "result", value: "later" });
+
+        const parked = await upgraded.exceedBudget();
+        await eventually("dead jobs are parked", async () => (await countStreams(admin, "parked ")) === 1, START_MS_MAX);
+        expect((await upgraded.call("GET", `/messages/${parked.ref}/output?from=0`)).events).toEqual(parked.events);
 
         await upgraded.report(jobs.running, { progress: ["upgraded"] });
         const running = { ...EXPECTED.running, events: [...EXPECTED.running.events, { type: "progress", value: "upgraded" }] };

@@ -9,6 +9,7 @@ const QUEUE = "/_sys/queues/jobs";
 /** Together they are enough for a queue to pack without waiting for its upkeep. */
 const FILLER_COUNT = 20;
 const FILLER_RESULT = "x".repeat(60_000);
+const DEAD_COUNT = 150;
 const LARGE_STEP = "y".repeat(70_000);
 
 const progress = (value) => ({ type: "progress", value });
@@ -50,6 +51,18 @@ export class JobsQueue {
   async succeed(job, value: string): Promise<void> {
     await this.report(job, { result: value });
     await this.call("POST", "/settle", { ack: [job.receipt] });
+  }
+
+  /** Leaves more output of dead jobs than a queue keeps in its state. Returns the reference of the oldest, and the `events` of each. */
+  async exceedBudget() {
+    const refs = [];
+    while (refs.length < DEAD_COUNT) {
+      const job = await this.start("dead");
+      await this.report(job, { progress: [FILLER_RESULT] });
+      await this.call("POST", "/settle", { reject: [{ receipt: job.receipt, error: "bad" }] });
+      refs.push(job.ref);
+    }
+    return { ref: refs[0], events: [progress(FILLER_RESULT), { type: "dead", error: "bad" }] };
   }
 
   /** Creates the queue, and returns the jobs of `EXPECTED`. Each has the name of its output's `stream`, which only "followed" has opened. */

@@ -3,7 +3,8 @@ import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../../src/services/coordination/state-log.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
-import { decodePack, encodePack, packStreamName } from "../../../../src/services/queues/storage/pack-format.ts";
+import { decodePack, encodePack, nextPackFor, packStreamName } from "../../../../src/services/queues/storage/pack-format.ts";
+import { decodeParkedPack, encodeParkedPack, parkedStreamName } from "../../../../src/services/queues/storage/parked-format.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
 
 const textOf = (record) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
@@ -89,4 +90,54 @@ test("a pack is pinned", () => {
 test("a pack of a later version is refused", () => {
   const record = { offset: 18, timestampMs: 9, body: Buffer.from('{"version":3}\n') };
   expect(() => decodePack(record, "results c-300")).toThrow("record 18 of results c-300 has version 3");
+});
+
+test("the members of version 7 are pinned", () => {
+  const { parkedIndex } = load([]);
+  const park = (kind, offset, timestampMs, packOffset) =>
+    parkedIndex.set({ kind, origin: { segmentId: 2, offset, timestampMs } }, packOffset);
+  park("output", 703, 990, 16);
+  park("output", 640, 1000, 17);
+  park("output", 704, 1035, 18);
+  park("steps", 640, 1000, 17);
+  park("steps", 5, 7, 3);
+  park("steps", 5, 7, null);
+  parkedIndex.setProgress({ end: 19, checkedAtMs: 2000 });
+  const record = { inline: [{ kind: "parked", name: "steps c-2-640-1000" }] };
+  parkedIndex.takeChanges(record);
+  const golden =
+    '{"version":7,"inline":[[4,"steps c-2-640-1000"]],"parked":[["output",2,10,"640,1000,17,63,-10,-1"],["output",2,11,"704,1035,18"],' +
+    '["steps",2,10,"640,1000,17"],["steps",2,0,""]],"parkingProgress":[19,2000]}';
+  expect(textOf(record)).toBe(golden);
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 7, ...record });
+  expect(load([record]).parkedIndex.of("output").packOf({ segmentId: 2, offset: 703, timestampMs: 990 })).toBe(16);
+  expect([{ parked: record.parked }, { parkingProgress: record.parkingProgress }].map(versionOfRecord)).toEqual([7, 7]);
+});
+
+test("a pack with a directory is pinned", () => {
+  const header = { segmentId: 2, block: 2, previous: 17, directory: [null, 17, 17, 0, null, 9, null, null] };
+  const output = { origin: { segmentId: 2, offset: 256, timestampMs: 5 }, texts: ["7"], timesMs: [6] };
+  const golden = '{"version":2,"segmentId":2,"block":2,"previous":17,"directory":[0,18,0,-17,-1,10],"jobs":[[256,5,[1]]]}\n7\n';
+  expect(Buffer.from(encodePack(header, [output]).body).toString()).toBe(golden);
+  const pack = decodePack({ offset: 18, timestampMs: 9, body: Buffer.from(golden) }, "results c-300");
+  expect(header.directory.map((_, at) => nextPackFor(pack, 256 + at))).toEqual(header.directory);
+  expect(pack.outputOf(pack.jobs[0])).toEqual(output);
+});
+
+test("a pack of parked records is pinned", () => {
+  const copies = [
+    { name: "/a/output/c-0-1-5", texts: ['"é"', "9007199254740993"], timesMs: [7, 19], ttlSeconds: 300, streamSeq: "2-3", isClosed: true },
+    { name: "steps c-0-1-5", texts: ["{}"], timesMs: [8], ttlSeconds: null, streamSeq: null, isClosed: false },
+  ];
+  const golden =
+    '{"version":1,"streams":[["/a/output/c-0-1-5",["\\"é\\"","9007199254740993"],[7,19],300,"2-3",1],' +
+    '["steps c-0-1-5",["{}"],[8],null,null,0]]}';
+  expect(Buffer.from(encodeParkedPack(copies).body).toString()).toBe(golden);
+  expect([...decodeParkedPack({ offset: 3, body: Buffer.from(golden) }, "parked c-0")]).toEqual(copies.map((copy) => [copy.name, copy]));
+  expect(parkedStreamName(36 ** 2)).toBe("parked 100-0");
+});
+
+test("a pack of parked records of a later version is refused", () => {
+  const record = { offset: 3, body: Buffer.from('{"version":2}') };
+  expect(() => decodeParkedPack(record, "parked c-0")).toThrow("record 3 of parked c-0 has version 2");
 });
