@@ -32,7 +32,7 @@ const SLICE_JOBS = 64;
 
 /** What the queues of one node share. */
 export interface RunSummariesDeps {
-  readonly summaryBudget: Pick<InlineBudget, "setSize" | "hasRoom" | "usedBytes">;
+  readonly summaryBudget: Pick<InlineBudget<object>, "setSize" | "hasRoom" | "usedBytes">;
   readonly engine: Pick<Engine, "space">;
 }
 
