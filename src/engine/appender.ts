@@ -179,9 +179,9 @@ export class Appender {
     const { backlog } = this.#deps;
     if (!backlog.isFull || (mayUseReserve && backlog.hasReserve)) return;
     const { costBytes, costBytesMax } = backlog;
-    const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`, {
-      details: { subcode: "overloaded" },
-    });
+    const problem = `the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`;
+    const remedy = "if this lasts, check the object store, append less, or add a node";
+    const rejection = unavailable(`${problem}; ${remedy}`, { details: { subcode: "overloaded" } });
     this.#backlogOutage.failed(rejection);
     throw rejection;
   }

@@ -168,7 +168,7 @@ describe("the engine", () => {
     expect(node.engine.stats.isStalled).toBe(false);
     expect(await append()).toBeNull();
     expect(lines.map(({ text }) => text)).toEqual([
-      expect.stringMatching(/^warn: upload backlog is full .* the limit is 2000/),
+      expect.stringMatching(/^warn: upload backlog is full .* the limit is 2000; if this lasts, check the object store/),
       "info: upload backlog is no longer full; accepting appends again",
     ]);
     node.kill();
