@@ -12,7 +12,7 @@ import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../src/engine/read/object-reader.ts";
 import { SelfRecovery, type SelfRecoveryDeps } from "../../src/engine/recovery/self-recovery.ts";
-import { Uploader } from "../../src/engine/upload/uploader.ts";
+import { Uploader, type UploaderDeps } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
 import { DiskSpace } from "../../src/io/disk/disk-space.ts";
@@ -36,6 +36,7 @@ export interface TestNodeOptions {
   readonly store?: ObjectStore;
   readonly metadata?: DirectMetadata;
   readonly settings?: Partial<EngineSettings>;
+  readonly uploader?: Pick<UploaderDeps, "budgets" | "codec">;
   readonly log?: Logger;
   readonly gate?: OwnershipGate;
   readonly memoryPressure?: MemoryPressure;
@@ -78,7 +79,7 @@ export class TestNode {
     const log = options.log ?? collectedLog;
     const wal = new ObjectWal(store, "c");
     this.wal = options.wal?.(wal) ?? wal;
-    this.uploader = new Uploader({ clusterId: "c", clock, random, log, metadata, store });
+    this.uploader = new Uploader({ clusterId: "c", clock, random, log, metadata, store, ...options.uploader });
     this.engine = new Engine({
       space: new DiskSpace({ disks: [], clock, log }),
       clock,

@@ -34,7 +34,7 @@ import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
-import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";
+import { type BlockCodec, type BlockCompressor, inlineCodec } from "../objects/block-codec.ts";
 import { DEDICATED_BYTES_MIN, PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { retainedRangeOf } from "../objects/retained-range.ts";
@@ -224,19 +224,20 @@ export class Uploader {
 
   /** Returns the streams that the interval closes. */
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
-    const { metadata, clusterId, clock, codec = inlineCodec, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
+    const { metadata, clusterId, clock, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
     const { streams } = source;
     const sourceBytes = bytesOf(source);
     // `pico backup` uploads the WALs of a log that it does not raise, and the release that wrote them must be able to start on the copy.
     const hasCurrentFormat = supports(metadata.view, "compression");
-    const compressor = hasCurrentFormat ? codec : null;
+    // Appends and reads run between slices.
+    const slices = new TimeSlicer(clock, null, true);
+    const compressor = hasCurrentFormat ? this.#compressorFor(slices) : null;
     // An upload is due at the size that suits the disk, so one that is a little late should still make a single object.
     const fittingBytes = 2 * (this.#deps.space?.objectBytesMax("objects") ?? OBJECT_BYTES_TARGET);
     const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : this.#storer.budgets.objectBytes);
     const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
       new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.spares.allocate, compressor });
-    // Appends and reads run between slices.
-    const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices: new TimeSlicer(clock, null, true), objects };
+    const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices, objects };
     const busyBytesMin = dedicatedBytesMin / this.#storedShare;
     const mayDedicate = hasCurrentFormat && sourceBytes >= busyBytesMin;
     const closedStreams: number[] = [];
@@ -256,6 +257,16 @@ export class Uploader {
     const storedBytes = objects.summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     if (sourceBytes >= dedicatedBytesMin) this.#storedShare = Math.min(1, storedBytes / sourceBytes);
     return closedStreams;
+  }
+
+  /**
+   * With little memory, few blocks may wait for another thread, and each wait takes a turn of the event loop. If those turns are long,
+   * an upload would take many seconds, and the retries of the rejected appends would keep them long. So it then compresses on this thread.
+   */
+  #compressorFor(slices: TimeSlicer): BlockCompressor {
+    const { codec = inlineCodec } = this.#deps;
+    if (this.#storer.budgets.scarceBytes === null) return codec;
+    return { compress: (block) => (slices.hasLongTurns ? inlineCodec : codec).compress(block) };
   }
 
   #finish(attempt: Attempt): Promise<void> {

@@ -20,6 +20,8 @@ export interface Throttle {
 /** Slices grow once the other tasks of a turn take longer than this, up to `SCALE_MAX` times. */
 const TURN_MS_USUAL = 3;
 const SCALE_MAX = 8;
+/** Once they take this long, a slice may also last as long. It would otherwise get only a small share of the time. */
+export const LONG_TURN_MS = 50;
 
 export class TimeSlicer {
   #bytes = 0;
@@ -29,6 +31,7 @@ export class TimeSlicer {
   #resumedMs: number;
   /** Multiplies the limits on bytes and steps. */
   #scale = 1;
+  #hasLongTurns = false;
 
   /** With `keepsUp`, slices grow with the load. For work that must not fall behind the requests that cause it. */
   constructor(
@@ -40,11 +43,16 @@ export class TimeSlicer {
     this.#resumedMs = clock.monotonicMs();
   }
 
+  /** Whether other tasks made the last pause long. It is always false without `keepsUp`. */
+  get hasLongTurns(): boolean {
+    return this.#hasLongTurns;
+  }
+
   /** Counts one step. If the slice is used up, returns a promise to await before the next step; otherwise returns null. */
   step(bytes: number): Promise<void> | null {
     this.#bytes += bytes;
     this.#steps += 1;
-    const isLong = this.clock.monotonicMs() - this.#resumedMs >= WORK_SLICE_MS;
+    const isLong = this.clock.monotonicMs() - this.#resumedMs >= (this.#hasLongTurns ? LONG_TURN_MS : WORK_SLICE_MS);
     if (!isLong && this.#bytes < this.sliceBytes * this.#scale && this.#steps < WORK_SLICE_STEPS * this.#scale) return null;
     this.#bytes = 0;
     this.#steps = 0;
@@ -69,6 +77,9 @@ export class TimeSlicer {
     else await new Promise<void>((resolve) => this.clock.soon(resolve));
     this.#workedMs = workedMs >= 1 ? 0 : workedMs;
     this.#resumedMs = this.clock.monotonicMs();
-    if (this.keepsUp) this.#scale = Math.min(Math.max((this.#resumedMs - pausedMs) / TURN_MS_USUAL, 1), SCALE_MAX);
+    if (!this.keepsUp) return;
+    const turnMs = this.#resumedMs - pausedMs;
+    this.#scale = Math.min(Math.max(turnMs / TURN_MS_USUAL, 1), SCALE_MAX);
+    this.#hasLongTurns = turnMs >= LONG_TURN_MS;
   }
 }

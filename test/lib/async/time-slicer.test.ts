@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { TimeSlicer, WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/async/time-slicer.ts";
+import { LONG_TURN_MS, TimeSlicer, WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/async/time-slicer.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 
 /** A clock that queues `soon` callbacks for the test to run. */
@@ -62,4 +62,24 @@ test.each([
   let steps = 1;
   while (slicer.step(0) === null) steps += 1;
   expect(steps).toBe(scale * WORK_SLICE_STEPS);
+});
+
+test("with keepsUp, a slice gets more time only while the turns are long", async () => {
+  let nowMs = 0;
+  const { clock, due } = manualClock(() => nowMs);
+  const slicer = new TimeSlicer(clock, null, true);
+  const slicesMs: number[] = [];
+  for (const turnMs of [1000, 1, 1]) {
+    const startedMs = nowMs;
+    let pause: Promise<void> | null = null;
+    while (pause === null) {
+      nowMs += 1;
+      pause = slicer.step(0);
+    }
+    slicesMs.push(nowMs - startedMs);
+    nowMs += turnMs;
+    due.shift()?.();
+    await pause;
+  }
+  expect(slicesMs).toEqual([WORK_SLICE_MS, LONG_TURN_MS, WORK_SLICE_MS]);
 });
