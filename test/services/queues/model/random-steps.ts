@@ -107,6 +107,11 @@ export class RandomSteps {
     return this.#planned.length > 0;
   }
 
+  get #parksEarly() {
+    const { parksAtOnce, inlineBytes } = this.session.setUp;
+    return parksAtOnce || inlineBytes !== undefined;
+  }
+
   next() {
     for (;;) {
       const step = this.#planned.shift() ?? this.#tryStep();
@@ -127,8 +132,7 @@ export class RandomSteps {
     const queue = this.session.world.queues.get("jobs");
     const restart = { do: random.pick(["crash", "stop", "describe"]) };
     const receive = { do: "receive" };
-    const { parksAtOnce, inlineBytes } = this.session.setUp;
-    if (output && (parksAtOnce || inlineBytes !== undefined) && !this.#oneIn(3)) {
+    if (output && this.#parksEarly && !this.#oneIn(3)) {
       const report = () => ({ do: random.pick(["report", "report", "result"]), job });
       const rest = { do: random.pick(["reject", "reject", "retry", "snooze"]), job, forMs: LONG_MS };
       const goOn = this.#oneIn(2) ? [restart, { do: "runNow", job }, receive, report()] : [];
@@ -281,7 +285,7 @@ export class RandomSteps {
       header,
       delayMs: header === undefined ? this.#sometimes(5, SHORT_MS, LONG_MS, VERY_LONG_MS) : undefined,
       attemptsMax: header === undefined ? this.#sometimes(5, 1, 3) : undefined,
-      output: this.#sometimes(2, true),
+      output: this.#parksEarly || this.#sometimes(2, true),
     };
   }
 

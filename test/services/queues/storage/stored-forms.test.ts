@@ -102,12 +102,12 @@ test("the members of version 7 are pinned", () => {
   park("steps", 640, 1000, 17);
   park("steps", 5, 7, 3);
   park("steps", 5, 7, null);
-  parkedIndex.setProgress({ end: 19, checkedAtMs: 2000 });
+  parkedIndex.setProgress({ end: 19, checkedAtMs: 2000, checkedLetters: 41 });
   const record = { inline: [{ kind: "parked", name: "steps c-2-640-1000" }] };
   parkedIndex.takeChanges(record);
   const golden =
     '{"version":7,"inline":[[4,"steps c-2-640-1000"]],"parked":[["output",2,10,"640,1000,17,63,-10,-1"],["output",2,11,"704,1035,18"],' +
-    '["steps",2,10,"640,1000,17"],["steps",2,0,""]],"parkingProgress":[19,2000]}';
+    '["steps",2,10,"640,1000,17"],["steps",2,0,""]],"parkingProgress":[19,2000,41]}';
   expect(textOf(record)).toBe(golden);
   expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 7, ...record });
   expect(load([record]).parkedIndex.of("output").packOf({ segmentId: 2, offset: 703, timestampMs: 990 })).toBe(16);

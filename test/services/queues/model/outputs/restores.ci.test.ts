@@ -5,6 +5,7 @@ import { PackIndex } from "../../../../../src/services/queues/state/job-streams/
 import { ParkedIndex } from "../../../../../src/services/queues/state/job-streams/parked-index.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { inLongRun } from "../../../../support/long-run.ts";
+import { InvariantChecker } from "../invariants.ts";
 import { KEPT } from "./ledger.ts";
 import { checkAftermath, MOVES } from "./moves.ts";
 import { ClusterStage, QUEUE_STREAM } from "./stages.ts";
@@ -21,6 +22,7 @@ const BACKUPS = {
 const [NEW_PACKS, NEWER_QUEUE, ...OTHERS] = Object.keys(BACKUPS);
 
 async function checkRestore({ hasPacks, early }, { before, move, places }) {
+  using invariants = new InvariantChecker();
   using stage = await ClusterStage.start(hasPacks);
   const { node, ledger } = stage;
   if (hasPacks) await before(stage);
@@ -35,7 +37,10 @@ async function checkRestore({ hasPacks, early }, { before, move, places }) {
   expect(await stage.placeOf("a")).toBe(places[1]);
   await node.restore();
   ledger.isBackupRunning = false;
+  await ledger.checkByRef();
+  await stage.checkParkedEnd();
   await checkAftermath(stage);
+  invariants.throwIfBroken();
 }
 
 describe.each([NEWER_QUEUE, ...inLongRun(...OTHERS)])("if %s", (backup) => {

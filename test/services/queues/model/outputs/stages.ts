@@ -4,6 +4,7 @@ import { packStreamName } from "../../../../../src/services/queues/storage/pack-
 import { parkedStreamName } from "../../../../../src/services/queues/storage/parked-format.ts";
 import { succeeded } from "../api.ts";
 import { Nodes } from "../cluster/nodes.ts";
+import { fail } from "../difference.ts";
 import { ModelNode } from "../node.ts";
 import { Ledger } from "./ledger.ts";
 import { packEarlierJob, TTL_MS } from "./moves.ts";
@@ -49,6 +50,17 @@ abstract class Stage {
     if (stored?.texts.length > 0) return stored.place;
     if (first.core.cluster.exists(stream)) return "stream";
     return ledger.isRemoved(name) ? "nowhere" : "packed";
+  }
+
+  /** A queue trims up to that end if nothing is parked, which would remove the next packs. */
+  async checkParkedEnd() {
+    const { first, ledger } = this;
+    await ledger.api.call("GET", "");
+    const stored = new StoredJobStreams();
+    await first.finish(stored.read(first.core));
+    const end = stored.parkedEndOf(this.#queueId);
+    const [tail = 0] = (await first.finish(first.core.cluster.requireTails(parkedStreamName(this.#queueId)))).values();
+    if (end > tail) fail("a queue forgets the parked packs that are lost", `it counts ${end}, and its stream has ${tail}`);
   }
 
   [Symbol.dispose]() {

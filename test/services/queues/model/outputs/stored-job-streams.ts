@@ -40,6 +40,11 @@ export class StoredJobStreams {
     return streams;
   }
 
+  /** Where the queue's parked packs end according to its state, as of the last `read`. */
+  parkedEndOf(queueId) {
+    return this.#replays.get(queueId).parked.progress.end;
+  }
+
   async #readPack(name, offset) {
     const { cluster, metadata } = this.#core;
     const stream = metadata.view.streamByName(name);

@@ -127,6 +127,21 @@ test("a repeated report is recognized after its output has been parked", async (
   expect(await eventsOf(queue, job)).toEqual([PROGRESS, RESULT]);
 });
 
+test("a report is refused and leaves its output parked while the upload backlog is full", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  await parked(queue);
+  await queue.call("POST", "/redrive");
+  const job = await queue.receiveOne();
+  const { engine } = queue.node.core;
+  Object.defineProperty(engine, "isBusy", { value: true, configurable: true });
+  await expect(cluster.during(report(queue, job, { result: RESULT.value }))).rejects.toThrow("the upload backlog is full");
+  expect(await placeOf(queue, job)).toBe("parked");
+  delete engine.isBusy;
+  await succeed(queue, job);
+  expect([await eventsOf(queue, job), ownStreams(queue)]).toEqual([[PROGRESS, DEAD, RESULT], []]);
+});
+
 /** Runs `work` after the next pack of parked records is stored, and before the queue hears of that. */
 async function duringParking(queue, work) {
   const stored = Promise.withResolvers();

@@ -95,6 +95,30 @@ test("the output and the steps of a trimmed letter go, and those of the next let
   expect([(await storedNames(queue)).length, (await stepsOf(queue, kept)).length]).toEqual([2, 1]);
 });
 
+test("a trim frees the parked steps of a queue that no request loads", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  await parked(queue);
+  // The queue clears its must-run flag meanwhile.
+  await pass(queue, INLINE_MS_MAX, 3);
+  queue = await queue.restart();
+  expect(queue.node.core.coordinators.all()).toEqual([]);
+  await queue.node.trim("/jobs/dead", 1);
+  await cluster.clock.advance(4 * UPKEEP_MS);
+  expect((await storedNames(queue)).filter((name) => name.startsWith("steps "))).toEqual([]);
+});
+
+test("the output of a letter expires once a dead-letter queue has finished it, even if an earlier letter prevents a trim", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const letters = new JobRequests(cluster, queue.node, "letters");
+  await letters.call("PUT", "", { source: "/jobs/dead", trim: true, leaseMs: LONG_MS });
+  const [leased, finished] = await parked(queue, 2);
+  await letters.settle({ ack: [(await letters.receive())[1].receipt] });
+  await outlastTtl(queue);
+  expect([await eventsOf(queue, leased), await eventsOf(queue, finished)]).toEqual([[PROGRESS, DEAD], []]);
+});
+
 test.each([
   ["below", 100, ["removed", "removed", "removed", "removed"]],
   ["above", 8, ["removed", "removed", "dead", "removed"]],
