@@ -303,3 +303,22 @@ def test_long_messages_are_shortened_to_keep_the_innermost_cause(queue, lengths)
     error = job.describe().error
     assert ": OSError: disk full\n  at save (" in error
     assert error.count("…") == lengths.count(5000)
+
+
+def test_failures_that_wait_for_a_request_keep_their_slots(start_proxy, queue, monkeypatch):
+    monkeypatch.setattr("picomq_client._worker.outcomes.FAILURES_MAX", 1)
+    slots = 20
+    proxy = start_proxy(lambda request: PASS)
+    started = []
+    unreported_counts = []
+
+    def fail(job):
+        started.append(job.ref)
+        unreported_counts.append(len(started) - sum('"reject"' in request.body for request in list(proxy.requests)))
+        raise PermanentError("the service is down")
+
+    queue.send_many(list(range(6 * slots)))
+    Client(proxy.url).queue(queue.name).work(fail, concurrency=slots, until_empty=True)
+    # A few requests may be on their way to the proxy.
+    assert len(started) == 6 * slots
+    assert max(unreported_counts) <= slots + 10

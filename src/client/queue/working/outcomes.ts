@@ -26,7 +26,12 @@ export class Outcomes {
 
   /** Whether no outcome is waiting. Extensions may still be; see `hasExtensions`. */
   get isEmpty(): boolean {
-    return this.#ack.length + this.#release.length + this.#retry.length + this.#reject.length === 0;
+    return this.count === 0;
+  }
+
+  /** The number of outcomes that are waiting. */
+  get count(): number {
+    return this.#ack.length + this.#release.length + this.#retry.length + this.#reject.length;
   }
 
   ack(receipt: string): void {

@@ -203,7 +203,9 @@ export class QueueWorker implements WorkerLoop {
     const waitingCount = this.#waitingResults.count + this.#snoozes.count;
     const isBacklogged = waitingCount >= WAITING_JOBS_MAX || this.#waitingResults.bytes >= WAITING_BYTES_MAX;
     const mayReceive = !this.isStopped && !this.#isolation.isPaused && !isBacklogged;
-    return mayReceive ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
+    // A request carries few failures. If the others gave up their slots, a worker whose jobs all fail would lease ever more of them.
+    const slots = Math.max(0, this.#freeSlots - this.#outcomes.count);
+    return mayReceive ? Math.min(slots, QUEUE_RECEIVE_MAX) : 0;
   }
 
   /** Reserves free slots for a request, and returns their number. The caller adds them to `#freeSlots` again after the response. */

@@ -231,7 +231,9 @@ class Worker:
         return not self._is_stopping() and self._loop.is_running() and not self._is_held_up()
 
     def _wanted_slots(self) -> int:
-        return min(self._free_slots, RECEIVE_MAX) if self._takes_jobs() and not self._isolation.is_paused() else 0
+        # A request carries few failures. If the others gave up their slots, a worker whose jobs all fail would lease ever more of them.
+        slots = max(0, self._free_slots - len(self._outcomes))
+        return min(slots, RECEIVE_MAX) if self._takes_jobs() and not self._isolation.is_paused() else 0
 
     def _take_slots(self) -> int:
         slots = self._wanted_slots()
