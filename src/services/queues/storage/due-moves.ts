@@ -1,4 +1,5 @@
 /** Chooses the inline records that must leave the queue's state, because they are old or too many, and where each goes. */
+import { KIB } from "../../../lib/units.ts";
 import { firstOriginOfEntry, originOfEntry } from "../endings/ending-job.ts";
 import { type InlineStream, isMarker } from "../state/job-streams/inline-streams.ts";
 import { endedOutputsOf } from "./ended-outputs.ts";
@@ -7,6 +8,8 @@ import type { StorageContext } from "./storage-context.ts";
 
 /** Each snapshot of the queue repeats the inline records, so those of a job that sleeps or is dead are cheaper in a pack. */
 const INLINE_MS_MAX = 600_000;
+/** Records up to this size are cheap to bring back, so they are parked even if their job is running. */
+const SMALL_BYTES = 2 * KIB;
 
 export interface DueMoves {
   readonly toPark: InlineStream[];
@@ -14,7 +17,7 @@ export interface DueMoves {
 }
 
 /**
- * The records of running jobs leave last, and only for lack of memory. They are spilled, because each report would bring parked ones back.
+ * The records of running jobs leave last, and only for lack of memory. Large ones are spilled, because each report would bring them back.
  * If `isPacking` is true, the outputs of ended jobs are left to the packer.
  */
 export function findDueMoves(context: StorageContext, excessBytes: number, isPacking: boolean): DueMoves {
@@ -39,7 +42,9 @@ export function findDueMoves(context: StorageContext, excessBytes: number, isPac
   if (!others.some(isDue)) return moves;
   const running = namesOfRunningJobs(context);
   for (const inline of others) if (isDue(inline) && !running.has(inline.name)) move(inline, moves.toPark);
-  for (const inline of others) if (bytesLeft > 0 && running.has(inline.name)) move(inline, moves.toSpill);
+  for (const inline of others) {
+    if (bytesLeft > 0 && running.has(inline.name)) move(inline, inline.sizeBytes <= SMALL_BYTES ? moves.toPark : moves.toSpill);
+  }
   return moves;
 }
 
