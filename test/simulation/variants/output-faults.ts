@@ -81,16 +81,16 @@ export function storeNoParkedRows(): () => void {
   return patchMethod(QUEUE_RECORD, "encode", (encode) => (record) => encode({ ...record, parked: undefined }));
 }
 
-/** A trim of the parked packs also removes those that are in use. */
+/** Each upkeep trims all parked packs, including those that are in use. */
 export function trimUsedPacks(): () => void {
   return patchMethod(
     ParkedTrimmer.prototype,
-    "trim",
+    "keepUp",
     () =>
-      async function (this: ParkedTrimmer) {
-        const { state, metadata, cluster, queueId } = this.context;
+      function (this: ParkedTrimmer) {
+        const { state, metadata, cluster, queueId, inBackground } = this.context;
         const stream = metadata.view.streamByName(parkedStreamName(queueId));
-        if (stream !== null) await cluster.trim(stream.streamId, state.parkedIndex.progress.end);
+        if (stream !== null) inBackground(cluster.trim(stream.streamId, state.parkedIndex.progress.end));
       },
   );
 }

@@ -15,7 +15,7 @@ const POINTS_MAX = 15;
 /** Often longer than the failover timeout, so that a fenced node goes on with its move. */
 const PAUSE_MS_MAX = 15_000;
 
-type Move = "pack" | "spill" | "parking" | "trim";
+type Move = "pack" | "spill" | "parking" | "trim's start";
 
 export class MoveStriker {
   readonly #prng: Prng;
@@ -55,10 +55,12 @@ export class MoveStriker {
       ),
       patchMethod(
         ParkedTrimmer.prototype,
-        "trim",
-        (trim) =>
+        "keepUp",
+        (keepUp) =>
           function (this: ParkedTrimmer) {
-            return striker.#during("trim", () => trim.call(this));
+            // The trim goes on in the background, where the breakpoint meets it.
+            if (this.isDue) striker.shared.world.spawn(striker.#during("trim's start", async () => keepUp.call(this)));
+            else keepUp.call(this);
           },
       ),
     ];

@@ -136,8 +136,9 @@ test("a report is refused and leaves its output parked while the upload backlog 
   const { engine } = queue.node.core;
   Object.defineProperty(engine, "isBusy", { value: true, configurable: true });
   await expect(cluster.during(report(queue, job, { result: RESULT.value }))).rejects.toThrow("the upload backlog is full");
-  expect(await placeOf(queue, job)).toBe("parked");
   delete engine.isBusy;
+  await pass(queue, 0);
+  expect(await placeOf(queue, job)).toBe("parked");
   await succeed(queue, job);
   expect([await eventsOf(queue, job), ownStreams(queue)]).toEqual([[PROGRESS, DEAD, RESULT], []]);
 });
