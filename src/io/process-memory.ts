@@ -5,7 +5,7 @@ import type { ProcessMemory } from "../domain/memory/memory-guard.ts";
 import { KIB } from "../lib/units.ts";
 
 /** How many times as often a function must run before it is compiled, while the policy is `sparing`. */
-const SPARING_THRESHOLD_FACTOR = 30;
+const SPARING_THRESHOLD_FACTOR = 8;
 
 export const systemMemory: ProcessMemory = {
   residentBytes: () => process.memoryUsage.rss(),
