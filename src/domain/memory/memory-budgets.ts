@@ -76,6 +76,8 @@ const SIZES = {
   largeReadsBytes: mebibytes(8, 24, 128),
   /** The approximate total of the pages that one listener is sending. Pages shrink as requests are added. */
   pagesBytes: mebibytes(8, 24, 256),
+  /** The pages of whole topics that are being filled. With ample memory, they are not counted. */
+  topicReads: count(32, 128, 1024),
   /** One listener's responses that are larger than their share of that, such as large records and long lists. Two always fit. */
   largeResponsesBytes: mebibytes(8, 32, 256),
 

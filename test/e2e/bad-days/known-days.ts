@@ -8,4 +8,5 @@ export const KNOWN_DAYS = {
   endlessTopics: 6554,
   topicsAtCapacity: 8893,
   manyFeatures: 4,
+  stuckTopicReaders: 9,
 } as const;

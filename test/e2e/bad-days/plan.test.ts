@@ -13,6 +13,7 @@ const CONTENTS: Readonly<Record<Name, object>> = {
   largeReceives: { queues: [{ count: 40, recordBytes: 100_000, workers: 64, jobsPerReceive: 32 }] },
   endlessTopics: { runaways: [{ kind: "topics", countMax: 20_000, partitions: 100 }] },
   topicsAtCapacity: { runaways: [{ kind: "topics", countMax: 1310, partitions: 100 }] },
+  stuckTopicReaders: { streams: [{ recordBytes: 20, partitions: 4, stuckReaders: 800 }, { partitions: 64 }] },
   manyFeatures: {
     queues: [{ fault: "hang" }, { fault: "reject", features: ["outputs", "many-queue workers"] }],
     streams: [{ stuckReaders: 800 }, { features: ["Kafka"], subscriptions: 20 }],

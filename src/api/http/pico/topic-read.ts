@@ -1,6 +1,6 @@
 /** `GET /{topic}`: reads a whole topic, in pages, by long poll or as an event stream. */
 
-import { PAGE_BYTES_MAX } from "../../../domain/limits.ts";
+import { PAGE_BYTES_MAX, TOPIC_PAGE_RECORDS_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -31,6 +31,8 @@ import { rejectUnsupportedParameters } from "./unsupported.ts";
 
 /** A page may visit every segment, so the default page size grows with each this many. */
 const SEGMENTS_PER_PAGE = 16;
+/** Unlike a stream's page, a topic's has objects for each record. They take about this much memory, however small the record is. */
+const RECORD_OVERHEAD_BYTES = 256;
 
 export async function readPicoTopic(context: PicoContext, exchange: Exchange, topic: TopicEntry): Promise<Response> {
   const query = queryOf(exchange);
@@ -50,7 +52,7 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   const request: TopicReadRequest = {
     name: topic.name,
     from,
-    recordsMax: limitCount(0, decode),
+    recordsMax: fitCount(exchange, limitCount(0, decode)),
     bytesMax: pageBytes,
     listener: "pico",
     signal: exchange.request.signal,
@@ -60,7 +62,7 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   const bytesMax = bytes === null ? pageBytes : budgetOf(exchange).fitPage(toCount(bytes) || PAGE_BYTES_MAX);
   const bounded = {
     ...request,
-    recordsMax: limitCount(toCount(readU64("parameter", "count", query.get("count")) ?? 0n), decode),
+    recordsMax: fitCount(exchange, limitCount(toCount(readU64("parameter", "count", query.get("count")) ?? 0n), decode)),
     bytesMax,
   };
   const page = live === undefined ? await context.topics.read(bounded) : await longPoll(context, exchange, bounded);
@@ -68,6 +70,11 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   if (live !== undefined) head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), query.get("cursor"), context.random));
   if (live !== undefined && page.records.length === 0) return picoResponse(exchange, 204, null, head);
   return decode !== null ? decodedResponse(context, exchange, page, decode, head) : pageResponse(context, exchange, page, format, head);
+}
+
+/** Lowers a page's number of records to what fits the request's share of memory. A `wantedCount` of 0 means as many as possible. */
+function fitCount(exchange: Exchange, wantedCount: number): number {
+  return budgetOf(exchange).fitPage((wantedCount || TOPIC_PAGE_RECORDS_MAX) * RECORD_OVERHEAD_BYTES) / RECORD_OVERHEAD_BYTES;
 }
 
 /** Returns null if the query does not say where to start. */

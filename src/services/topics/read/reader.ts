@@ -6,6 +6,7 @@
  */
 
 import { TOPIC_PAGE_RECORDS_MAX } from "../../../domain/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -21,6 +22,7 @@ import type { TopicPage, TopicReadRequest, TopicRecord } from "../topic-service.
 import { LiveMarks } from "./live-marks.ts";
 import { PageDispatcher } from "./page-dispatcher.ts";
 import type { ReadProgress } from "./progress.ts";
+import { ReadPermits } from "./read-permits.ts";
 import { SharedPages } from "./shared-pages.ts";
 import { type Start, StartFinder } from "./start.ts";
 import type { SegmentRead, Sweep } from "./sweep.ts";
@@ -39,6 +41,8 @@ export interface TopicReaderDeps {
   readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
   readonly dispatcher: Dispatcher;
   readonly holds: Pick<RequestHolds, "begin">;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 /** A page while it is being filled. */
@@ -62,12 +66,15 @@ export class TopicReader {
   readonly #shared: SharedPages;
   readonly #sweeps: SweepPlanner;
   readonly #live: LiveMarks;
+  readonly #permits: ReadPermits | null;
 
   constructor(private readonly deps: TopicReaderDeps) {
     this.#start = new StartFinder(deps);
     this.#shared = new SharedPages(deps.clock);
     this.#sweeps = new SweepPlanner(deps);
     this.#live = new LiveMarks(deps.clock);
+    const { scarceBytes, topicReads } = deps.budgets ?? AMPLE_BUDGETS;
+    this.#permits = scarceBytes === null ? null : new ReadPermits(deps.clock, topicReads);
   }
 
   read(request: TopicReadRequest): Promise<TopicPage> {
@@ -81,7 +88,12 @@ export class TopicReader {
     return isWoken ? this.#shared.get(request, from.position, read) : this.#shared.getFresh(request, from.position, read);
   }
 
-  async #read(request: TopicReadRequest, { mayTakeTurns }: Pick<Draft, "mayTakeTurns">): Promise<TopicPage> {
+  #read(request: TopicReadRequest, options: Pick<Draft, "mayTakeTurns">): Promise<TopicPage> {
+    const read = (): Promise<TopicPage> => this.#readNow(request, options);
+    return this.#permits === null ? read() : this.#permits.run(read, request.signal);
+  }
+
+  async #readNow(request: TopicReadRequest, { mayTakeTurns }: Pick<Draft, "mayTakeTurns">): Promise<TopicPage> {
     const hold = this.deps.holds.begin(request.signal);
     const { topic, progress } = await this.#findStart(request, hold);
     const isLive = request.from !== "start" && this.#live.isLive(topic.topicId, progress.passedCount);

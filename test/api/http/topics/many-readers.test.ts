@@ -1,0 +1,25 @@
+/** What many readers of a topic may hold together on a node with little memory. */
+import { expect, spyOn, test } from "bun:test";
+import { PicoClient } from "../../../../src/client/index.ts";
+import { MIB } from "../../../../src/lib/units.ts";
+import { ReadPermits } from "../../../../src/services/topics/read/read-permits.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { MemoryNode } from "../../../support/memory-node.ts";
+
+const READER_COUNT = 100;
+const RECORD_COUNT = 1000;
+
+test("each reader needs a permit, and gets fewer tiny records the more readers there are", async () => {
+  await using node = await MemoryNode.start({ memoryLimit: { bytes: 256 * MIB, source: "flag" } });
+  const topic = new PicoClient({ url: node.pico }).topic("/tiny");
+  await topic.create({ partitions: 2 });
+  await topic.append(Array(RECORD_COUNT).fill("x"));
+  const permitted = Promise.withResolvers<void>();
+  using permits = spyOn(ReadPermits.prototype, "run").mockImplementation((read) => permitted.promise.then(read));
+  const countRecords = async (): Promise<number> => ((await (await fetch(`${node.pico}/tiny`)).json()) as unknown[]).length;
+  const reading = Promise.all(Array.from({ length: READER_COUNT }, countRecords));
+  await eventually(() => permits.mock.calls.length === READER_COUNT);
+  permitted.resolve();
+  const counts = await reading;
+  expect([Math.max(...counts), Math.min(...counts)]).toEqual([RECORD_COUNT, 256]);
+}, 60_000);
