@@ -46,7 +46,8 @@ export const JOB_STREAM_ROWS: readonly Row[] = [
     unit: "cold read of 32 KB",
     size: 256,
     run: measureColdReads,
-    check: { size: 512, limits: { gets: 3, fetchedBytes: 400_000 } },
+    // A read takes two packs. The first ones also open their stream, and fetch the indexes of its objects.
+    check: { size: 512, limits: { gets: 5, fetchedBytes: 700_000 } },
   },
 ];
 
