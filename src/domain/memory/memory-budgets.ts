@@ -128,9 +128,9 @@ const SIZES = {
   queueIds: count(50_000, 300_000, 1_000_000),
   /** The messages that one queue holds singly: those that are leased, or wait for a worker or for an earlier one of their key. */
   queueEntries: count(50_000, 300_000, 1_000_000),
-  /** Besides those, the jobs of one queue that sleep or wait for a retry. Each takes about 470 bytes, and its stream of steps 160 more. */
+  /** Besides those, the jobs of one queue that sleep or wait for a retry. Each takes about 470 bytes. */
   queueSleepers: count(100_000, 400_000, 2_000_000),
-  /** The outputs and steps that all queues keep in their state. Beyond half of it, the oldest get streams of their own. */
+  /** The outputs and steps that all queues keep in their state. Beyond half of it, the oldest are parked. */
   inlineBytes: mebibytes(12, 32, 128),
   /** The jobs, waits and calls in the cached summaries of steps, in all queues. */
   stepSummaries: count(20_000, 40_000, 200_000),

@@ -49,9 +49,9 @@ export class InlineBudget<Holder extends object = InlineHolder> {
   }
 
   /** Returns how much the queue must move. If the node has too much, only the queues with more than an equal share do. */
-  excessOf(queue: Holder): number {
+  excessOf(queue: Holder, nodeBytesMax: number = Number.POSITIVE_INFINITY): number {
     const sizeBytes = this.#sizeOf(queue);
-    const nodeBytes = this.bytesMax / 2;
+    const nodeBytes = Math.min(this.bytesMax / 2, nodeBytesMax);
     const nodeExcess = Math.min(this.#usedBytes - nodeBytes, sizeBytes - nodeBytes / Math.max(1, this.#sizes.size));
     const excessBytes = Math.max(sizeBytes - QUEUE_BYTES, nodeExcess);
     return excessBytes > 0 ? excessBytes + HEADROOM_SHARE * sizeBytes : 0;

@@ -39,10 +39,10 @@ export class InlineRoom {
   }
 
   /** Whether waiting would not help records that have no room, although a stream could take them. Throws if the disk is too full for that. */
-  needsStream(addedBytes: number): boolean {
+  needsStream(inlineBytes: number, addedBytes: number): boolean {
     const { engine, inlineBudget } = this.deps;
     engine.space.checkAppend("progress", addedBytes);
-    return !engine.isBusy && (!this.#fitsDisk(addedBytes) || !inlineBudget.canMakeRoomFor(addedBytes));
+    return !engine.isBusy && (!this.#fitsDisk(addedBytes) || !inlineBudget.canMakeRoomFor(inlineBytes + addedBytes));
   }
 
   /** Like `has`, for parked records. They pass through the state even if they are too large to stay there. */

@@ -13,6 +13,9 @@ import type { StorageContext } from "./storage-context.ts";
 
 /** A busy queue packs once this much has been closed, without waiting for its next upkeep. */
 const PACK_AFTER_BYTES = MIB;
+/** New records get streams once the inline ones have half of the disk's free space (`inline-room.ts`). So those leave well before that. */
+const FREE_SPACE_SHARE = 1 / 8;
+const NODE_BYTES_MIN = MIB / 2;
 
 export class InlineUpkeep implements InlineHolder {
   #running: Promise<void> | null = null;
@@ -24,7 +27,7 @@ export class InlineUpkeep implements InlineHolder {
   constructor(
     private readonly context: StorageContext,
     private readonly budget: InlineBudget,
-    private readonly engine: Pick<Engine, "isBusy">,
+    private readonly engine: Pick<Engine, "isBusy" | "space">,
     private readonly packer: Packer,
     private readonly parker: Parker,
     private readonly spiller: Spiller,
@@ -45,7 +48,7 @@ export class InlineUpkeep implements InlineHolder {
   react(): void {
     this.#reportSize();
     if (this.#hasFailed || this.context.state.inlineStreams.size === 0 || this.engine.isBusy) return;
-    if (this.#closedBytes >= PACK_AFTER_BYTES || this.budget.excessOf(this) > 0) this.start();
+    if (this.#closedBytes >= PACK_AFTER_BYTES || this.#excessBytes > 0) this.start();
   }
 
   start(): void {
@@ -85,13 +88,13 @@ export class InlineUpkeep implements InlineHolder {
       this.#closedBytes = 0;
       hasMore = (await this.packer.pack()) || this.#closedBytes >= PACK_AFTER_BYTES;
       // A busy queue may never run out of results to pack, while other jobs die.
-      if (hasMore && this.budget.excessOf(this) > 0) await this.#moveDue(true);
+      if (hasMore && this.#excessBytes > 0) await this.#moveDue(true);
     }
   }
 
   async #moveDue(isPacking: boolean): Promise<void> {
     this.#reportSize();
-    const { toPark, toSpill } = findDueMoves(this.context, this.budget.excessOf(this), isPacking);
+    const { toPark, toSpill } = findDueMoves(this.context, this.#excessBytes, isPacking);
     if (toPark.length > 0) await tryEnableNewLayouts(this.context);
     if (mayUseNewLayouts(this.context)) await this.#park(toPark).finally(() => this.#spill(toSpill));
     else await this.#spill([...toSpill, ...toPark]);
@@ -102,7 +105,7 @@ export class InlineUpkeep implements InlineHolder {
       await this.parker.park(streams);
     } catch (error) {
       // The stream of parked records may be on a node that stays down. This queue must not keep the budget from all others meanwhile.
-      if (isPicoError(error) && !isOverload(error) && this.budget.excessOf(this) > 0) await this.#spill(streams);
+      if (isPicoError(error) && !isOverload(error) && this.#excessBytes > 0) await this.#spill(streams);
       throw error;
     }
   }
@@ -114,6 +117,10 @@ export class InlineUpkeep implements InlineHolder {
     await metadata.catchUp();
     if (metadata.isProposalOverdue) throw unavailable("the database confirms no writes");
     await this.spiller.spillEach(streams.map(({ name }) => name).filter((name) => state.inlineStreams.find(name) !== undefined));
+  }
+
+  get #excessBytes(): number {
+    return this.budget.excessOf(this, Math.max(NODE_BYTES_MIN, FREE_SPACE_SHARE * this.engine.space.allowedBytes("wal", "progress")));
   }
 
   #reportSize(): void {

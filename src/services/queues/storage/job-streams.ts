@@ -271,7 +271,7 @@ export class JobStreams implements JobStreamSource {
       else if (this.#parked.has(name)) await this.#unparkOrWait(name, addedBytes, sinceMs);
       else if (!this.#belongsInline(name, addedBytes)) return null;
       else if (this.#room.has(addedBytes)) return use();
-      else if (this.#room.needsStream(addedBytes)) return null;
+      else if (this.#room.needsStream(this.#findInline(name)?.sizeBytes ?? 0, addedBytes)) return null;
       else await this.#room.wait(sinceMs);
     }
   }

@@ -18,11 +18,16 @@ const SPARE_PACKS = 16;
 /** One upkeep ends its moves at either limit. */
 const MOVED_PACKS_MAX = 256;
 const MOVED_BYTES_MAX = 2 * MIB;
+/** A discard has all records moved if this share of the bytes in a sample of the packs is unused. */
+const UNUSED_SHARE_MIN = 0.2;
+const SAMPLED_PACKS_MAX = 64;
 /** Inline records that began this early are parked at once. */
 const LONG_AGO_MS = 0;
 
 export class ParkedTrimmer {
   #isRunning = false;
+  /** A discard wants the records of all packs before this offset to move. It is not stored, since a repeat asks again. */
+  #movedBelow = 0;
 
   constructor(
     private readonly context: StorageContext,
@@ -32,12 +37,12 @@ export class ParkedTrimmer {
   ) {}
 
   get isDue(): boolean {
-    return this.#isMostlyUnused || this.#streamToTrim !== null;
+    return this.#mustMove || this.#streamToTrim !== null;
   }
 
-  get #isMostlyUnused(): boolean {
+  get #mustMove(): boolean {
     const { progress, firstUsedPack, usedPackCount } = this.context.state.parkedIndex;
-    return progress.end - firstUsedPack > 2 * usedPackCount + SPARE_PACKS;
+    return firstUsedPack < this.#movedBelow || progress.end - firstUsedPack > 2 * usedPackCount + SPARE_PACKS;
   }
 
   get #streamToTrim(): StreamEntry | null {
@@ -54,18 +59,34 @@ export class ParkedTrimmer {
   async #run(): Promise<void> {
     this.#isRunning = true;
     try {
-      await this.#trim();
-      await this.#moveOldest();
+      await this.#moveOldest().finally(() => this.#trim());
     } finally {
       this.#isRunning = false;
     }
   }
 
-  /** Frees what it can without waiting for the next upkeeps. Returns false if many unused packs are left. */
+  /** Frees what it can without waiting for the next upkeeps. Returns false if they have more to free. */
   async freeNow(): Promise<boolean> {
+    const { firstUsedPack, progress } = this.context.state.parkedIndex;
+    const isWorthChecking = firstUsedPack >= this.#movedBelow && progress.end - firstUsedPack > SPARE_PACKS;
+    if (isWorthChecking && (await this.#unusedShareOf(firstUsedPack, progress.end)) >= UNUSED_SHARE_MIN) this.#movedBelow = progress.end;
     await this.#moveOldest();
     await this.#trim();
-    return !this.#isMostlyUnused;
+    return !this.#mustMove;
+  }
+
+  async #unusedShareOf(from: number, to: number): Promise<number> {
+    const count = Math.min(SAMPLED_PACKS_MAX, to - from);
+    let totalBytes = 0;
+    let unusedBytes = 0;
+    for (let index = 0; index < count; index++) {
+      const offset = from + Math.floor((index * (to - from)) / count);
+      for (const copy of (await this.parked.readPack(offset))?.values() ?? []) {
+        totalBytes += sizeOfStream(copy);
+        if (parkedPackOf(this.context.state, copy.name) !== offset) unusedBytes += sizeOfStream(copy);
+      }
+    }
+    return unusedBytes / Math.max(1, totalBytes);
   }
 
   async #trim(): Promise<void> {
@@ -82,7 +103,7 @@ export class ParkedTrimmer {
   async #moveOldest(): Promise<void> {
     const { state, ended } = this.context;
     let movedBytes = 0;
-    for (let count = 0; count < MOVED_PACKS_MAX && movedBytes < MOVED_BYTES_MAX && this.#isMostlyUnused && !ended.aborted; count++) {
+    for (let count = 0; count < MOVED_PACKS_MAX && movedBytes < MOVED_BYTES_MAX && this.#mustMove && !ended.aborted; count++) {
       const offset = state.parkedIndex.firstUsedPack;
       const pack = await this.parked.readPack(offset);
       const copies = [...(pack?.values() ?? [])].filter(({ name }) => parkedPackOf(state, name) === offset);

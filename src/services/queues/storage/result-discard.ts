@@ -42,6 +42,8 @@ export interface NeededOutputs {
 export interface DiscardRequest extends Pick<ExpiryCheck, "findLetters"> {
   readonly beforeMs: number;
   readonly effects: Effects;
+  /** Whether a purge is still adding last events to outputs, which makes them too new for this request. */
+  readonly isPurgeUnfinished: boolean;
   findNeeded(): Promise<NeededOutputs>;
 }
 
@@ -70,6 +72,7 @@ export class ResultDiscard {
   ) {}
 
   async run(): Promise<DiscardedResults> {
+    if (this.request.isPurgeUnfinished) this.#kept.add("unavailable");
     // In this order, none of these packs has the result of a job that ends after the needs are known.
     const oldPacks = await this.#findOldPacks();
     const needed = await this.request.findNeeded();
