@@ -4,13 +4,14 @@ import { PicoClient } from "../../../../src/client/index.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { ReadPermits } from "../../../../src/services/topics/read/read-permits.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { ManualMemory } from "../../../support/manual-memory.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 
 const READER_COUNT = 100;
 const RECORD_COUNT = 1000;
 
 test("each reader needs a permit, and gets fewer tiny records the more readers there are", async () => {
-  await using node = await MemoryNode.start({ memoryLimit: { bytes: 256 * MIB, source: "flag" } });
+  await using node = await MemoryNode.startWithPressure(new ManualMemory(), { memoryLimit: { bytes: 256 * MIB, source: "flag" } });
   const topic = new PicoClient({ url: node.pico }).topic("/tiny");
   await topic.create({ partitions: 2 });
   await topic.append(Array(RECORD_COUNT).fill("x"));
