@@ -25,6 +25,8 @@ const STUCK_MS = 180_000;
 const PARTITION_EVERY_MS = 30_000;
 /** Time for the nodes to recover from a skip, and for an upkeep and retention to run. */
 const SETTLING_MS = 25_000;
+/** A read renews an output, whose TTL starts once it is packed again. An unloaded queue may need two upkeeps for that, a minute apart. */
+const REPACKING_MS = 150_000;
 /** Each move of a stream starts its TTL again, and the balancer moves some as others expire. */
 const EXPIRY_ROUNDS_MAX = 4;
 const [TTL_MS_MIN] = OUTPUT_TTLS_MS;
@@ -112,6 +114,7 @@ export class OutputScenario {
     const { outputs, world } = this.#shared;
     const left = (): OutputJob[] => outputs.jobs.filter(({ stored, gone }) => !stored.isSubsetOf(gone));
     for (let round = 0; round < EXPIRY_ROUNDS_MAX && left().length > 0; round++) {
+      if (round > 0) await world.scheduler.sleep(REPACKING_MS, "renewed outputs are packed");
       await this.#skip(2 * TTL_MS_MAX);
       await this.#readAll(left());
     }
