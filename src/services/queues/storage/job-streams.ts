@@ -32,9 +32,9 @@ import { mayUseNewLayouts, tryEnableNewLayouts } from "./new-layouts.ts";
 import { OutputFollowers } from "./output-followers.ts";
 import { listOutputsWithoutStreams } from "./output-list.ts";
 import { OwnStreams } from "./own-streams.ts";
-import { RENEWAL_SHARE } from "./pack-format.ts";
+import { RENEWAL_SHARE, retentionMsOf } from "./pack-format.ts";
 import { PackPlanner } from "./pack-planner.ts";
-import { PackReader } from "./pack-reader.ts";
+import { type PackedCopy, PackReader } from "./pack-reader.ts";
 import { Packer } from "./packer.ts";
 import { ParkedExpiry } from "./parked-expiry.ts";
 import { ParkedStreams } from "./parked-streams.ts";
@@ -83,7 +83,7 @@ export class JobStreams implements JobStreamSource {
 
   constructor(
     private readonly context: StorageContext,
-    deps: JobStreamsDeps,
+    private readonly deps: JobStreamsDeps,
   ) {
     this.#own = new OwnStreams(context.metadata.view, context.cluster);
     this.#packs = new PackReader(context);
@@ -192,8 +192,29 @@ export class JobStreams implements JobStreamSource {
     // It may have been spilled during the lookup.
     if (copy === null) return this.open(name);
     const isOld = nowMs() - copy.packedAtMs > RENEWAL_SHARE * 1000 * copy.ttlSeconds;
-    if (isOld) await this.#renew(name, sizeOfTexts(copy.texts));
+    if (isOld) await this.#renewForRead(name, copy);
     return openTexts(copy);
+  }
+
+  /**
+   * Waits for room, because a crash or a trim loses a postponed renewal. If none comes, the read still succeeds, unless retention may remove
+   * the pack at any moment.
+   */
+  async #renewForRead(name: string, { texts, packedAtMs, ttlSeconds }: PackedCopy): Promise<void> {
+    const { clock, nowMs } = this.context;
+    const sizeBytes = sizeOfTexts(texts);
+    const mayPostpone = nowMs() - packedAtMs < retentionMsOf(ttlSeconds) || this.#packer.isHoldingPacks;
+    const sinceMs = clock.monotonicMs();
+    try {
+      while (!this.#room.has(sizeBytes)) {
+        // An outage of the store must not slow down every read.
+        if (mayPostpone && this.deps.engine.isBusy) break;
+        await this.#room.wait(sinceMs);
+      }
+    } catch (error) {
+      if (!mayPostpone || !isPicoError(error)) throw error;
+    }
+    await this.#renew(name, sizeBytes);
   }
 
   async #renew(name: string, sizeBytes: number): Promise<void> {

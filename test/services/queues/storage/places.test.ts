@@ -3,6 +3,7 @@ import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import { FinishedRows } from "../../../../src/services/queues/state/ended/finished-rows.ts";
+import { InlineRoom } from "../../../../src/services/queues/storage/inline-room.ts";
 import { advanceUntil } from "../../../support/manual-clock.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -290,6 +291,24 @@ test("a read renews a result once there is room for that again", async () => {
     await cluster.clock.advance(8 * UPKEEP_MS);
   }
   await cluster.clock.advance(3 * UPKEEP_MS);
+  await pass(cluster, 80 * MINUTE_MS);
+  expect(await resultOf(queue, ref)).toBe(7);
+});
+
+test("a read waits for room to renew a result, so a restart does not lose the renewal", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster, SETTINGS);
+  const ref = await finished(queue, 7);
+  await cluster.clock.advance(UPKEEP_MS);
+  await pass(cluster, 80 * MINUTE_MS);
+  {
+    using hasRoom = spyOn(InlineRoom.prototype, "has").mockReturnValue(false);
+    using _ = spyOn(InlineRoom.prototype, "wait").mockImplementation(async () => {
+      hasRoom.mockReturnValue(true);
+    });
+    expect(await resultOf(queue, ref)).toBe(7);
+    queue = await queue.restart();
+  }
   await pass(cluster, 80 * MINUTE_MS);
   expect(await resultOf(queue, ref)).toBe(7);
 });
