@@ -44,7 +44,9 @@ for (const line of describeMachine("picomq/client")) console.log(line);
 await using started = new AsyncDisposableStack();
 const postgres = started.adopt(await startPostgres(), (server) => server.stop());
 const minio = setup === "files" ? null : started.adopt(await startMinio(), (server) => server.stop());
-const site = started.adopt(new Site({ executable, setup, limitBytes: Number(values.mib) * MIB, minio, postgres }), (opened) => opened.close());
+const site = started.adopt(new Site({ executable, setup, limitBytes: Number(values.mib) * MIB, minio, postgres }), (opened) =>
+  opened.close(),
+);
 /** A client would wait forever for a node that the kernel has killed. */
 const killed = new AbortController();
 const { signal } = killed;

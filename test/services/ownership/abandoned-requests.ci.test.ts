@@ -33,6 +33,8 @@ interface Scene {
   readonly receipt: string;
   readonly leasedRef: string;
   readonly delayedRef: string;
+  /** A time just after the scene was built. */
+  readonly builtByMs: number;
 }
 
 type Wait = "failover" | "load";
@@ -65,6 +67,13 @@ function addMoveTask({ queues, metadata }: NodeCore, name: string): Promise<unkn
   return queues.update(name, { labels: { "sqs:move:task": JSON.stringify(task) } });
 }
 
+async function addEndedOutput({ queues }: NodeCore, name: string): Promise<void> {
+  const sent = await queues.send(name, [{ ...record("job"), headers: [textHeader(JOB_HEADERS.output, "true")] }]);
+  const ref = formatRef(refPrefixOf(name), { segmentId: 0, ...sent });
+  await queues.jobs(name).openOutput(ref);
+  await queues.jobs(name).change(ref, "cancel");
+}
+
 const ROWS: readonly Row[] = [
   { request: `PUT ${QUEUE}`, query: "?update=true", input: () => ({ attemptsMax: 9 }), waitsOnlyFor: "load" },
   { request: `PATCH ${QUEUE}`, input: () => ({ attemptsMax: 9 }), waitsOnlyFor: "load" },
@@ -73,6 +82,7 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/settle`, input: ({ receipt }) => ({ reject: [{ receipt }] }) },
   { request: `POST ${QUEUE}/redrive` },
   { request: `POST ${QUEUE}/purge` },
+  { request: `POST ${QUEUE}/discard-results`, input: ({ builtByMs }) => ({ before: builtByMs }), prepare: addEndedOutput },
   { request: `POST ${QUEUE}/messages`, input: () => ({ body: "late" }), waitsOnlyFor: "failover" },
   { request: `DELETE ${QUEUE}/messages/{ref}`, ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/cancel`, query: "?state=delayed", ref: "delayedRef" },
@@ -129,7 +139,7 @@ async function createScene(core: NodeCore, name: string, { prepare }: Row): Prom
   await send([]);
   const delayedRef = await send(queues.messageHeaders(HOUR_MS, null));
   await prepare?.(core, name);
-  return { name, receipt, leasedRef, delayedRef };
+  return { name, receipt, leasedRef, delayedRef, builtByMs: Math.floor(core.metadata.databaseNowMs()) + 1000 };
 }
 
 async function stateOf({ queues, metadata }: NodeCore, { name, leasedRef }: Scene): Promise<string> {
