@@ -17,7 +17,7 @@ export class BacklogWaiters {
     private readonly backlog: Pick<Backlog, "isFull">,
   ) {}
 
-  /** Resolves after `BACKLOG_WAIT_MS` at the latest. Returns null if there is no need to wait. */
+  /** Resolves within `BACKLOG_WAIT_MS`. Returns null if there is no need to wait. */
   wait(): Promise<void> | null {
     if (!this.backlog.isFull && this.#waiting.size === 0) return null;
     return new Promise((resolve) => {

@@ -1,4 +1,4 @@
-/** Decides which outputs may expire: those whose jobs have ended for good, and that no parent may still ask for. */
+/** Decides which outputs may expire: those whose jobs can never run again, and that no parent may still ask for. */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";

@@ -31,7 +31,7 @@ const CONCURRENT_LOOKUPS_MAX = 16;
 const CLOCK_MARGIN_MS = 2000;
 
 export interface NeededOutputs {
-  /** Resolves with null if the job has ended for good, no report of it is in flight, and nothing needs its output. */
+  /** Resolves with null if the job can never run again, no report of it is in flight, and nothing needs its output. */
   reasonToKeep(output: OutputStream): Promise<KeepReason | null>;
   /** The ended jobs whose results a parent has yet to copy. */
   readonly awaited: readonly JobOrigin[];

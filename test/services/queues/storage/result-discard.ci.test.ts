@@ -56,7 +56,7 @@ describe.each([
     return ref;
   }
 
-  test("is discarded for good if it is old enough, and a repeat finds nothing", async () => {
+  test("is discarded permanently if it is old enough, and a repeat finds nothing", async () => {
     await using cluster = new PayloadCluster();
     let queue = await JobRequests.create(cluster, SETTINGS);
     const old = await stored(queue);
