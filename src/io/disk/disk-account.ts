@@ -116,6 +116,7 @@ export class DiskAccount {
     const { path } = this.disk;
     return new PicoError("unavailable", `the disk of ${path} is too full for this write; ${this.#remedy}`, {
       retryAfterSeconds: 1,
+      subcode: "overloaded",
       disk: path,
     });
   }

@@ -1,6 +1,6 @@
 /** Keeps a queue's inline records few and young, by packing, parking and spilling them in the background. */
 import type { Engine } from "../../../engine/engine.ts";
-import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { isOverload, isPicoError, unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { InlineStream } from "../state/job-streams/inline-streams.ts";
 import { findDueMoves } from "./due-moves.ts";
@@ -69,6 +69,7 @@ export class InlineUpkeep implements InlineHolder {
       await Promise.resolve();
       // If the stream of packs is on a node that is down, the other moves must still free the memory.
       const [packing] = await Promise.allSettled([this.#pack()]);
+      // If the upload backlog or the disk is full, no other place would take the ended outputs either.
       await this.#moveDue(packing.status === "fulfilled" || isOverload(packing.reason));
       if (packing.status === "rejected") throw packing.reason;
       this.#hasFailed = false;
@@ -126,9 +127,4 @@ export class InlineUpkeep implements InlineHolder {
   #reportSize(): void {
     if (!this.context.ended.aborted) this.budget.setSize(this, this.context.state.inlineStreams.sizeBytes);
   }
-}
-
-/** Whether the upload backlog or the disk is full, so that no other place would take the records either. */
-function isOverload(error: unknown): boolean {
-  return isPicoError(error, "unavailable") && error.details.subcode === "overloaded";
 }

@@ -27,7 +27,8 @@ for (const [place, resultBytes] of Object.entries({ packs: 32 * KIB, "streams of
     await small.whenReserved();
     fillDisk(small.disk);
     await eventually("appends are rejected", async () => JSON.parse((await node.admin("/ready")).body.toString()).stalled);
-    expect((await small.fill()).status).toBe(503);
+    const rejection = await small.fill();
+    expect([rejection.status, rejection.headers.get("pico-subcode")]).toEqual([503, "overloaded"]);
 
     const { discardedBytes, kept } = await queue.discardResults({ before: new Date() });
     expect(kept).toEqual([]);

@@ -12,7 +12,7 @@ const UPKEEP_MS = 11_000;
 const MINUTE_MS = 60_000;
 const SETTINGS = { leaseMs: 12 * 60 * MINUTE_MS, outputTtlMs: 100 * MINUTE_MS };
 
-const DISK_FULL = new PicoError("unavailable", "the disk is full", { disk: "data" });
+const DISK_FULL = new PicoError("unavailable", "the disk is full", { subcode: "overloaded", disk: "data" });
 
 const namesOf = (queue, prefix) => queue.node.core.metadata.view.listStreams(prefix, null, 1000).map(({ name }) => name);
 const outputStreams = (queue) => namesOf(queue, `${queue.source}/output/`);
