@@ -1,5 +1,7 @@
 /** What each protocol refuses, and still serves, while the node's memory is full. */
-import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { LiveReads } from "../../src/api/http/live/live-reads.ts";
+import { FULL_NODE_CLIENTS_MAX } from "../../src/domain/limits.ts";
 import { KAFKA_ON_ANY_PORT } from "../api/kafka/support/nodes.ts";
 import { RawKafkaClient } from "../api/kafka/support/raw-client.ts";
 import { errorNameOf, RawProducer } from "../api/kafka/transactions/producer.ts";
@@ -28,6 +30,16 @@ async function succeed(request: Promise<Response>): Promise<string> {
 
 function connectToKafka(): Promise<RawKafkaClient> {
   return RawKafkaClient.connect(Number(node.kafka?.split(":").at(-1)));
+}
+
+/** Adds as many waits to the Pico listener as a full node accepts, without their connections. */
+async function fillLiveReads(): Promise<Disposable> {
+  using spy = spyOn(LiveReads.prototype, "wait");
+  await succeed(send("POST", "/_sys/queues/scheduled/receive", {}));
+  const [liveReads] = spy.mock.contexts;
+  const { promise, resolve } = Promise.withResolvers();
+  while (liveReads.count < FULL_NODE_CLIENTS_MAX) void liveReads.wait(new AbortController().signal, () => promise, null, null);
+  return { [Symbol.dispose]: resolve };
 }
 
 beforeAll(async () => {
@@ -90,6 +102,33 @@ test("a job still gets the streams of its output and its dead letter, and its qu
   await succeed(send("POST", `${queue}/settle`, { reject: [{ receipt: messages[0].receipt }] }));
   await eventually(async () => JSON.parse(await succeed(send("GET", `${queue}/dead`))).messages.length === 1);
   await succeed(send("DELETE", queue));
+});
+
+test("workers get their jobs and callers their results although no further request may wait", async () => {
+  const queue = "/_sys/queues/followed";
+  memory.measure("ok");
+  await succeed(send("PUT", queue, {}));
+  using _ = await fillLiveReads();
+  memory.measure("full");
+  for (const [path, queues] of [[`${queue}/receive`], ["/_sys/receive", ["followed"]]]) {
+    const receive = (settle = {}) => send("POST", path, { queues, max: 1, waitMs: 20_000, ...settle });
+    const refused = await receive();
+    expect([refused.status, await refused.text()]).toEqual([503, expect.stringContaining(REMEDY)]);
+
+    const { ref } = JSON.parse(await succeed(send("POST", `${queue}/messages`, { body: "x", output: true })));
+    const readEnd = () => send("GET", `${queue}/messages/${ref}/output?waitMs=20000`);
+    const readBatch = () => send("POST", `${queue}/results`, { requests: [{ ref }] });
+    expect([(await readEnd()).status, (await readBatch()).status]).toEqual([503, 503]);
+    let receipt: string | undefined;
+    await eventually(async () => {
+      receipt = (await (await receive()).json()).messages?.[0]?.receipt;
+      return receipt !== undefined;
+    });
+    await succeed(send("POST", `${queue}/messages/${ref}/output`, { receipt, result: 7 }));
+    expect(JSON.parse(await succeed(receive({ ack: [receipt] })))).toMatchObject({ messages: [], stale: [] });
+    expect(JSON.parse(await succeed(readEnd())).end).toEqual({ type: "result", value: 7 });
+    expect(JSON.parse(await succeed(readBatch())).responses).toMatchObject([{ status: "ended" }]);
+  }
 });
 
 test("Kafka's clients get errors that they retry for new topics, partitions and groups", async () => {

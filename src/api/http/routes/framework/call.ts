@@ -14,6 +14,14 @@ import { suspendIdleTimer } from "../../server/listener.ts";
 import { NO_STORE } from "../../server/response.ts";
 import { type QuerySpec, type QueryValues, readQuery } from "./parameters.ts";
 
+interface Poll<T> {
+  readonly waitMs: number;
+  readonly read: (waitMs: number, signal: AbortSignal) => Promise<T>;
+  /** Whether the result would have ended the wait. */
+  readonly isFound: (result: T) => boolean;
+  readonly lineName?: LineName;
+}
+
 /** What the declarations say about a request. */
 interface Expectations<Query, Body> {
   readonly query: Query;
@@ -89,6 +97,20 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
     } finally {
       resume();
     }
+  };
+
+  /**
+   * Like `holdOpen`, for a request that may find what it wants at once. A node whose memory is too full for another wait still serves it,
+   * or the readers of outputs could keep out the workers for which they are waiting.
+   */
+  readonly poll = async <T>({ waitMs, read, isFound, lineName }: Poll<T>): Promise<T> => {
+    const { liveReads } = this.context;
+    if (!liveReads.lacksMemory) return this.holdOpen((signal) => read(waitMs, signal), lineName);
+    liveReads.checkOpen();
+    const result = await read(0, this.exchange.request.signal);
+    // After an empty response, the client would ask again at once.
+    if (waitMs > 0 && !isFound(result)) throw liveReads.memoryRejection();
+    return result;
   };
 }
 

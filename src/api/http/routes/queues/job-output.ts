@@ -167,7 +167,11 @@ const readOutput = route({
     const { from = null, waitMs = 0 } = call.query();
     const account = call.exchange.grant?.account;
     const allowedMs = account?.mayWaitForOutput === false ? 0 : allowedWaitMs(call.exchange, Math.min(waitMs, QUEUE_WAIT_MS_MAX));
-    const page = await call.holdOpen((signal) => jobsOf(call).readOutput(call.params.ref, from, allowedMs, signal));
+    const page = await call.poll({
+      waitMs: allowedMs,
+      read: (leftMs, signal) => jobsOf(call).readOutput(call.params.ref, from, leftMs, signal),
+      isFound: (found) => endsWait(found, from),
+    });
     // After an empty page, a client would ask again at once.
     if (allowedMs === 0 && waitMs > 0 && !endsWait(page, from)) account?.checkWaitForOutput();
     return call.respondWithText(page);

@@ -43,7 +43,11 @@ const waitForResults = routeOf(FAMILY)({
     let results: readonly BatchedResult[] = [];
     try {
       const admitted = refs.map((ref, at) => (at < admittedCount ? ref : null));
-      results = await call.holdOpen((signal) => jobsOf(call).readResults(admitted, RESULT_BATCH_WAIT_MS, signal));
+      results = await call.poll({
+        waitMs: RESULT_BATCH_WAIT_MS,
+        read: (waitMs, signal) => jobsOf(call).readResults(admitted, waitMs, signal),
+        isFound: (found) => found.some(({ status }) => status !== "open"),
+      });
     } finally {
       endWaits(account, admittedCount, results);
     }

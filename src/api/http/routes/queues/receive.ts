@@ -9,6 +9,7 @@ import { quoteInput } from "../../../../wire/quote-input.ts";
 import { Receive, Received, SharedReceive, SharedReceived } from "../../../../wire/schemas/queues.ts";
 import { allowedWaitMs } from "../../live/brief-wait.ts";
 import { readmitRequest, withdrawRequest } from "../../server/metering.ts";
+import type { Call } from "../framework/call.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type Route, type RouteFamily, routeOf } from "../framework/route.ts";
 import {
@@ -54,14 +55,28 @@ function deliveryMembers(message: Message): string {
  */
 function admitRead({ context, exchange }: AnyCall, settle: Settlement | null): boolean {
   try {
-    context.liveReads.checkCapacity(exchange.grant);
+    // Without the memory for another wait, `receiveJobs` still looks for jobs.
+    if (!context.liveReads.lacksMemory) context.liveReads.checkCapacity(exchange.grant);
     readmitRequest(exchange, "read");
     return true;
   } catch (error) {
-    if (settle !== null && Object.values(settle).some(({ length }) => length > 0)) return false;
+    if (hasOutcomes(settle)) return false;
     withdrawRequest(exchange);
     throw error;
   }
+}
+
+function hasOutcomes(settle: Settlement | null): boolean {
+  return settle !== null && Object.values(settle).some(({ length }) => length > 0);
+}
+
+function receiveJobs<Result extends { readonly messages: readonly Message[] }>(
+  call: Pick<Call<unknown>, "poll">,
+  { waitMs, settle }: ReceiveRequest,
+  read: (waitMs: number, signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  // Each receive is woken by jobs of its own, so it does not wait in a line with the queue's other workers.
+  return call.poll({ waitMs, read, isFound: ({ messages }) => messages.length > 0 || hasOutcomes(settle ?? null), lineName: null });
 }
 
 function toReceiveRequest({ exchange }: AnyCall, body: Static<typeof Receive>, settle: Settlement | null): ReceiveRequest {
@@ -95,8 +110,9 @@ export const RECEIVE_ROUTE: Route = routeOf(FAMILY)({
     const settle = settlementOf(body);
     if (!admitRead(call, settle)) return { messages: [], stale: await queuesOf(call).settle(queue, settle ?? {}) };
     const request = toReceiveRequest(call, body, settle);
-    // Each receive is woken by jobs of its own, so it does not wait in a line with the queue's other workers.
-    const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(queue, request, signal), null);
+    const { messages, stale } = await receiveJobs(call, request, (waitMs, signal) =>
+      queuesOf(call).receive(queue, { ...request, waitMs }, signal),
+    );
     try {
       return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
     } catch (error) {
@@ -147,7 +163,7 @@ const receiveFromMany = routeOf(SHARED_FAMILY)({
     const request = { ...toReceiveRequest(call, body, settle), ...(body.running && { running: body.running }) };
     const { messages, unreachable, ...receipts } =
       request.max > 0 && admitRead(call, settle)
-        ? await call.holdOpen((signal) => queuesOf(call).receiveFromMany(queues, request, signal), null)
+        ? await receiveJobs(call, request, (waitMs, signal) => queuesOf(call).receiveFromMany(queues, { ...request, waitMs }, signal))
         : await queuesOf(call).receiveFromMany(queues, { ...request, max: 0 }, call.exchange.request.signal);
     const byQueue = Map.groupBy(messages, ({ queueAt }: MessageOfQueue) => queueAt);
     try {
