@@ -1,12 +1,12 @@
 /**
  * Lets only a few coordinators load at a time, and makes room for them first. A stored size says little, because one row may stand for
- * 10,000 jobs. So a load reports its size as it grows, and goes on alone once it is large.
+ * 10,000 jobs. So a load reports its size as it grows, and goes on alone once the loads together have little room left.
  *
  * Invariants:
  * - No load waits for the level `ok`, and each wait for room is bounded. The coordinators in memory may be waiting for this very load.
  * - A load holds its turn only while it reads its own stream, and not while it calls anything else.
  */
-import { isCritical, type MemoryPressure } from "../../domain/memory/memory-level.ts";
+import { boundsOf, isCritical, type MemoryPressure } from "../../domain/memory/memory-level.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { type Clock, sleep, type Timer } from "../../lib/clock.ts";
 import { isPicoError, nodeStopping, type PicoError, unavailable } from "../../lib/errors.ts";
@@ -26,8 +26,8 @@ const SLOW_LOAD_MS = 1000;
 const SLOW_LOADS_FACTOR = 4;
 /** A load lets other work run after this much growth, so that the memory is measured and room is made. */
 const STEP_BYTES = MIB;
-/** At `ok`, a load counts as large from this share of the limit, and otherwise from its first step. */
-const LARGE_SHARE = 1 / 256;
+/** At `ok`, loads grow together until they have this share of the room below `short`. They leave garbage, and their sizes are estimates. */
+const SHARED_ROOM_SHARE = 1 / 4;
 /** A smaller coordinator is not to blame if it does not fit. */
 const TOO_LARGE_SHARE_MIN = 1 / 8;
 /** Nor is it while others with more than this share have not made room. */
@@ -65,6 +65,8 @@ export class LoadTurns {
   readonly #urgentNames = new Set<string>();
   readonly #largeLoads = new Semaphore(1);
   #activeCount = 0;
+  /** The size of all loads in progress. */
+  #loadingBytes = 0;
   #overtakenCount = 0;
   /** Monotonic. */
   #lastStartMs = 0;
@@ -89,7 +91,7 @@ export class LoadTurns {
   }
 
   async begin(streamName: string): Promise<LoadTurn> {
-    const { clock, coordinators } = this.deps;
+    const { clock } = this.deps;
     await new Promise<void>((start) => {
       this.#waiting.set(streamName, start);
       this.#startLoads();
@@ -100,7 +102,7 @@ export class LoadTurns {
       noteSize: (sizeBytes) => (sizeBytes - progress.sizeBytes < STEP_BYTES ? null : this.#grow(progress, sizeBytes)),
       activeMs: () => clock.monotonicMs() - startedMs - progress.waitedMs,
       [Symbol.dispose]: () => {
-        coordinators.noteGrowth(-progress.sizeBytes);
+        this.#resize(progress, 0);
         if (progress.isLarge) this.#largeLoads.release();
         this.#activeCount -= 1;
         // By then the new coordinator counts. Besides, loads from a cache would otherwise follow each other without a measurement.
@@ -153,26 +155,38 @@ export class LoadTurns {
   async #grow(progress: Progress, sizeBytes: number): Promise<void> {
     const { clock, coordinators, memoryPressure, stopping } = this.deps;
     const startedMs = clock.monotonicMs();
-    coordinators.noteGrowth(sizeBytes - progress.sizeBytes);
-    progress.sizeBytes = sizeBytes;
-    if (!progress.isLarge && (memoryPressure.level !== "ok" || sizeBytes > LARGE_SHARE * memoryPressure.limitBytes)) {
+    this.#resize(progress, sizeBytes);
+    if (!progress.isLarge && !this.#mayGrowTogether) {
       if (!(await this.#largeLoads.acquire(stopping))) throw nodeStopping();
       progress.isLarge = true;
     }
     await new Promise<void>((resolve) => clock.soon(resolve));
-    // Others are being unloaded meanwhile. The load waits for that only if the margin below the limit is nearly used up.
+    // Others are being unloaded meanwhile. The load waits for that only if the margin below the limit is nearly used up. Even then,
+    // coordinators have a small budget, or no queue could be drained, purged or deleted while something else fills the memory.
     const untilMs = clock.monotonicMs() + CRITICAL_WAIT_MS;
-    while (isCritical(memoryPressure)) {
+    while (isCritical(memoryPressure) && coordinators.isOverBudget) {
       if (clock.monotonicMs() >= untilMs || stopping.aborted) throw this.#doesNotFit(progress);
       await coordinators.duringUrgentLoad(sleep(clock, REVIEW_INTERVAL_MS, stopping));
     }
     progress.waitedMs += clock.monotonicMs() - startedMs;
   }
 
+  #resize(progress: Progress, sizeBytes: number): void {
+    this.deps.coordinators.noteGrowth(sizeBytes - progress.sizeBytes);
+    this.#loadingBytes += sizeBytes - progress.sizeBytes;
+    progress.sizeBytes = sizeBytes;
+  }
+
+  get #mayGrowTogether(): boolean {
+    const { level, usedBytes, limitBytes } = this.deps.memoryPressure;
+    return level === "ok" && this.#loadingBytes <= SHARED_ROOM_SHARE * (boundsOf("short", limitBytes).beginBytes - usedBytes);
+  }
+
   #doesNotFit({ streamName, sizeBytes }: Progress): PicoError {
     const { limitBytes } = this.deps.memoryPressure;
     const limit = formatBytes(limitBytes);
-    const othersBytes = this.deps.coordinators.totalBytes - sizeBytes;
+    // Other loads cannot make room, because they are waiting for this one.
+    const othersBytes = this.deps.coordinators.totalBytes - this.#loadingBytes;
     if (sizeBytes < TOO_LARGE_SHARE_MIN * limitBytes || othersBytes > OTHERS_SHARE_MAX * limitBytes) {
       return unavailable(
         `${streamName} cannot be loaded while this node's ${limit} of memory are full; wait, or give the node more memory`,

@@ -119,8 +119,21 @@ describe("loads", () => {
     expect(begun.size).toBe(8);
   });
 
-  test("large ones run singly", async () => {
-    const { clock, begin, begun } = smallNode();
+  test("large ones run together while memory is ample", async () => {
+    const { begin, begun } = smallNode();
+    await Promise.all([begin("a"), begin("b")]);
+    const grown = [];
+    for (const [name, turn] of begun) void turn.noteSize(5 * MIB).then(() => grown.push(name));
+    await nextTurn();
+    expect(grown).toEqual(["a", "b"]);
+  });
+
+  test.each([
+    ["ok", 130],
+    ["short", 140],
+  ])("large ones run singly at %s with %d MiB in use", async (level, usedMib) => {
+    const { clock, memory, begin, begun } = smallNode();
+    memory.measure(level, usedMib * MIB);
     await Promise.all([begin("a"), begin("b")]);
     const grown = [];
     for (const [name, turn] of begun) void turn.noteSize(5 * MIB).then(() => grown.push(name));
@@ -135,7 +148,7 @@ describe("loads", () => {
   test.each([
     [100, 0, true, "give the node at least 512.0 MiB"],
     [100, 8, false, "wait, or give the node more memory"],
-    [5, 0, false, "wait, or give the node more memory"],
+    [12, 0, false, "wait, or give the node more memory"],
   ])("one of %d MiB beside %d MiB of others is abandoned close to the limit", async (mib, othersMib, isTooLarge, remedy) => {
     const { clock, memory, turns, add } = smallNode();
     add("others", othersMib, { isBusy: true });
@@ -146,5 +159,28 @@ describe("loads", () => {
     await clock.advance(6000);
     expect(await failure).toMatchObject({ code: "unavailable", message: expect.stringContaining(remedy) });
     expect(isTooLargeToLoad(await failure)).toBe(isTooLarge);
+  });
+
+  test("one that cannot fit is too large although other loads are waiting for it", async () => {
+    const { clock, memory, turns } = smallNode();
+    const [large, other] = await Promise.all([turns.begin("queue large"), turns.begin("queue other")]);
+    memory.measure("full", 215 * MIB);
+    const failure = large.noteSize(100 * MIB).catch((error) => error);
+    void other.noteSize(6 * MIB);
+    await nextTurn();
+    await clock.advance(6000);
+    expect(isTooLargeToLoad(await failure)).toBe(true);
+  });
+
+  test("an ordinary queue is loaded although something else has brought the node close to its limit", async () => {
+    const { memory, turns } = smallNode();
+    memory.measure("full", 215 * MIB);
+    using turn = await turns.begin("queue jobs");
+    let hasGrown = false;
+    void turn.noteSize(5 * MIB).then(() => {
+      hasGrown = true;
+    });
+    await nextTurn();
+    expect(hasGrown).toBe(true);
   });
 });

@@ -28,6 +28,8 @@ import { streamLookupsOf } from "./stream-lookups.ts";
 
 /** Workers could not extend their leases while the queue had no coordinator, so a new one gives them this long. */
 const LEASE_GRACE_MS = 3000;
+/** An extension that has waited for the load may take this long to arrive, if it comes from another node. */
+const WAITING_CALL_MS = 500;
 /**
  * Higher than for other coordinators, because each snapshot costs a trim in the command log, and a busy queue writes this much in about a
  * second.
@@ -58,6 +60,7 @@ export interface LoadedQueue {
   readonly time: QueueTime;
   /** How long it took to read the state. */
   readonly loadMs: number;
+  /** Whether a lease had ended, or was about to, before the load prolonged it. */
   readonly hadOverdueLease: boolean;
 }
 
@@ -71,8 +74,9 @@ export async function loadQueue(deps: LoadDeps, streamName: string, options: Loa
   else log.resume(carryover.snapshots);
   const graceMs = Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs);
   const nowMs = time.nowMs();
-  const hadOverdueLease = state.entries.firstLeaseEndMs <= nowMs;
-  state.entries.prolongLeases(nowMs + graceMs);
+  const hadOverdueLease = state.entries.firstLeaseEndMs <= nowMs + WAITING_CALL_MS;
+  // A snapshot stores the prolonged leases. If each turn in memory prolonged them again, that of a dead worker might never end.
+  if (carryover === null || hadOverdueLease) state.entries.prolongLeases(nowMs + graceMs);
   const ledger = new LetterLedger(state, log.lastWrittenAtMs);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
   const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);

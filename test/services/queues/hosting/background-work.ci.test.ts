@@ -1,5 +1,6 @@
 /** The work that no request asks for goes on, although its queue is unloaded whenever it allows that. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { StateLog } from "../../../../src/services/coordination/state-log.ts";
 import { mustRun } from "../../../../src/services/queues/directory.ts";
 import { succeeded } from "../model/api.ts";
 import { HOUR_MS, LEASE_GRACE_MS } from "../model/set-ups.ts";
@@ -48,6 +49,20 @@ test.each(["nothing", "a request each second"])("a dead worker's lease expires, 
   await queue.start();
   for (let passedMs = 0; passedMs < 10_000 + LEASE_GRACE_MS; passedMs += 1000) {
     if (loader !== "nothing") await queue.call("GET", "");
+    await stage.pass(1000);
+  }
+  expect(await stage.read("/jobs/dead")).toHaveLength(1);
+});
+
+test("a dead worker's lease expires although each turn of its queue ends with a snapshot", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create({ leaseMs: 10_000, attemptsMax: 1 });
+  await queue.start();
+  using _ = spyOn(StateLog.prototype, "resume").mockImplementation(function () {
+    this.bytesSinceSnapshot = Number.POSITIVE_INFINITY;
+  });
+  for (let passedMs = 0; passedMs < 10_000 + 2 * LEASE_GRACE_MS; passedMs += 1000) {
+    await queue.settle({ ack: [(await queue.start()).receipt] });
     await stage.pass(1000);
   }
   expect(await stage.read("/jobs/dead")).toHaveLength(1);
