@@ -206,6 +206,8 @@ export interface ReadyCount {
   readonly count: number;
   /** The next job must run alone, so a worker that gets it would release any other. */
   readonly isNextAlone: boolean;
+  /** That job has been released once, so a worker is becoming idle for it. A node of 0.8.0 leaves this out. */
+  readonly wasReleased?: boolean;
 }
 
 export interface SentMessage {

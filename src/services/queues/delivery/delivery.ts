@@ -161,7 +161,7 @@ export class Delivery {
       if (ended.aborted) throw changed(this.deps.log.name);
     }
     const count = Math.min(max, entries.availableTo(demand) + endingCount, entries.counts.ready + entries.counts.blocked);
-    return { count, isNextAlone: entries.isSuspectNext(demand) };
+    return { count, isNextAlone: entries.isSuspectNext(demand), wasReleased: entries.wasSuspectReleased };
   }
 
   /**

@@ -154,6 +154,7 @@ function snoozeMsOf(state: QueueState, entry: Entry, nowMs: number, delayMs: num
 /** Ends a lease without counting its attempt. */
 export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
   state.entries.refundAttempt(entry);
+  if (delayMs === 0) state.entries.noteRelease(entry);
   const call = entry.traits?.call;
   const wait = entry.traits?.wait ?? (call === undefined ? undefined : { type: "call", name: call });
   const reason = wait === undefined ? "the job was snoozed" : `the job reached its ${wait.type} ${quoteInput(wait.name)}`;

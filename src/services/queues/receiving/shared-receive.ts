@@ -170,8 +170,10 @@ export class SharedReceive {
     const shares = running === undefined ? divideInOrder(offers, slots) : divideEvenly(offers, slots, running);
     const alone = offers.find(({ queueAt, isNextAlone }) => isNextAlone === true && shares.has(queueAt));
     if (alone === undefined) return shares;
-    // It waits for the earlier queues. A fair worker takes it at once, because its other queues might never leave it idle.
-    const earlier = running === undefined ? [...shares].filter(([queueAt]) => queueAt < alone.queueAt) : [];
+    // It waits for the earlier queues, until a worker has released it in order to become idle. Otherwise a trickle of urgent jobs would hold
+    // up its whole queue. A fair worker takes it at once, because its other queues might never leave it idle.
+    const mustWait = running === undefined && alone.wasReleased !== true;
+    const earlier = mustWait ? [...shares].filter(([queueAt]) => queueAt < alone.queueAt) : [];
     return new Map(earlier.length > 0 ? earlier : [[alone.queueAt, 1]]);
   }
 
@@ -214,7 +216,10 @@ export class SharedReceive {
       const done = await this.deps.countReady(this.#idOf(queueAt), [request]);
       if (done === null) this.#isOutdated = true;
       else if (done.result.count === 0) this.deps.empty.add(this.#idOf(queueAt), null);
-      else return { queueAt, readyCount: done.result.count, isNextAlone: done.result.isNextAlone };
+      else {
+        const { count, ...next } = done.result;
+        return { queueAt, readyCount: count, ...next };
+      }
     } catch (error) {
       this.#noteFailure(queueAt, error);
     }

@@ -5,6 +5,7 @@ export interface Offer {
   readonly queueAt: number;
   readonly readyCount: number;
   readonly isNextAlone?: boolean;
+  readonly wasReleased?: boolean;
 }
 
 /** The number of jobs to lease from each queue, by its position in the worker's list. The queue that gets the first slot comes first. */

@@ -295,6 +295,24 @@ test.each([
   expect(next.messages).toMatchObject([{ queueAt: 1, isAlone: true, attempt: 2 }]);
 });
 
+test("a job for which a worker has become idle runs alone, although an earlier queue has got more jobs meanwhile", async () => {
+  using nodes = new NodeGroup();
+  const { send, receive } = await start(nodes, { attemptsMax: 2 });
+  await send("b", 2);
+  await receive({ max: 2, leaseMs: 1000 });
+  await nodes.clock.advance(2000);
+  await send("a");
+  const urgent = await receive({ max: 20 });
+  // The worker is busy, so it releases this job, and asks for no other until it is idle.
+  await receive({ max: 0, settle: { release: receiptsOf(await receive({ max: 19 })) } });
+  await send("a");
+  await nodes.clock.advance(100);
+  const alone = await receive({ max: 20, settle: { ack: receiptsOf(urgent) } });
+  expect(alone.messages).toMatchObject([{ queueAt: 1, isAlone: true }]);
+  await receive({ max: 0, settle: { ack: receiptsOf(alone) } });
+  expect(queuesOf(await receive({ max: 20 }))).toBe("a");
+});
+
 /** Makes the calls of one method to one queue wait until the returned function is called. */
 function delayCalls(method: "countReady" | "receive" | "settle", queue: string) {
   const gate = Promise.withResolvers();

@@ -52,6 +52,7 @@ type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
 
 export interface DeliveryTurns extends Turns {
   readonly isOthersTurn: boolean;
+  readonly wasSuspectReleased: boolean;
 }
 
 export class EntryTable {
@@ -88,6 +89,7 @@ export class EntryTable {
    * gets ordinary messages, so that a series of suspects cannot starve them.
    */
   #isOthersTurn = false;
+  #wasSuspectReleased = false;
   /** The delayed and the leased entries, by the time at which the delay or the lease ends. */
   readonly #timers = new IndexedHeap<Entry>((entry) => entry.dueAtMs);
   readonly #chainTails = new Map<number, MutableEntry>();
@@ -180,6 +182,11 @@ export class EntryTable {
   /** Whether `reserve` would return a suspect. */
   isSuspectNext(demand: Demand): boolean {
     return this.#nextSuspect(demand) !== undefined && (!this.#isOthersTurn || this.#order.size === 0);
+  }
+
+  /** Whether the suspect that was delivered last has been released without running, as a busy worker does. */
+  get wasSuspectReleased(): boolean {
+    return this.#wasSuspectReleased;
   }
 
   #nextSuspect({ isolatesSuspects }: Demand): Entry | undefined {
@@ -276,6 +283,7 @@ export class EntryTable {
   reserveSuspect(demand: Demand): [Entry] | null {
     const suspect = this.#nextSuspect(demand);
     if (suspect === undefined || this.#isOthersTurn || this.#allowance() === 0) return null;
+    this.#wasSuspectReleased = false;
     this.#move(suspect, "reserved");
     return [suspect];
   }
@@ -374,6 +382,11 @@ export class EntryTable {
   refundAttempt(entry: MutableEntry): void {
     assert(entry.state === "leased", "only a leased job gets its attempt back");
     entry.attempts -= 1;
+  }
+
+  /** Call it before a lease is released without a delay. */
+  noteRelease(entry: Entry): void {
+    if (entry === this.#isolated) this.#wasSuspectReleased = true;
   }
 
   /** Call it after a lease has ended with a delay that the worker has chosen. That wait does not count towards the age of the backlog. */
@@ -517,13 +530,14 @@ export class EntryTable {
   }
 
   saveTurns(): DeliveryTurns {
-    return { ...this.#order.saveTurns(), isOthersTurn: this.#isOthersTurn };
+    return { ...this.#order.saveTurns(), isOthersTurn: this.#isOthersTurn, wasSuspectReleased: this.#wasSuspectReleased };
   }
 
   /** Call it after `limitKeys`, which changes the turns. */
   resumeTurns(turns: DeliveryTurns): void {
     this.#order.resumeTurns(turns);
     this.#isOthersTurn = turns.isOthersTurn;
+    this.#wasSuspectReleased = turns.wasSuspectReleased;
   }
 
   /** Before the queue becomes fair, every entry must have its key and its priority. */
