@@ -5,11 +5,12 @@
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
-import { queueStreamName } from "../queue-service.ts";
+import { queueOfStream, queueStreamName } from "../queue-service.ts";
 import { stepStreamPrefix } from "../step-stream-names.ts";
 import { callOfPartial, parseCall } from "../steps/call-format.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
@@ -22,8 +23,14 @@ const CONCURRENT_PARENTS_MAX = 16;
 const PAGE_PARENTS = 1000;
 const PAGE_CHILDREN = 10_000;
 
+export interface AwaitedChildrenDeps extends MessageDeps {
+  readonly log: Logger;
+}
+
 /** Runs in the children's queue, whose view must be current. Throws `unavailable` if any queue cannot be asked. */
-export async function findAwaitedChildren({ metadata: { view }, childMessages }: MessageDeps, childQueueId: number): Promise<JobOrigin[]> {
+export async function findAwaitedChildren(deps: AwaitedChildrenDeps, childQueueId: number): Promise<JobOrigin[]> {
+  const { metadata, childMessages, log } = deps;
+  const { view } = metadata;
   const children: JobOrigin[] = [];
   const ask = async ({ streamId }: StreamEntry): Promise<void> => {
     let after: string | null = null;
@@ -41,10 +48,11 @@ export async function findAwaitedChildren({ metadata: { view }, childMessages }:
       if (!isPicoError(error)) throw error;
       // No job of that queue can run again.
       if (error.code === "corrupt") return;
+      log.warn("a discard of results cannot ask a queue for the children that it awaits", { queue: queueOfStream(queue.name), error });
       // The caller's token may not be allowed to learn that queue's name.
       const cause = error.message.replaceAll(queue.name, "that queue");
       const problem = "nothing was discarded, because a queue whose jobs may be waiting for these results cannot be asked now";
-      throw new PicoError("unavailable", `${problem}: ${cause}`, {}, error);
+      throw new PicoError("unavailable", `${problem} (the node's log names it): ${cause}`, {}, error);
     }
   });
   return children;

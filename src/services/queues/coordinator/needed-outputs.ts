@@ -1,11 +1,11 @@
 /** Decides which outputs a discard of old results must keep. `storage/result-discard.ts` removes the others. */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { KeepReason } from "../../../wire/discarded-results.ts";
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { OUTPUT_TTL_MS_DEFAULT } from "../../../wire/queue-settings.ts";
-import { findAwaitedChildren } from "../children/awaited-children.ts";
-import type { MessageDeps } from "../children/messages.ts";
+import { type AwaitedChildrenDeps, findAwaitedChildren } from "../children/awaited-children.ts";
 import type { ParentFinder } from "../children/parent-finder.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -14,7 +14,9 @@ import { type FinishedRows, isHole } from "../state/ended/finished-rows.ts";
 import type { QueueState } from "../state/state.ts";
 import type { NeededOutputs } from "../storage/result-discard.ts";
 
-interface NeededOutputsDeps extends MessageDeps {
+const CONCURRENT_LOOKUPS_MAX = 16;
+
+interface NeededOutputsDeps extends AwaitedChildrenDeps {
   readonly jobs: Jobs;
   readonly parentFinder: ParentFinder;
 }
@@ -25,7 +27,9 @@ export async function findNeededOutputs(context: QueueContext, deps: NeededOutpu
   // are asked, or an id could expire in between. As with the TTL of outputs, no duplicate is waited for beyond the default.
   const originals = state.originals.sentSince(nowMs() - Math.min(state.config.settings.deduplicationMs, OUTPUT_TTL_MS_DEFAULT));
   await requireCurrentView(deps.metadata);
-  const awaited = (await findAwaitedChildren(deps, queueId)).map((child) => state.originalOf(child) ?? child);
+  const children = await findAwaitedChildren(deps, queueId);
+  await mapConcurrently(children, CONCURRENT_LOOKUPS_MAX, (child) => deps.jobs.dropIfDuplicate(child));
+  const awaited = children.map((child) => state.originalOf(child) ?? child);
   const originalKeys = new Set(originals.map(keyOf));
   const awaitedKeys = new Set(awaited.map(keyOf));
   const unrecorded = new UnrecordedResults(state.finished);

@@ -4,6 +4,8 @@ import { PicoError } from "../../../../src/lib/errors.ts";
 import { ClusterStreams } from "../../../../src/services/cluster/cluster-streams.ts";
 import { ChildPoller } from "../../../../src/services/queues/children/child-poller.ts";
 import { Parents } from "../../../../src/services/queues/children/parents.ts";
+import { Intake } from "../../../../src/services/queues/messages/intake.ts";
+import { JobStreams } from "../../../../src/services/queues/storage/job-streams.ts";
 import { PackReader } from "../../../../src/services/queues/storage/pack-reader.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
@@ -142,6 +144,36 @@ describe.each([
     await discard(queue);
     expect(await haveValue()).toEqual([true, true, false]);
   });
+});
+
+test("a result stays for a parent whose child is its duplicate, although that lies deep in the backlog", async () => {
+  await using family = await Family.create();
+  const { children, cluster } = family;
+  await children.call("PATCH", "", { deduplicationMs: 60_000 });
+  const original = await finished(children, 7, { id: "a" });
+  using _backlog = spyOn(Intake.prototype, "lookAhead").mockResolvedValue(undefined);
+  using _silence = spyOn(ChildPoller.prototype, "poll").mockImplementation(() => {});
+  await family.waiting([{ id: "a" }]);
+  await cluster.clock.advance(61_000);
+  expect((await discard(children)).kept).toEqual(["parents"]);
+  expect(await endsOf(children, original)).toEqual(["result"]);
+});
+
+test("a job that dies during a discard is no reason to repeat that", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const job = await running(queue);
+  await report(queue, job, { progress: [1] });
+  const before = nowOf(queue) - HOUR_MS;
+  const stored = Promise.withResolvers();
+  const { append } = JobStreams.prototype;
+  using _ = spyOn(JobStreams.prototype, "append").mockImplementation(async function (...values) {
+    await stored.promise;
+    return append.apply(this, values);
+  });
+  await queue.settle({ reject: [{ receipt: job.receipt }] });
+  expect(await discard(queue, before)).toEqual(NOTHING);
+  stored.resolve();
 });
 
 test("a discard reaches the packs of an earlier TTL, and no other queue's", async () => {

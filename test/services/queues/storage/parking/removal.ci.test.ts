@@ -3,6 +3,7 @@ import { expect, spyOn, test } from "bun:test";
 import { ObjectWal } from "../../../../../src/engine/wal/stores/object.ts";
 import { PicoError } from "../../../../../src/lib/errors.ts";
 import { ClusterStreams } from "../../../../../src/services/cluster/cluster-streams.ts";
+import { LetterReader } from "../../../../../src/services/queues/letters/letter-reader.ts";
 import { ParkedStreams } from "../../../../../src/services/queues/storage/parked-streams.ts";
 import { eventually } from "../../../../support/eventually.ts";
 import { noted } from "../../../../support/noted-log.ts";
@@ -117,6 +118,22 @@ test("the output of a letter expires once a dead-letter queue has finished it, e
   await letters.settle({ ack: [(await letters.receive())[1].receipt] });
   await outlastTtl(queue);
   expect([await eventsOf(queue, leased), await eventsOf(queue, finished)]).toEqual([[PROGRESS, DEAD], []]);
+});
+
+test("a job that is retried while its dead-letter queue is being asked about it keeps its output", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { ...SETTINGS, trim: false });
+  await new JobRequests(cluster, queue.node, "letters").call("PUT", "", { source: "/jobs/dead", trim: true });
+  const [job] = await parked(queue);
+  const before = Math.floor(queue.node.core.metadata.databaseNowMs());
+  const { statusOf } = LetterReader.prototype;
+  const asking = spyOn(LetterReader.prototype, "statusOf").mockImplementation(async function (letter) {
+    asking.mockRestore();
+    await queue.call("POST", `/messages/${job.ref}/retry`);
+    return statusOf.call(this, letter);
+  });
+  expect((await queue.call("POST", "/discard-results", { before })).kept).toEqual(["unfinished"]);
+  expect(await eventsOf(queue, job)).toEqual([PROGRESS, DEAD]);
 });
 
 test.each([
