@@ -43,7 +43,8 @@ export class PrometheusRenderer {
   async #render(): Promise<string> {
     this.#current = await this.#stats();
     const texts: string[] = [];
-    const slices = new TimeSlicer(this.#clock);
+    // Its slices grow with the load, because a scrape that takes too long is dropped just when it is needed.
+    const slices = new TimeSlicer(this.#clock, null, true);
     for (const { name } of this.#definitions) {
       texts.push(await this.#registry.getSingleMetricAsString(name));
       await slices.step(0);
