@@ -51,7 +51,7 @@ export const ADMIN_SPACE_COMMAND: CommandDefinition = {
       const subject = others.length === 0 ? `${first.name} holds` : `${first.name} and ${others.length} more hold`;
       const command = `pico queue discard-results ${shellQuote(queue)} --older-than TIME`;
       const hasParked = [first, ...others].some(({ name }) => name.startsWith("parked "));
-      const advice = hasParked ? ". A parked stream belongs to dead and sleeping jobs, so first redrive, cancel or purge those" : "";
+      const advice = hasParked ? ". A parked stream belongs to dead and sleeping jobs, so first cancel or purge those" : "";
       printNote(call.self, `${subject} results of the queue ${JSON.stringify(queue)}; free them with ${command}${advice}`);
     }
     if (reply.body.complete) return 0;
