@@ -51,6 +51,8 @@ export interface LoadOptions {
   readonly turns: LoadTurns;
   /** Null unless this node has unloaded the queue to make room, and has owned it since. */
   readonly carryover: Carryover | null;
+  /** Returns for how long work that must be on time, such as a tick, has been waiting for this load. */
+  readonly overdueMs: () => number;
 }
 
 export interface LoadedQueue {

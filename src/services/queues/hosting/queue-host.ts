@@ -4,7 +4,8 @@
 
 import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import { Semaphore } from "../../../lib/async/semaphore.ts";
-import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
+import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -23,6 +24,8 @@ import { type LoadReason, UnloadedQueue, type UnloadedQueueDeps, type UnloadedQu
 
 /** A load that does not fit unloads all other queues first, so it is not tried again for this long. */
 const TOO_LARGE_MS = 60_000;
+/** Proxies, and the listener itself, cut off a request that has had no response for much longer. */
+const REQUEST_WAIT_MS_MAX = 20_000;
 
 export interface QueueHostDeps extends HostDeps, LoadTurnsDeps, UnloadedQueueDeps {
   readonly log: Logger;
@@ -88,17 +91,25 @@ export class QueueHost implements UnloadedQueueHost {
     return this.#unloaded.get(queueId);
   }
 
-  /** Loads the queue if necessary. */
-  async get({ name, streamId }: StreamEntry): Promise<Coordinator> {
+  /** Loads the queue if necessary. If memory is short, the request gives up after a while, but the load keeps its place in the line. */
+  async getForRequest(entry: StreamEntry, { isUrgent }: { readonly isUrgent: boolean }): Promise<Coordinator> {
+    const { clock, memoryPressure } = this.deps;
+    const loading = isUrgent ? this.#getUrgently(entry) : this.#get(entry);
+    if (memoryPressure.level === "ok" || (await settlesWithin(clock, loading, REQUEST_WAIT_MS_MAX))) return loading;
+    const problem = `${entry.name} is still waiting for its turn in memory, because this node's queues do not all fit`;
+    throw unavailable(`${problem}; if that lasts, give the node more memory, or add a node`);
+  }
+
+  async #get({ name, streamId }: StreamEntry): Promise<Coordinator> {
     const coordinator = await this.loaded.get(name);
     // The queue has been deleted and created again, perhaps with a source that the caller may not read.
     if (coordinator.log.streamId !== streamId) throw changed(name);
     return coordinator;
   }
 
-  /** Like `get`, but ahead of other loads. */
-  getUrgently(entry: StreamEntry): Promise<Coordinator> {
-    return this.loaded.running.has(entry.streamId) ? this.get(entry) : this.#turns.hurry(entry.name, this.get(entry));
+  /** Like `#get`, but ahead of other loads. */
+  #getUrgently(entry: StreamEntry): Promise<Coordinator> {
+    return this.loaded.running.has(entry.streamId) ? this.#get(entry) : this.#turns.hurry(entry.name, this.#get(entry));
   }
 
   async load(queue: UnloadedQueue, reason: LoadReason): Promise<void> {
@@ -108,7 +119,7 @@ export class QueueHost implements UnloadedQueueHost {
     try {
       const entry = liveEntry(metadata.view, queue.queueId);
       if (entry === null) this.forget(queue);
-      else if (!queue.hasEnded) await (reason === "due" ? this.getUrgently(entry) : this.get(entry));
+      else if (!queue.hasEnded) await (reason === "due" ? this.#getUrgently(entry) : this.#get(entry));
     } catch (error) {
       if (!isPicoError(error)) throw error;
       if (error.details.ownedElsewhere !== undefined) this.forget(queue);
@@ -131,8 +142,9 @@ export class QueueHost implements UnloadedQueueHost {
     const earlierFailure = this.#tooLarge.get(queueId);
     if (earlierFailure !== undefined) throw earlierFailure;
     try {
-      const packed = this.#unloaded.get(queueId)?.carryover;
-      return await this.options.load(streamName, { turns: this.#turns, carryover: packed === undefined ? null : unpackCarryover(packed) });
+      const standIn = this.#unloaded.get(queueId);
+      const carryover = standIn === undefined ? null : unpackCarryover(standIn.carryover);
+      return await this.options.load(streamName, { turns: this.#turns, carryover, overdueMs: () => standIn?.overdueMs ?? 0 });
     } catch (error) {
       if (isTooLargeToLoad(error)) {
         log.warn("a queue is too large for this node", { queue: queueOfStream(streamName), reason: error.message });

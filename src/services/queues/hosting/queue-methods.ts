@@ -20,9 +20,9 @@ export interface JobPoll<Result> {
 export interface QueueMethodOptions<Values, Result> extends CallOptions {
   /**
    * Its load goes ahead of others. That is for a worker, which gives a job up if it cannot extend the lease in time, and for the coordinator
-   * of another queue, which stays in memory until it has the result.
+   * of another queue, which stays in memory until it has the result. It is also for the requests with which an operator relieves the node.
    */
-  readonly isUrgent?: boolean;
+  readonly isUrgent?: boolean | ((values: Values) => boolean);
   /** For a call that can wait. Its handler gets the part of this time that is left. */
   readonly waitMsOf?: (values: Values) => number;
   /** For a call that asks for jobs. It returns null if the request settles jobs too, which makes it urgent. */
@@ -68,7 +68,8 @@ class QueueMethod<Values, Result> {
     const poll = options.asJobPoll?.(values);
     if (poll && host.standInFor(entry.streamId) !== undefined) return null;
     const settlesJobs = poll === null;
-    return options.isUrgent === true || settlesJobs ? host.getUrgently(entry) : host.get(entry);
+    const isUrgent = typeof options.isUrgent === "function" ? options.isUrgent(values) : options.isUrgent === true;
+    return host.getForRequest(entry, { isUrgent: isUrgent || settlesJobs });
   }
 
   async run(entry: StreamEntry, values: Values, signal: AbortSignal): Promise<Result> {
@@ -95,7 +96,7 @@ class QueueMethod<Values, Result> {
   }
 
   async #runLoaded(entry: StreamEntry, values: Values, signal: AbortSignal, waitMs: number): Promise<Result | typeof UNLOADED> {
-    const queue = this.host.loaded.running.get(entry.streamId) ?? (await this.host.get(entry));
+    const queue = this.host.loaded.running.get(entry.streamId) ?? (await this.host.getForRequest(entry, { isUrgent: false }));
     try {
       return await queue.unloader.during(this.handle(queue, values, signal, waitMs));
     } catch (error) {

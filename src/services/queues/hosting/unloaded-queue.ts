@@ -47,6 +47,7 @@ export class UnloadedQueue {
   #readyAtMs: number;
   #usedAtMs: number;
   #hasEnded = false;
+  #dueSinceMs: number | null = null;
   /** Ends the long polls of the source. It is null while there are none. */
   #polling: AbortController | null = null;
   #timer: Timer | null = null;
@@ -66,6 +67,11 @@ export class UnloadedQueue {
 
   get hasEnded(): boolean {
     return this.#hasEnded;
+  }
+
+  /** For how long work that must be on time has been waiting for the current load. */
+  get overdueMs(): number {
+    return this.#dueSinceMs === null ? 0 : this.deps.clock.monotonicMs() - this.#dueSinceMs;
   }
 
   /** Call it when the queue has been loaded, has moved or is gone. */
@@ -180,6 +186,10 @@ export class UnloadedQueue {
   #load(reason: LoadReason): void {
     if (this.#loadReasons.has(reason)) return;
     this.#loadReasons.add(reason);
-    this.host.load(this, reason).then(() => this.#loadReasons.delete(reason), this.deps.onFatal);
+    if (reason === "due") this.#dueSinceMs = this.deps.clock.monotonicMs();
+    this.host.load(this, reason).then(() => {
+      this.#loadReasons.delete(reason);
+      if (reason === "due") this.#dueSinceMs = null;
+    }, this.deps.onFatal);
   }
 }

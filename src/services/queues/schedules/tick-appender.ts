@@ -17,13 +17,18 @@ const RETRY_MS = 500;
 export class TickAppender extends BatchAppender<TickBatch> {
   /** A schedule that is faster than the WAL skips ticks all the time, so each coordinator logs only the first skip. */
   #hasLoggedSkip = false;
+  /** The period in which the queue was due, but waited for its turn in memory. That is no outage, so none of its ticks is skipped. */
+  readonly #loadWait: { readonly fromMs: number; readonly untilMs: number };
 
   constructor(
     context: QueueContext,
     private readonly limits: ScheduleLimits,
     private readonly log: Logger,
+    loadWaitMs: number,
   ) {
     super(context, { producerId: `pico-schedules-${context.queueId}`, retryMs: RETRY_MS });
+    const untilMs = context.nowMs();
+    this.#loadWait = { fromMs: Math.floor(untilMs - loadWaitMs), untilMs };
   }
 
   /** Starts to send the ticks that are due. Returns when to call it again. */
@@ -48,13 +53,20 @@ export class TickAppender extends BatchAppender<TickBatch> {
     const due = [...schedules.byName.values()].filter(({ nextAtMs }) => nextAtMs <= nowMs);
     due.sort((left, right) => left.nextAtMs - right.nextAtMs);
     const ticks = due.slice(0, BATCH_TICKS).map(({ name, timing, nextAtMs }) => {
-      const lastAtMs = latestTick(timing, nextAtMs, nowMs);
+      const lastAtMs = latestTick(timing, nextAtMs, this.#skipsUntilMs(nextAtMs, nowMs));
       if (lastAtMs > nextAtMs) this.#logSkip(name, nextAtMs, lastAtMs);
       schedules.change({ advance: { name, lastAtMs, nextAtMs: tickAfter(timing, lastAtMs) } });
       return { name, atMs: lastAtMs };
     });
     const { epoch, partitionCount } = this.newStamp(schedules.batch.epoch, config.settings.source);
     schedules.change({ batch: { epoch, ticks, partitionCount } });
+  }
+
+  /** Of the ticks from `dueMs` up to the returned time, only the last is sent. */
+  #skipsUntilMs(dueMs: number, nowMs: number): number {
+    const { fromMs, untilMs } = this.#loadWait;
+    const wasDueDuringWait = fromMs < untilMs && dueMs <= untilMs;
+    return wasDueDuringWait ? Math.min(nowMs, Math.max(dueMs, fromMs)) : nowMs;
   }
 
   #logSkip(schedule: string, firstMissedAtMs: number, latestAtMs: number): void {

@@ -15,6 +15,19 @@ test("each tick is sent, at the cost of one load", async () => {
   expect(stage.loads.length).toBe(7);
 });
 
+test("the ticks that fall due while a queue waits for its turn in memory are all sent", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create();
+  await queue.call("PUT", "/schedules/often", { everyMs: 5000, body: "tick" });
+  await stage.unloadAll();
+  {
+    using _ = stage.holdLoads();
+    await stage.pass(22_000);
+  }
+  await stage.pass(8000);
+  expect(await stage.read("/jobs")).toHaveLength(6);
+});
+
 test.each(["delay", "sleep", "wait"])("a job is delivered when its %s ends, and its queue is not loaded earlier", async (type) => {
   using stage = await Stage.start();
   const queue = await stage.create();

@@ -1,6 +1,7 @@
 /** A node that is short of memory, on a manual clock, and requests for queues that a test unloads. */
 import { expect } from "bun:test";
 import type { NodeCoreSettings } from "../../../../src/node/core/options.ts";
+import { LoadTurns } from "../../../../src/services/coordination/load-turns.ts";
 import { Coordinator } from "../../../../src/services/queues/coordinator/coordinator.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { QueueApi, succeeded } from "../model/api.ts";
@@ -99,6 +100,26 @@ export class Stage {
   async unloadAll(): Promise<void> {
     await this.node.unload();
     expect(this.node.core.coordinators.all().length).toBe(0);
+  }
+
+  /** Keeps all loads waiting for their turns until the result is disposed of. */
+  holdLoads(): Disposable {
+    const released = Promise.withResolvers<void>();
+    const uninstall = patchMethod(
+      LoadTurns.prototype,
+      "begin",
+      (begin) =>
+        async function (streamName) {
+          await released.promise;
+          return begin.call(this, streamName);
+        },
+    );
+    return {
+      [Symbol.dispose]: () => {
+        uninstall();
+        released.resolve();
+      },
+    };
   }
 
   /** Lets time pass, and unloads each coordinator as soon as it allows that. */

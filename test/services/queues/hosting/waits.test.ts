@@ -1,5 +1,6 @@
 /** A request that waits survives the unload of its queue, does not load it, and gets its response as early as otherwise. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { LoadTurns } from "../../../../src/services/coordination/load-turns.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { Nodes } from "../model/cluster/nodes.ts";
 import { beginWait, deliveryOf, Stage, TestQueue, WAIT_MS } from "./stage.ts";
@@ -16,6 +17,44 @@ test.each(["before", "after"])("a receive that begins %s the unload waits withou
   expect([wait.response, stage.loads.length]).toEqual([null, 1]);
   await stage.node.request("POST", "/jobs", "appended");
   expect(wait.response).toMatchObject(deliveryOf({ body: "appended" }));
+});
+
+test("a request whose queue does not get its turn in memory is refused with a remedy, and has no later effect", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create();
+  const ref = await queue.send();
+  await stage.unloadAll();
+  {
+    using _ = stage.holdLoads();
+    const purge = await beginWait(stage.node, "POST", "/_sys/queues/jobs/purge");
+    await stage.pass(21_000);
+    expect(purge.response).toMatchObject({ status: 503, body: { message: expect.stringContaining("give the node more memory") } });
+  }
+  await stage.pass(1000);
+  expect(await queue.receive()).toMatchObject([{ ref }]);
+});
+
+test("requests that end jobs or change a queue go ahead of those that ask for jobs", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create();
+  const ref = await queue.send();
+  using hurry = spyOn(LoadTurns.prototype, "hurry");
+  const requests = [
+    ["POST", "/receive"],
+    ["DELETE", `/messages/${ref}`],
+    ["POST", "/purge"],
+    ["POST", "/purge", { dead: true }],
+    ["PATCH", "", { attemptsMax: 3 }],
+    ["DELETE", ""],
+  ];
+  const wereUrgent = [];
+  for (const request of requests) {
+    await stage.unloadAll();
+    hurry.mockClear();
+    await queue.call(...request);
+    wereUrgent.push(hurry.mock.calls.length > 0);
+  }
+  expect(wereUrgent).toEqual([false, true, true, true, true, true]);
 });
 
 test("receives that find nothing end on time, and load no queue", async () => {
