@@ -380,6 +380,8 @@ export interface StepRequest {
   readonly receipt: string;
   readonly from: number;
   readonly step: NewStep | null;
+  /** Only for a read in a batch, which then listens (`steps/step-listeners.ts`). A node of 0.8.0 ignores it. */
+  readonly waitMs?: number | undefined;
 }
 
 /** Each step is the JSON text of a `JobStep`. */
@@ -400,6 +402,9 @@ export interface StepExchange extends StepPage {
   readonly nowMs: number;
   readonly takesMarks: true;
 }
+
+/** What a batch of steps says about one job. With null, its request must be repeated alone. `open` is for a job that listens, and has no news. */
+export type BatchedSteps = StepExchange | "open" | null;
 
 /** The requests of several jobs. One is null if the protocol has rejected it. */
 export type JobBatch<Request> = readonly (readonly [ref: string, request: Request] | null)[];
@@ -446,7 +451,7 @@ export interface JobService {
    * Exchanges the steps of many jobs. A response is null if it is too large, or if its request is null, has failed or is slow. The last
    * two may still store their steps.
    */
-  exchangeStepBatch(requests: JobBatch<StepRequest>): Promise<(StepExchange | null)[]>;
+  exchangeStepBatch(requests: JobBatch<StepRequest>): Promise<BatchedSteps[]>;
   listSteps(ref: string, from: number, pageBytes?: number, options?: StepListOptions): Promise<StepPage>;
   /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
   signal(ref: string, name: string, value: string): Promise<boolean>;

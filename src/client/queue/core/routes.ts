@@ -196,6 +196,9 @@ export interface StepExchange extends StepPage {
   readonly nowMs: number;
 }
 
+/** What a job that listens is told. With `open`, none of its calls has ended. */
+export type StepNews = StepExchange | "open";
+
 export class QueueRoutes {
   readonly #transport: Transport;
   readonly #path: string;
@@ -327,6 +330,12 @@ export class QueueRoutes {
   /** Sends several requests of `exchangeSteps` as one. */
   async exchangeStepBatch(json: string): Promise<(StepExchange | null)[]> {
     return this.#callBatch(this.#handlerRequest("/steps", json, undefined), readStepExchange);
+  }
+
+  /** Like `exchangeStepBatch`, for reads with `waitMs`. */
+  async listenToSteps(json: string): Promise<(StepNews | null)[]> {
+    const read = (item: JsonObject): StepNews => (item.status === "open" ? "open" : readStepExchange(item));
+    return this.#callBatch(this.#handlerRequest("/steps", json, undefined), read);
   }
 
   /** If an item of the result is null, that request must be sent again on its own. */

@@ -3,7 +3,7 @@
  *
  * A wait that is not over is *parked*: its promise stays pending while the handler's other branches go on. The job goes to *sleep*, which
  * gives it back to the queue, once only parked waits are left and the handler has been *quiet*, making no call, for `sleepAfterMs`.
- * `next-action.ts` has these rules.
+ * `next-action.ts` has these rules. During that *pause*, a job with children listens for their ends (`step-listener.ts`).
  *
  * Going to sleep *halts* the delivery: open waits and new calls throw, so that the handler ends. The delivery also halts if its lease is
  * lost, if a step cannot be stored, or if the handler goes on after a step has failed.
@@ -61,6 +61,7 @@ const SHORT_WAITS_MAX = 4;
 const EARLY_SIGNALS_WITH_STARTS_MAX = 50;
 
 export interface JobStepsDeps extends ChildCallsDeps {
+  readonly worker: { readonly isStopped: boolean };
   readonly sleepAfterMs: number;
   readonly stepValues: StepValues;
 }
@@ -96,6 +97,8 @@ export class JobSteps implements StepMethods {
   #isSucceeding = false;
   /** Whether the handler has reached a skipped call after work of its own. */
   #hadLateCall = false;
+  /** Whether a call has been open in this delivery. Its end wakes the job, and the server keeps that wake until the worker listens again. */
+  #hasAwaitedChildren = false;
   #shortWaitCount = 0;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
@@ -215,6 +218,11 @@ export class JobSteps implements StepMethods {
     if (isDrained) return;
     this.#halt(handlerEndedBefore("wait"));
     await this.sendsEnded();
+  }
+
+  /** Call it if the handler has thrown a `SnoozeError`. The end of a call that it has already got must not cut that snooze short. */
+  async prepareOwnSnooze(): Promise<void> {
+    if (this.#hasAwaitedChildren && this.delivery.abortReason === null) await this.#log.confirmSeen();
   }
 
   async #callsEnded(isWanted: (call: StepCall) => boolean): Promise<void> {
@@ -365,8 +373,9 @@ export class JobSteps implements StepMethods {
   async #park(call: StepCall, untilMs: number): Promise<void> {
     this.#requireRunning();
     this.#noteActivity();
+    this.#hasAwaitedChildren ||= call.hasChildren;
     await this.#parked.park(call, untilMs);
-    if (this.#isWaiting) this.#shortWaitCount += 1;
+    if (this.#isWaiting && !call.hasChildren) this.#shortWaitCount += 1;
     this.#noteEndOfWaiting();
     this.#noteActivity();
     this.#requireRunning();
@@ -440,6 +449,12 @@ export class JobSteps implements StepMethods {
   #sleepAfterQuiet(): void {
     if (this.#shortWaitCount >= SHORT_WAITS_MAX) this.#parked.ignoreDeadlines();
     this.#afterQuiet(this.deps.sleepAfterMs, ({ isReporting }) => void this.#sleep(isReporting));
+    if (this.#hasAwaitedChildren) this.#log.listen(() => this.#listenMs);
+  }
+
+  /** A stopping worker does not listen, because it would have to wait for the rest of the handler. */
+  get #listenMs(): number {
+    return this.#isWaiting && !this.deps.worker.isStopped ? this.#quiet.leftMs : 0;
   }
 
   #awaitMissingCalls(): void {

@@ -13,10 +13,16 @@ const REPORTS_MS_MAX = 5000;
 
 export class QuietTimer {
   #timer: ClientTimer | null = null;
+  #leftMs = 0;
   #openReportCount = 0;
   #hasReportEndedInTick = false;
 
   constructor(private readonly clock: ClientClock) {}
+
+  /** How much more quiet is needed, as of the last tick. */
+  get leftMs(): number {
+    return this.#leftMs;
+  }
 
   async trackReport(report: Promise<void>): Promise<void> {
     this.#openReportCount += 1;
@@ -33,18 +39,18 @@ export class QuietTimer {
    * it calls `run` anyway, with `isReporting`.
    */
   start(quietMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
-    let leftMs = quietMs;
+    this.#leftMs = quietMs;
     let totalMs = 0;
     const tick = (): void => {
       const hasReported = this.#openReportCount > 0 || this.#hasReportEndedInTick;
-      leftMs = hasReported ? Math.max(quietMs, TICK_MS) : leftMs - TICK_MS;
+      this.#leftMs = hasReported ? Math.max(quietMs, TICK_MS) : this.#leftMs - TICK_MS;
       totalMs += TICK_MS;
-      if (leftMs <= 0 || totalMs >= quietMs + REPORTS_MS_MAX) run({ isReporting: leftMs > 0 });
+      if (this.#leftMs <= 0 || totalMs >= quietMs + REPORTS_MS_MAX) run({ isReporting: this.#leftMs > 0 });
       else scheduleTick();
     };
     const scheduleTick = (): void => {
       this.#hasReportEndedInTick = false;
-      this.#timer = this.clock.schedule(Math.min(leftMs, TICK_MS), tick);
+      this.#timer = this.clock.schedule(Math.min(this.#leftMs, TICK_MS), tick);
     };
     this.cancel();
     scheduleTick();

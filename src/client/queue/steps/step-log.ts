@@ -3,6 +3,8 @@
  *
  * One request is in flight at a time. Each says in `from` how many records the worker has. If the server has more, it stores nothing and
  * returns those, and the worker tries again. So a request is safe to repeat, and the worker knows every record before its own.
+ *
+ * Only `listen` runs beside that request, so that it never delays a step.
  */
 import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
 import type { ClientClock } from "../../core/environment.ts";
@@ -10,6 +12,7 @@ import { isStreamError } from "../../core/errors/stream-error.ts";
 import { type DeliveredSteps, takeDeliveredSteps } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
 import type { StepExchange } from "../core/routes.ts";
+import type { StepListener } from "./step-listener.ts";
 import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";
 import type { StepRequests } from "./step-requests.ts";
 
@@ -28,6 +31,7 @@ export interface NewStep {
 export interface StepLogDeps {
   readonly clock: ClientClock;
   readonly stepRequests: StepRequests;
+  readonly stepListener: StepListener;
 }
 
 /** A poll is a read that is not retried. */
@@ -47,6 +51,7 @@ export class StepLog {
   /** The server's time less this machine's monotonic one. */
   #clockOffsetMs = 0;
   #takesMarks = false;
+  #isListening = false;
   /** The tasks that have not ended, including the one in flight. */
   readonly #pending = new Set<Pending>();
 
@@ -88,6 +93,56 @@ export class StepLog {
   /** Looks for signals, unless a request is in flight. A failure loses nothing, because a signal also ends the job's next sleep. */
   poll(): void {
     if (this.#pending.size === 0) this.#enqueue("poll").catch(() => {});
+  }
+
+  /**
+   * Waits for the ends of the job's calls while `leftMs` is positive. Like a poll, it may fail without harm.
+   *
+   * Each request tells the server that the records so far need no wake. So `leftMs` must be 0 once the job is going to sleep.
+   */
+  listen(leftMs: () => number): void {
+    if (this.#isListening) return;
+    this.#isListening = true;
+    const stop = (): void => {
+      this.#isListening = false;
+    };
+    this.#listenWhile(leftMs).then(stop, stop);
+  }
+
+  async #listenWhile(leftMs: () => number): Promise<void> {
+    let from = this.count;
+    const format = (waitMs: number): string => {
+      from = this.count;
+      return this.#formatListen(waitMs);
+    };
+    while (leftMs() > 0) {
+      const news = await this.deps.stepListener.listen({ leftMs, format });
+      if (news === null || leftMs() === 0) return;
+      if (news === "open") continue;
+      const isOvertaken = this.#pending.size > 0 || this.count !== from;
+      if (news.status === "stale" || news.more) await this.#enqueue("poll");
+      // A node of 0.8.0 runs the queue, and has responded without waiting.
+      else if (news.next === from) return;
+      else if (isOvertaken) await this.#enqueue("poll");
+      else this.#acceptNews(news);
+      // Further requests would get the same response at once.
+      if (this.count === from) return;
+    }
+  }
+
+  #acceptNews(news: StepExchange): void {
+    this.respondedAtMs = this.deps.clock.monotonicMs();
+    this.#addRecords("poll", news);
+    this.onResponse();
+  }
+
+  /** Tells the server that the records so far need no wake. If this fails, the job only wakes too early once. */
+  async confirmSeen(): Promise<void> {
+    await this.deps.stepListener.sendNow([this.#formatListen(0)]);
+  }
+
+  #formatListen(waitMs: number): string {
+    return `{"ref":"${this.delivery.message.ref}",${this.#position},"waitMs":${waitMs}}`;
   }
 
   /**

@@ -181,6 +181,7 @@ export class Attempt {
     const hasSucceeded = failure === null && !wasHalted && delivery.abortReason === null;
     if (hasSucceeded && this.#steps?.runsOnlyLosers) void this.#output?.finish(result);
     if (this.#steps !== null) await this.#steps.drain(failure === null ? "returned" : "threw");
+    if (this.#steps !== null && !wasHalted && failure?.reason instanceof SnoozeError) await this.#steps.prepareOwnSnooze();
 
     // A halt with `PermanentError` counts even after the handler's end. It can mean that a step has run but its value cannot be stored, and
     // a retry would repeat that step's effect.

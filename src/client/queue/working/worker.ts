@@ -28,6 +28,7 @@ import { partOf } from "../core/settlements.ts";
 import { AttemptTracer, type Tracing } from "../core/tracing.ts";
 import type { ManyQueueRoutes } from "../many-queues/many-queue-routes.ts";
 import { UnreachableQueues } from "../many-queues/unreachable-queues.ts";
+import { type LongListen, StepListener } from "../steps/step-listener.ts";
 import { StepRequests } from "../steps/step-requests.ts";
 import { StepValues } from "../steps/step-values.ts";
 import { Attempt, type AttemptDeps } from "./attempt.ts";
@@ -85,6 +86,7 @@ export class QueueWorker implements WorkerLoop {
   readonly #unreachable = new UnreachableQueues();
   readonly #outcomes = new Outcomes();
   readonly #waitingResults = new WaitingResults();
+  readonly #longListen: LongListen = { isInFlight: false };
   readonly #attemptDepsByQueue = new Map<QueueRoutes, AttemptDeps>();
   /** The slots that have no handler, and that no request in flight may fill. */
   #freeSlots: number;
@@ -355,6 +357,7 @@ export class QueueWorker implements WorkerLoop {
       outages: this.#outputOutages,
       reportBatches: createReportBatches(this.#clock, routes),
       stepRequests: new StepRequests(this.#clock, routes, this.#outputOutages),
+      stepListener: new StepListener(routes, this.#longListen),
       stepValues: new StepValues(),
       url: this.#transport.base,
       checkedQueues: new Map(),

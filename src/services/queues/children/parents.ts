@@ -23,6 +23,7 @@ import type { NewStep } from "../queue-service.ts";
 import type { Entry } from "../state/entries/entry.ts";
 import { parseStepStreamName } from "../step-stream-names.ts";
 import { formatCall, parseCall, toEndedStep } from "../steps/call-format.ts";
+import type { StepListeners } from "../steps/step-listeners.ts";
 import type { StepOwners } from "../steps/step-owners.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
 import type { StepSummary } from "../steps/step-summaries.ts";
@@ -47,6 +48,7 @@ interface ParentsDeps extends MessageDeps {
   readonly jobs: Jobs;
   readonly owners: StepOwners;
   readonly streams: StepStreams;
+  readonly listeners: StepListeners;
 }
 
 /** A scan counts as work. So a queue that scanned after each turn in memory would keep its must-run flag, and be loaded forever. */
@@ -339,10 +341,11 @@ export class Parents implements CallKeeper {
     }
   }
 
-  /** Writes the wakes so far, and gives their jobs to the workers that wait. */
+  /** Writes the wakes so far, and gives their jobs to the workers that wait or listen. */
   #publish(): void {
     this.context.write();
     this.context.react();
+    this.deps.listeners.notify();
   }
 
   #noteActivity(): void {
