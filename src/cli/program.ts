@@ -2,12 +2,12 @@
  * The `pico` program: its commands and exit codes. It exits with 0 on success, 2 for an invalid command line or setting, and 1 for
  * any other failure. A failure prints one line on stderr.
  */
-import { Argument, Command, CommanderError, type Help } from "commander";
+import { Argument, Command, CommanderError, Help } from "commander";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { hidePostgresUrl } from "../node/config/postgres-uri.ts";
-import { loadCommands } from "./commands.ts";
-import { completionCommand } from "./completion/completion.ts";
+import { TOP_COMMANDS } from "./commands.ts";
+import { COMPLETION_NAME, completionCommand } from "./completion/completion.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
@@ -35,7 +35,7 @@ interface ProgramRun {
 export async function runProgram(words: readonly string[], self: ProgramProcess): Promise<number> {
   const run: ProgramRun = { self, helpText: "", exitCode: 0 };
   try {
-    await parse(createProgram(await loadCommands(commandWordOf(words)), run), words, run);
+    await parse(await createProgram(commandNameIn(words), run), words, run);
     if (run.helpText !== "") await self.output.write(utf8Encoder.encode(run.helpText));
     return run.exitCode;
   } catch (error) {
@@ -57,16 +57,22 @@ async function parse(program: Command, words: readonly string[], run: ProgramRun
   }
 }
 
-/** Returns the first word that is neither a global flag nor its value. */
-function commandWordOf(words: readonly string[]): string {
-  const [first = ""] = words;
-  const global = GLOBAL_FLAGS.find(({ flag }) => flag === first.split("=")[0]);
-  if (global === undefined) return first;
-  const takesNextWord = toOption(global).required && !first.includes("=");
-  return commandWordOf(words.slice(takesNextWord ? 2 : 1));
+/**
+ * Returns the first word that names a command and is not the value of a global flag, or null if there is none. That is the only command
+ * which commander can run or describe, whether or not `help` or `--` comes before it.
+ */
+function commandNameIn(words: readonly string[]): string | null {
+  let isFlagValue = false;
+  for (const word of words) {
+    if (isFlagValue) isFlagValue = false;
+    else if (word === COMPLETION_NAME || TOP_COMMANDS.some(({ name }) => name === word)) return word;
+    else isFlagValue = GLOBAL_FLAGS.some((global) => global.flag === word && toOption(global).required);
+  }
+  return null;
 }
 
-function createProgram(commands: readonly (CommandDefinition | CommandGroup)[], run: ProgramRun): Command {
+/** Loads the command named `wanted`, and only lists the others. A completion script needs them all. */
+async function createProgram(wanted: string | null, run: ProgramRun): Promise<Command> {
   const program = new Command("pico")
     .description("Event streams and job queues for HTTP, Kafka and SQS clients, in one executable.")
     .usage("COMMAND [FLAGS]")
@@ -75,10 +81,21 @@ function createProgram(commands: readonly (CommandDefinition | CommandGroup)[], 
     .helpCommand("help [COMMAND]", "print help for a command")
     .exitOverride();
   configure(program, run, "pico");
+  program.configureHelp({ ...helpStyle(run.self), subcommandTerm: topCommandTerm });
   for (const definition of GLOBAL_FLAGS) program.addOption(toOption(definition));
-  for (const definition of [...commands, completionCommand(program)]) add(program, definition, [], run);
+  for (const { name, summary, load } of TOP_COMMANDS) {
+    if (wanted === name || wanted === COMPLETION_NAME) add(program, { name, summary, ...(await load()) }, [], run);
+    else program.command(name).summary(summary);
+  }
+  add(program, completionCommand(program), [], run);
   program.addHelpText("after", "\nRun pico COMMAND --help for details and examples.");
   return program;
+}
+
+/** Returns the left column of the list of commands. commander cannot derive it for a command that is not loaded. */
+function topCommandTerm(command: Command): string {
+  const listed = TOP_COMMANDS.find(({ name }) => name === command.name());
+  return listed?.usage === undefined ? new Help().subcommandTerm(command) : `${listed.name} ${listed.usage}`;
 }
 
 /** `inherited` holds the flags of the enclosing groups. */

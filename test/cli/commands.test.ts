@@ -1,12 +1,36 @@
 import { expect, test } from "bun:test";
-import { loadCommands } from "../../src/cli/commands.ts";
+import { TOP_COMMANDS } from "../../src/cli/commands.ts";
+import { runProgram } from "../../src/cli/program.ts";
+import { FakeProcess } from "./fake-process.ts";
 
-test("the name of each command loads that command alone", async () => {
-  const all = await loadCommands("help");
-  expect(all.length).toBeGreaterThan(20);
-  for (const command of all) expect(await loadCommands(command.name)).toEqual([command]);
-});
+async function outputOf(words: string): Promise<string> {
+  const self = new FakeProcess({});
+  expect(await runProgram(words.split(" "), self)).toBe(0);
+  return self.outputText;
+}
 
-test.each(["", "--help", "completion", "qeueu", "constructor"])("the word %j loads every command", async (word) => {
-  expect(await loadCommands(word)).toEqual(await loadCommands("help"));
+test.each(TOP_COMMANDS.map((command) => [command.name, command] as const))(
+  "the list of commands shows whether %s has flags, and its operands",
+  async (name, { usage = "", load }) => {
+    const [usageLine = ""] = (await outputOf(`${name} --help`)).split("\n");
+    const details = await load();
+    const operands = "operands" in details ? usageLine.replace(`Usage: pico ${name} [options]`, "") : "";
+    expect(usage).toBe(`${details.flags.length > 0 ? "[options]" : ""}${operands}`.trim());
+  },
+);
+
+test.each([
+  "help ls",
+  "help -- ls",
+  "-- help ls",
+  "--http2 ls --help",
+  "--profile=queue ls --help",
+  "--profile queue ls --help",
+  "--profile --token ls --help",
+  "help --profile completion ls",
+  "ls queue --help",
+])("pico %s prints the whole help of ls", async (words) => {
+  const output = await outputOf(words);
+  expect(output).toContain("Examples:");
+  expect(output).toBe(await outputOf("ls --help"));
 });

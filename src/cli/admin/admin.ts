@@ -1,6 +1,6 @@
 /** `pico admin`: operator commands that call a node's admin API. */
 
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { ADMIN_CLAIM_FILES_COMMAND } from "./claim-files.ts";
 import { ADMIN_CLUSTER_COMMAND } from "./cluster.ts";
 import { ADMIN_FLAGS } from "./flags.ts";
@@ -15,9 +15,7 @@ import { ADMIN_TOKENS_GROUP } from "./tokens.ts";
 import { ADMIN_TRANSACTIONS_COMMAND } from "./transactions.ts";
 import { ADMIN_TRANSFER_COMMAND } from "./transfer.ts";
 
-export const ADMIN_GROUP: CommandGroup = {
-  name: "admin",
-  summary: "inspect and manage a cluster",
+export const ADMIN_GROUP: GroupDetails = {
   description: [
     "Calls a node's admin API. Errors are printed with their HTTP status, for example: pico: 404 Not Found: there is no stream /x.",
   ],

@@ -6,7 +6,7 @@ import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/clien
 import { openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import type { LineOptions } from "../connection/stream-client.ts";
-import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandCall, type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { formatError, unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED, type ProgramProcess } from "../framework/program-process.ts";
@@ -24,9 +24,7 @@ export const CLI_PRODUCER_IDS = 1024;
 /** The pool for topics is smaller, because a run uses several ids. */
 export const CLI_TOPIC_PRODUCER_IDS = 256;
 
-export const APPEND_COMMAND: CommandDefinition = {
-  name: "append",
-  summary: "append each line of stdin as a record, or a file as one",
+export const APPEND_COMMAND: CommandDetails = {
   description: [
     "Reads UTF-8 lines from stdin and appends each as a record, in order and exactly once. A single line is sent immediately; lines " +
       "that arrive faster than the server responds are batched. The line ending is not part of the record, and is optional on the last " +

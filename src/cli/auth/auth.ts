@@ -1,5 +1,5 @@
 /** `pico auth`: the tokens of the user. `pico admin tokens` manages those of the cluster. */
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { AUTH_GENERATE_COMMAND } from "./generate.ts";
 import { AUTH_INIT_COMMAND } from "./init.ts";
 import { AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND } from "./login.ts";
@@ -7,9 +7,7 @@ import { AUTH_SIGN_COMMAND } from "./sign.ts";
 import { AUTH_SQS_KEYS_COMMAND } from "./sqs-keys.ts";
 import { AUTH_STATUS_COMMAND } from "./status.ts";
 
-export const AUTH_GROUP: CommandGroup = {
-  name: "auth",
-  summary: "log in, and create or sign tokens",
+export const AUTH_GROUP: GroupDetails = {
   description: [
     "A server started with --auth required needs a token. Commands send that of --token or PICO_TOKEN, or else the one that " +
       "pico auth login has stored for the current profile.",

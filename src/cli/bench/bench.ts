@@ -1,10 +1,8 @@
 /** `pico bench`: measures a server's append throughput and latency. The implementation loads only when the command runs. */
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandDetails } from "../framework/command-definition.ts";
 import { BENCH_FLAGS, readBenchSettings } from "./settings.ts";
 
-export const BENCH_COMMAND: CommandDefinition = {
-  name: "bench",
-  summary: "measure a server's throughput and latency",
+export const BENCH_COMMAND: CommandDetails = {
   description: [
     "Creates streams, appends to them and reads them back for a while, and then deletes them. It works with any server of the Pico " +
       "protocol or of Durable Streams. Progress and results go to stderr.",

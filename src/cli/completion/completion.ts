@@ -7,13 +7,15 @@ import { fishCompletion } from "./fish.ts";
 import { readCompletionTree } from "./tree.ts";
 import { zshCompletion } from "./zsh.ts";
 
+export const COMPLETION_NAME = "completion";
+
 const SCRIPTS = { bash: bashCompletion, zsh: zshCompletion, fish: fishCompletion };
 const SHELLS = Object.keys(SCRIPTS);
 
 /** `program` is inspected when the command runs, by which time all commands are registered. */
 export function completionCommand(program: Command): CommandDefinition {
   return {
-    name: "completion",
+    name: COMPLETION_NAME,
     summary: "print a shell completion script",
     description: [
       "Prints a script that completes commands, flags and flag values when you press Tab. Load it in your shell's startup file.",

@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { readCertificates } from "../connection/network.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue, parseEndpoint } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
@@ -164,9 +164,7 @@ function describe({ endpoint, protocol, isHttp2, tlsCa }: Profile): string {
   return words.filter((word) => word !== null).join(" ") || "(empty)";
 }
 
-export const CONFIG_GROUP: CommandGroup = {
-  name: "config",
-  summary: "save connection settings as profiles",
+export const CONFIG_GROUP: GroupDetails = {
   description: ["A flag overrides its variable, which overrides the profile. pico serve does not read profiles."],
   flags: [],
   commands: [SET_COMMAND, GET_COMMAND, LS_COMMAND, USE_COMMAND, RM_COMMAND, PATH_COMMAND],

@@ -14,7 +14,7 @@ import { type ClientSettings, RETRY_FLAG, readClientSettings, readRetryMs, toCli
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
-import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandCall, type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import { parseEndpoint } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
@@ -29,9 +29,7 @@ import { Progress } from "./plan/progress.ts";
 import { describeRemedies, Refusal } from "./remote/refusal.ts";
 import { RemoteStream } from "./remote/remote-stream.ts";
 
-export const COPY_COMMAND: CommandDefinition = {
-  name: "copy",
-  summary: "copy a stream or topic from a backup or another server",
+export const COPY_COMMAND: CommandDetails = {
   description: [
     "Keeps its partitions, offsets, times, keys, payloads and settings, and without --as also the positions of its groups. Stop its " +
       "producers and consumers first. The token needs every operation on every stream.",

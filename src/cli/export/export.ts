@@ -16,7 +16,7 @@ import { RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "..
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
 import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
-import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandCall, type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
@@ -31,9 +31,7 @@ import { describeReplacedStream } from "./replaced-stream.ts";
 import { SegmentFiles } from "./segment-files.ts";
 import { StagedFiles } from "./staged-files.ts";
 
-export const EXPORT_COMMAND: CommandDefinition = {
-  name: "export",
-  summary: "write a stream or topic as Parquet or JSON Lines files",
+export const EXPORT_COMMAND: CommandDetails = {
   description: [
     "Writes the records to DIR/STREAM/date=DAY/, where DuckDB, pandas, Spark or jq can read them, and prints the path of each file. " +
       "A file holds one segment's records of one day in UTC, up to about 128 MiB. pico import reads the files back.",

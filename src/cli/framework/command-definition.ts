@@ -1,13 +1,19 @@
-/** A declarative command: its arguments, its help and its handler. `program.ts` lists all commands. */
+/** A declarative command: its arguments, its help and its handler. `commands.ts` lists all commands. */
 import { NODE_ID_MAX, NODE_ID_MIN } from "../../domain/limits.ts";
 import type { FlagDefinition } from "./flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "./flag-values.ts";
 import type { ProgramProcess } from "./program-process.ts";
 
-export interface CommandDefinition {
+export interface CommandDefinition extends CommandHeading, CommandDetails {}
+
+/** A top-level command has its heading in `commands.ts`, and only its details in its own module. */
+export interface CommandHeading {
   readonly name: string;
   /** One line, shown in the command list. */
   readonly summary: string;
+}
+
+export interface CommandDetails {
   /** Paragraphs, which the help wraps. */
   readonly description: readonly string[];
   /** The positional arguments, in order. */

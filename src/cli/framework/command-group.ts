@@ -1,11 +1,10 @@
 /** A command with subcommands, such as `pico admin`. Its flags are accepted before or after the subcommand. */
-import type { CommandDefinition } from "./command-definition.ts";
+import type { CommandDefinition, CommandHeading } from "./command-definition.ts";
 import type { FlagDefinition } from "./flag-definition.ts";
 
-export interface CommandGroup {
-  readonly name: string;
-  /** One line, shown in the command list. */
-  readonly summary: string;
+export interface CommandGroup extends CommandHeading, GroupDetails {}
+
+export interface GroupDetails {
   /** Paragraphs, which the help wraps. */
   readonly description: readonly string[];
   /** Shared by all subcommands, as are their environment variables. */

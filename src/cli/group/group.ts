@@ -1,13 +1,11 @@
 /** `pico group`: shows and changes consumer groups. */
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { GROUP_DELETE_COMMAND } from "./delete.ts";
 import { GROUP_DESCRIBE_COMMAND } from "./describe.ts";
 import { GROUP_LS_COMMAND } from "./ls.ts";
 import { GROUP_RESET_COMMAND } from "./reset.ts";
 
-export const GROUP_COMMANDS: CommandGroup = {
-  name: "group",
-  summary: "show, reset or delete consumer groups",
+export const GROUP_COMMANDS: GroupDetails = {
   description: [
     "The members of a group share the reading of streams and topics, and the server stores how far they got. To read as a member, " +
       "use pico read STREAM --group GROUP, which creates the group if needed.",

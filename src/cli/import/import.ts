@@ -11,7 +11,7 @@ import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
-import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandCall, type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, flagGroup } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { describeError, remedyOf, unsupported } from "../framework/format-error.ts";
@@ -30,9 +30,7 @@ import { checkTableFiles } from "./table-files.ts";
 /** Time to read that a file will be appended again, and to stop that. A prompt would hang the scripts that run in a terminal. */
 const REPEAT_PAUSE_SECONDS = 10;
 
-export const IMPORT_COMMAND: CommandDefinition = {
-  name: "import",
-  summary: "append the rows of Parquet, JSON Lines or CSV files",
+export const IMPORT_COMMAND: CommandDetails = {
   description: [
     "Appends each row as a JSON object, in order. Files that pico export wrote give back their keys, headers and bodies. A directory " +
       "stands for the files in it and below it. Files may be compressed with gzip or zstd.",

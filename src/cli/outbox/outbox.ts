@@ -1,11 +1,9 @@
 /** `pico outbox`: the tables of the outbox, and what is in them. */
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { OUTBOX_SQL_COMMAND } from "./sql.ts";
 import { OUTBOX_STATUS_COMMAND } from "./status.ts";
 
-export const OUTBOX_GROUP: CommandGroup = {
-  name: "outbox",
-  summary: "set up and inspect the outbox in an application's Postgres",
+export const OUTBOX_GROUP: GroupDetails = {
   description: [
     "An application sends a record or a job by inserting a row into the table pico_outbox, in its own transaction. A node that runs " +
       "with --outbox appends each committed row once, and deletes it.",

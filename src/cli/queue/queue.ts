@@ -1,6 +1,6 @@
 /** `pico queue`: creates work queues, sends to them and works them off. */
 
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { QUEUE_CREATE_COMMAND, QUEUE_PAUSE_COMMANDS, QUEUE_SET_COMMAND } from "./create.ts";
 import { QUEUE_DEAD_COMMAND, QUEUE_REDRIVE_COMMAND } from "./dead.ts";
 import { QUEUE_DELETE_COMMAND, QUEUE_PURGE_COMMAND } from "./delete.ts";
@@ -12,9 +12,7 @@ import { QUEUE_SEND_COMMAND } from "./send.ts";
 import { QUEUE_SIGNAL_COMMAND, QUEUE_STEPS_COMMAND } from "./steps.ts";
 import { QUEUE_WORK_COMMAND } from "./work.ts";
 
-export const QUEUE_COMMANDS: CommandGroup = {
-  name: "queue",
-  summary: "send jobs to work queues, and run them",
+export const QUEUE_COMMANDS: GroupDetails = {
   description: [
     "A queue hands each message to one worker. A message that fails is retried after a backoff, and becomes a dead letter after its " +
       "last attempt. The messages are the records of a stream or topic, the queue's source.",

@@ -11,7 +11,7 @@ import { DATABASE_FILE_NAME, isOnFiles, type Setup } from "../../node/ops/backup
 import { type ArchiveOptions, backUpToArchive, KEEP_DEFAULT } from "../../node/ops/backup/to-archive.ts";
 import { backUpToDirectory, type Total } from "../../node/ops/restore/copy-setup.ts";
 import type { FillOptions } from "../../node/ops/restore/empty-setup.ts";
-import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandCall, CommandDetails } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import { variableOf } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
@@ -24,9 +24,7 @@ import { MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 
 const GENERATIONS_MAX = 10_000;
 
-export const BACKUP_COMMAND: CommandDefinition = {
-  name: "backup",
-  summary: "back up a running node or cluster, or check its backups",
+export const BACKUP_COMMAND: CommandDetails = {
   description: [
     "Reads the stored data directly, while the nodes keep working. Run it as the same user, with the same storage flags as pico serve. " +
       "The backup contains every record acknowledged before the command began, with the payloads and tables. If it is interrupted, run " +

@@ -4,7 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { runChecks } from "../../node/ops/doctor/doctor.ts";
 import type { Finding } from "../../node/ops/doctor/finding.ts";
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandDetails } from "../framework/command-definition.ts";
 import { hasColors, paint } from "../framework/terminal-colors.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
 import { readServeSettings } from "./serve-settings.ts";
@@ -13,9 +13,7 @@ const COLORS = { ok: "green", warn: "yellow", fail: "red" } as const;
 const LEVEL_WIDTH = 4;
 const WHAT_WIDTH = 20;
 
-export const DOCTOR_COMMAND: CommandDefinition = {
-  name: "doctor",
-  summary: "check that a node can run here",
+export const DOCTOR_COMMAND: CommandDetails = {
   description: [
     "Pass the same flags and environment as to pico serve. Checks directories, free space, file systems, the node lock, buckets, the " +
       "database with its snapshot and command log, whether it fits the stored data, the outbox's tables and rights, listener ports, " +

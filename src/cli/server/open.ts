@@ -12,7 +12,7 @@ import { budgetsOf, type StorageSettings } from "../../node/config/settings.ts";
 import { formatMoment } from "../../node/ops/backup/core/report.ts";
 import { type OpenedGeneration, openGeneration } from "../../node/ops/open/open-generation.ts";
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
-import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandCall, CommandDetails } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import type { ServeProcess } from "../framework/program-process.ts";
 import { logToStderr, printWarnings, readPlace } from "./copy-command.ts";
@@ -20,9 +20,7 @@ import { readMoment } from "./restore.ts";
 import { announce, firstStopSignal } from "./serve.ts";
 import { chooseMemoryLimit, MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 
-export const OPEN_COMMAND: CommandDefinition = {
-  name: "open",
-  summary: "read a backup with any client, without restoring it",
+export const OPEN_COMMAND: CommandDetails = {
   description: [
     "Starts a node that reads from the backup and writes nothing outside its own memory. It listens on free loopback ports, and prints " +
       "them with a token that can only view. It delivers, exports, trims and deletes nothing, and ignores the variables of pico serve " +

@@ -9,7 +9,7 @@ import { restoreFromBackup } from "../../node/ops/restore/from-backup.ts";
 import type { RestoreProgress } from "../../node/ops/restore/options.ts";
 import type { RestoreReport } from "../../node/ops/restore/restore.ts";
 import { restoreToFile } from "../../node/ops/restore/to-file.ts";
-import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandCall, CommandDetails } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { parseTimeSpan } from "../streams/read-flags.ts";
@@ -30,9 +30,7 @@ import { readNodeId, readStorageLocations } from "./serve-settings.ts";
 const UNDONE_NOTE =
   "everything since the backup is undone: repeat revocations of tokens and signals to workflows, and reset the positions that clients store";
 
-export const RESTORE_COMMAND: CommandDefinition = {
-  name: "restore",
-  summary: "restore a backup, or rebuild a node's database",
+export const RESTORE_COMMAND: CommandDetails = {
   description: [
     "With --from, fills an empty setup from an archive or a data directory. The setup may be of any kind, so this also moves a node " +
       "on files to Postgres and a bucket, or back. Name it with the flags of pico serve. If the command is interrupted, run it again. " +

@@ -3,15 +3,13 @@
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
 import type { Settings } from "../../node/config/settings.ts";
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandDetails } from "../framework/command-definition.ts";
 import { serve } from "./serve.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
 import { runtimeMemoryWarning } from "./serve-memory.ts";
 import { readServeSettings } from "./serve-settings.ts";
 
-export const SERVE_COMMAND: CommandDefinition = {
-  name: "serve",
-  summary: "run a node",
+export const SERVE_COMMAND: CommandDetails = {
   description: [
     "Prints its listen addresses on stdout and logs to stderr. SIGINT or SIGTERM stops it gracefully; a second signal stops it " +
       "immediately. With TLS, SIGHUP reloads the certificate.",

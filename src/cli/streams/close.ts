@@ -2,11 +2,9 @@
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream } from "../connection/open-stream.ts";
 import { isTopicError } from "../connection/topic-detection.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 
-export const CLOSE_COMMAND: CommandDefinition = {
-  name: "close",
-  summary: "permanently close a stream or topic to appends",
+export const CLOSE_COMMAND: CommandDetails = {
   description: [
     "The records remain readable, and readers that follow the stream stop at its end. Closing a closed stream succeeds. Prints the " +
       'position after the last record on stderr, for example "closed next=3". A topic is closed as a whole, and prints only "closed".',

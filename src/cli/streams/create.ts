@@ -6,7 +6,7 @@ import { byName, type Setting } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, FILES_SETTINGS } from "../../wire/stream-settings.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
 import { readSeconds } from "../framework/quantities.ts";
@@ -19,9 +19,7 @@ import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 const CONTENT_TYPE_DEFAULT = "application/octet-stream";
 const CREATE_SETTINGS = [...COMMON_SETTINGS, ...FILES_SETTINGS];
 
-export const CREATE_COMMAND: CommandDefinition = {
-  name: "create",
-  summary: "create a stream or topic",
+export const CREATE_COMMAND: CommandDetails = {
   description: [
     'Prints "created=true" on stderr, or "created=false" if the stream already exists with the same settings. Fails if it exists with ' +
       "different settings.",

@@ -1,13 +1,11 @@
 /** `pico delete`: removes a stream with its records. */
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { describeUnfinishedExport, probeExport } from "./unfinished-export.ts";
 
-export const DELETE_COMMAND: CommandDefinition = {
-  name: "delete",
-  summary: "delete a stream or topic and its records",
+export const DELETE_COMMAND: CommandDetails = {
   description: [
     'Prints "deleted=true" on stderr, or "deleted=false" if the stream did not exist; both count as success. Does not ask for ' +
       "confirmation, and cannot be undone.",

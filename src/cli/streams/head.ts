@@ -6,16 +6,14 @@ import { HEADER_SETTINGS } from "../../wire/stream-settings.ts";
 import { type ClientSettings, readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { isTopicError } from "../connection/topic-detection.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { describeSettings, sectionsInUse } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { describeShape, encodeStreamJson, printLines, type StreamSummary } from "../output/stream-lines.ts";
 import { PART_FLAGS, readPart } from "./part-flags.ts";
 
-export const HEAD_COMMAND: CommandDefinition = {
-  name: "head",
-  summary: "print where a stream starts and ends",
+export const HEAD_COMMAND: CommandDetails = {
   description: [
     'Prints one line, for example "start=0 next=3 closed=false type=text/plain". start is the first readable position, and next is ' +
       'the position that the next record will get. Retention limits follow if the stream has any, as in "retention=7d". If the ' +

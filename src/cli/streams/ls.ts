@@ -7,7 +7,7 @@ import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/lim
 import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import type { CommandDetails } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
@@ -18,9 +18,7 @@ import { describeShape, encodeStreamJson, printLines } from "../output/stream-li
 /** A queue's prefix followed by this sorts after all its outputs, whose names go on with a digit. */
 const AFTER_DIGITS = ":";
 
-export const LS_COMMAND: CommandDefinition = {
-  name: "ls",
-  summary: "list streams and topics",
+export const LS_COMMAND: CommandDetails = {
   description: [
     'Prints one line per stream, in byte order of the names, for example "/logs/app start=0 next=3 closed=false". A position is "-" ' +
       "if the responding node does not know it. A note on stderr says when there are more streams. Not available over Durable Streams.",

@@ -1,7 +1,7 @@
 /** `pico read`: prints the records of a stream up to its tail. */
 
 import { RETRY_FLAG } from "../connection/client-flags.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import { KEEP_NAMES_FLAG, SAVE_FLAG } from "../payload/save.ts";
 import { PART_FLAGS } from "./part-flags.ts";
@@ -10,9 +10,7 @@ import { FILTER_FLAGS, printMatches } from "./print-matches.ts";
 import { printRecords } from "./print-records.ts";
 import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, POSITION_FLAG, SINCE_FLAG } from "./read-flags.ts";
 
-export const READ_COMMAND: CommandDefinition = {
-  name: "read",
-  summary: "print the records of a stream or topic",
+export const READ_COMMAND: CommandDetails = {
   description: [
     "Prints one line per record: its position, a tab, and its text, or <N bytes> if it is not UTF-8. Stops at the end of the stream, " +
       "unless --follow is given. --long and --json also show timestamps, keys, headers and binary bodies.",

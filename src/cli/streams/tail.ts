@@ -1,13 +1,11 @@
 /** `pico tail`: prints new records. */
 import { RETRY_FLAG } from "../connection/client-flags.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { PART_FLAGS } from "./part-flags.ts";
 import { printRecords } from "./print-records.ts";
 import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, POSITION_FLAG, SINCE_FLAG } from "./read-flags.ts";
 
-export const TAIL_COMMAND: CommandDefinition = {
-  name: "tail",
-  summary: "print new records as they arrive",
+export const TAIL_COMMAND: CommandDetails = {
   description: [
     "Waits for records after the current end of the stream, prints the first ones to arrive in the format of pico read, and exits. " +
       "The wait is limited by the server's long-poll timeout (25 s by default).",

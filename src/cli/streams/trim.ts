@@ -5,13 +5,11 @@ import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { requireTopic } from "../connection/topic-detection.ts";
-import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { type CommandDetails, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { PART_FLAGS, partRequired, readPart } from "./part-flags.ts";
 
-export const TRIM_COMMAND: CommandDefinition = {
-  name: "trim",
-  summary: "delete the records before a sequence number",
+export const TRIM_COMMAND: CommandDetails = {
   description: [
     'Prints the first remaining position on stderr, for example "trimmed start=1000". The start never moves backwards or past the end ' +
       "of the stream. A topic is trimmed one segment or partition at a time. Not available over Durable Streams.",

@@ -5,7 +5,7 @@ import { LIST_LIMIT_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MA
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { formatDuration, readSeconds } from "../framework/quantities.ts";
@@ -203,9 +203,7 @@ const DELETE: CommandDefinition = {
   },
 };
 
-export const SUBSCRIPTION_COMMANDS: CommandGroup = {
-  name: "subscription",
-  summary: "show, create, change or delete subscriptions",
+export const SUBSCRIPTION_COMMANDS: GroupDetails = {
   description: ["A subscription follows a set of streams, and wakes a worker with a webhook or an event when any of them has new records."],
   flags: [],
   commands: [LS, DESCRIBE, CREATE, SET, DELETE],

@@ -1,5 +1,5 @@
 /** `pico topic`: shows and changes a topic's segments and settings. */
-import type { CommandGroup } from "../framework/command-group.ts";
+import type { GroupDetails } from "../framework/command-group.ts";
 import { TOPIC_DESCRIBE_COMMAND } from "./describe.ts";
 import { TOPIC_FLUSH_COMMAND } from "./flush.ts";
 import { TOPIC_MERGE_COMMAND, TOPIC_SPLIT_COMMAND } from "./reshape.ts";
@@ -8,9 +8,7 @@ import { TOPIC_SET_COMMAND } from "./set.ts";
 /** The topic subcommands of Kafka's tools, and the stream commands that do their jobs. */
 const STREAM_COMMANDS = { create: "create", delete: "delete", list: "ls", ls: "ls", produce: "append", consume: "read" };
 
-export const TOPIC_GROUP: CommandGroup = {
-  name: "topic",
-  summary: "show or change a topic's segments and settings",
+export const TOPIC_GROUP: GroupDetails = {
   description: [
     "To create a topic, use pico create with --partitions or --segments. The stream commands, such as append, read, ls and delete, " +
       "work on topics too. A stream counts as a topic with one partition.",
