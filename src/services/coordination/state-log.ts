@@ -259,7 +259,7 @@ export class StateLog<Change extends object> {
     const hasWritten = this.#tail > tailBefore;
     try {
       await this.#written;
-      if (!hasWritten) await this.#verify();
+      if (!hasWritten) await this.verify();
     } catch (error) {
       onOutdated();
       throw error;
@@ -268,7 +268,7 @@ export class StateLog<Change extends object> {
   }
 
   /** Passes the ownership check, and throws unless the stream holds only what this log has read and written. */
-  async #verify(): Promise<void> {
+  async verify(): Promise<void> {
     const { streamId, nextOffset } = await this.deps.streams.head(this.name);
     if (streamId !== this.streamId || nextOffset > this.#tail) throw changed(this.name);
   }

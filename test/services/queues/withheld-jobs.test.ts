@@ -1,7 +1,5 @@
 /** Withheld jobs are not delivered, and come back if nobody cancels them. The model's `removals` check the requests that withhold them. */
 import { expect, spyOn, test } from "bun:test";
-import { unavailable } from "../../../src/lib/errors.ts";
-import { ChildCanceller } from "../../../src/services/queues/children/child-canceller.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { Family } from "./children/family.ts";
@@ -49,42 +47,25 @@ test("with a state, the jobs in other states are not withheld", async () => {
   expect(await queue.refsReceived()).toEqual([refs[0]]);
 });
 
-test("children are cancelled even if their queue cannot withhold them", async () => {
+test("the descendants of a withheld parent wait until it is released, and other jobs do not", async () => {
   await using family = await Family.create();
-  const parent = await family.waiting();
-  using _ = spyOn(ChildCanceller.prototype, "withhold").mockImplementation(() => Promise.reject(unavailable("the node is unreachable")));
-  await family.parents.cancel(parent.ref);
-  await family.untilCleaned();
-  expect(await family.children.fates(...parent.refs)).toEqual(["cancelled"]);
-});
-
-test("no child starts while its family is withheld in parts, and other jobs do", async () => {
-  await using family = await Family.create();
-  const parent = await family.calling([{}, {}]);
-  const later = [await family.sendChild(parent), await family.sendChild(parent)];
-  await family.store(parent, family.callOf(later, "later"));
+  const parent = await family.waiting([{}, {}]);
   const others = [await family.children.post(), await family.sendChild(await family.startParent())];
-  const withholdPart = ChildCanceller.prototype.withhold;
-  const received: string[][] = [];
-  using _ = spyOn(ChildCanceller.prototype, "withhold").mockImplementation(async function (...part) {
-    await withholdPart.apply(this, part);
-    received.push(await family.children.refsReceived());
-  });
-  await family.parents.cancel(parent.ref);
-  await family.untilCleaned();
-  expect(received).toEqual([others, []]);
-  expect(await family.children.fates(...parent.refs, ...later)).toEqual(Array(4).fill("cancelled"));
+  await withhold(family.parents, [parent.ref]);
+  expect(await family.children.refsReceived()).toEqual(others);
+  await family.parents.fetch("DELETE", "/withheld?id=mine");
+  await family.cluster.clock.advance(1000);
+  expect(await family.children.refsReceived()).toEqual(parent.refs);
 });
 
-test("a job that only claims a parent is delivered once the cancels of the real children begin", async () => {
+test("the children of a withheld dead letter wait for as long as its client goes on", async () => {
   await using family = await Family.create();
-  const parent = await family.waiting();
-  const stranger = await family.sendChild(parent);
+  const parent = await family.calling();
+  await family.parents.settle({ reject: [{ receipt: parent.receipt }] });
+  await family.parents.dead();
   await withhold(family.parents, [parent.ref]);
+  await family.cluster.clock.advance(20_000);
   expect(await family.children.refsReceived()).toEqual([]);
-  await family.parents.cancel(parent.ref);
-  await family.untilCleaned();
-  expect(await family.children.refsReceived()).toEqual([stranger]);
 });
 
 /** The parent has the only slot of its children's queue, and is cancelled before its worker has stored the whole call. */

@@ -4,6 +4,7 @@
  * - Every delivery of a parent sees the same records, and so the same end of each child.
  * - That end is one that the child has really had, with the child's own result.
  * - While its parent runs, a child is cancelled only by request.
+ * - Once a parent's cancel is acknowledged, no later receive gives a child its first lease, unless the parents' queue has had a long outage.
  * - Once all parents have ended, so have the children of all their calls.
  * - The summary in a parent's last record has the call and the ends that its deliveries have seen, or says that it omits them.
  */
@@ -21,6 +22,8 @@ export interface Parent {
   readonly waits: boolean;
   ref: string | null;
   mayHaveEnded: boolean;
+  /** When its cancel was acknowledged, or null. A discarded letter does not count, because it leaves no outcome. */
+  cancelledAtMs: number | null;
   hasCancelledChild: boolean;
   /** The longest list of records that a delivery has seen. */
   readonly records: CallRecord[];
@@ -56,12 +59,22 @@ export class FamilyChecker {
       waits,
       ref: null,
       mayHaveEnded: false,
+      cancelledAtMs: null,
       hasCancelledChild: false,
       records: [],
       called: new Set(),
     };
     this.parents.set(label, parent);
     return parent;
+  }
+
+  /** `askedAtMs` is when the receive began. */
+  sawFirstLease(child: string, parentRef: string | null, askedAtMs: number): void {
+    const { world } = this;
+    const parent = this.parents.values().find(({ ref }) => ref === parentRef);
+    if (parent === undefined || parent.cancelledAtMs === null || askedAtMs <= parent.cancelledAtMs) return;
+    const hadOutage = world.trace.counts.keys().some((kind) => kind.startsWith("warning: a queue of parents does not respond"));
+    world.check(hadOutage, () => `child ${child} has started after the cancel of ${parent.label}`);
   }
 
   /** Takes all records of a parent that still has its lease. `knownCount` were known before the request. */

@@ -13,6 +13,7 @@ export function traceLogger(trace: Trace, process: SimProcess, onError: (line: s
       const pairs = Object.entries({ ...base, ...fields }).map(([name, value]) => ` ${name}=${describe(value)}`);
       const line = `${process.name} ${level}: ${message}${pairs.join("")}`;
       trace.note(line);
+      if (level === "warn") trace.count(`warning: ${message}`);
       if (level === "error") onError(line);
     };
   return {

@@ -1,4 +1,5 @@
 /** Variants of child jobs and of the stream of finished jobs. */
+import { ChildGate } from "../../../src/services/queues/ancestors/child-gate.ts";
 import { ChildCanceller } from "../../../src/services/queues/children/child-canceller.ts";
 import { ParentScan } from "../../../src/services/queues/children/parent-scan.ts";
 import { FinishedAppender } from "../../../src/services/queues/finished/appender.ts";
@@ -26,6 +27,11 @@ export function trimBeforeEnding(): () => void {
 /** A new coordinator does not look for the calls that are open. */
 export function forgetCalls(): () => void {
   return patchMethod(ParentScan.prototype, "request", () => () => {});
+}
+
+/** A queue leases children without asking about their parents. */
+export function skipGate(): () => void {
+  return patchMethod(ChildGate.prototype, "screen", () => () => null);
 }
 
 /** Only the first child of a call is cancelled with its parent. */

@@ -26,7 +26,7 @@ import { commitAnywhere } from "./commit-anywhere.ts";
 import { keepOldValues } from "./compaction-faults.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
-import { cancelFirstChild, forgetCalls, repeatEndings, trimBeforeEnding } from "./family-faults.ts";
+import { cancelFirstChild, forgetCalls, repeatEndings, skipGate, trimBeforeEnding } from "./family-faults.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
@@ -679,6 +679,13 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory(),
     queues: { hasChildren: true, thinkMs: 100 },
     install: cancelFirstChild,
+  },
+  {
+    name: "children-do-not-ask",
+    fault: "a queue leases children without asking whether their parents have been cancelled",
+    factory: composeNodeFactory(),
+    queues: { hasChildren: true, thinkMs: 100 },
+    install: skipGate,
   },
   {
     name: "sweep-ignores-fork",

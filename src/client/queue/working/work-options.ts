@@ -32,7 +32,8 @@ export interface WorkOptions<Value = unknown> {
   readonly leaseMs?: number;
   /**
    * A job that has only sleeps and waits left goes to sleep after this many milliseconds without a call from its handler. That is the
-   * time for work outside steps, such as a request between `waitFor` and its `await`. The job keeps its slot meanwhile. @default 250
+   * time for work outside steps, such as a request between `waitFor` and its `await`. The job keeps its slot meanwhile, and goes on at
+   * once if its children end. @default 250
    */
   readonly sleepAfterMs?: number;
   /**

@@ -1,9 +1,5 @@
-/**
- * Asks the children's queues to withhold, and then to cancel, what a parent leaves behind. Only its steps name the children, so this
- * precedes their delete.
- */
+/** Asks the children's queues to cancel what a parent leaves behind. Only its steps name the children, so this precedes their delete. */
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
-import type { Withholding } from "../endings/withheld-jobs.ts";
 import { callOfPartial, callOfRound, parseCall, type StoredCall } from "../steps/call-format.ts";
 import type { CallProgress } from "../steps/call-table.ts";
 import type { StepReader } from "../steps/step-reader.ts";
@@ -30,27 +26,14 @@ interface CallPart {
  * spared: a stored call names them too, and only the parent's cleanup knows whether the redrive came before its end.
  */
 export async function cancelUnstoredCall(deps: MessageDeps, parentQueueId: number | null, call: StoredCall): Promise<void> {
-  const parts: StoredCall[] = [];
-  for (let at = 0; at < call.refs.length; at += MESSAGE_CHILDREN_MAX)
-    parts.push({ ...call, refs: call.refs.slice(at, at + MESSAGE_CHILDREN_MAX) });
-  const withholding = { requestId: `call of ${call.parent}`, endedAtMs: 0 };
-  await unlessRejected(async () => {
-    for (const part of parts) await withhold(deps, parentQueueId, part, withholding);
-  });
-  for (const part of parts) await cancel(deps, parentQueueId, part, withholding.endedAtMs);
+  for (let at = 0; at < call.refs.length; at += MESSAGE_CHILDREN_MAX) {
+    await cancel(deps, parentQueueId, { ...call, refs: call.refs.slice(at, at + MESSAGE_CHILDREN_MAX) }, 0);
+  }
 }
 
-/** Withholds the children that `cancelStoredCalls` would cancel. It skips those that it cannot reach, since they must still be cancelled. */
-export async function withholdStoredCalls(deps: MessageDeps, steps: ParentSteps, withholding: Withholding): Promise<void> {
-  await unlessRejected(async () => {
-    const calls = await callsOf(steps);
-    for (const related of groupsOf(calls)) await unlessRejected(() => withholdUnlisted(deps, steps, related, withholding));
-    for (const related of unfinishedGroupsOf(calls)) {
-      await unlessRejected(async () => {
-        for await (const { call } of partsOf(steps, related)) await withhold(deps, steps.queueId, call, withholding);
-      });
-    }
-  });
+/** Whether `cancelStoredCalls` would name any child. */
+export async function hasChildrenToCancel(steps: ParentSteps): Promise<boolean> {
+  return unfinishedGroupsOf(await callsOf(steps)).length > 0;
 }
 
 /** Cancels each child in a stream of steps that has no result. That includes those that have died, since they may have been redriven. */
@@ -74,26 +57,6 @@ export async function cancelStoredCalls(deps: MessageDeps, steps: ParentSteps, e
   for (const progress of calls) progress.nextToCancel = 0;
 }
 
-/** If a group ends with a partial call, the worker may be sending children that no call lists yet. A part without any withholds those too. */
-async function withholdUnlisted(
-  deps: MessageDeps,
-  steps: ParentSteps,
-  related: readonly CallProgress[],
-  withholding: Withholding,
-): Promise<void> {
-  const newest = related.at(-1);
-  if (newest === undefined || callOfPartial(newest.name) === null) return;
-  const step = await unlessCorrupt(steps.reader.readOne(steps.name, newest.offset));
-  if (step === undefined) return;
-  const call = parseCall(step);
-  await askCalledQueue(deps.metadata, call, deps.childMessages.withholdChildren, [steps.queueId, call.parent, [], withholding]);
-}
-
-async function withhold(deps: MessageDeps, parentQueueId: number | null, call: StoredCall, withholding: Withholding): Promise<void> {
-  if (call.refs.length === 0) return;
-  await askCalledQueue(deps.metadata, call, deps.childMessages.withholdChildren, [parentQueueId, call.parent, call.refs, withholding]);
-}
-
 async function cancel(deps: MessageDeps, parentQueueId: number | null, call: StoredCall, endedAtMs: number): Promise<void> {
   if (call.refs.length === 0) return;
   await askCalledQueue(deps.metadata, call, deps.childMessages.cancelChildren, [parentQueueId, call.parent, call.refs, endedAtMs]);
@@ -103,14 +66,10 @@ async function callsOf({ reader, name }: ParentSteps): Promise<readonly CallProg
   return (await unlessCorrupt(reader.summaryOf(name)))?.calls.all ?? [];
 }
 
-/** Groups each call with its partial calls and its rounds, which list the same children. */
-function groupsOf(calls: readonly CallProgress[]): CallProgress[][] {
-  const groups = Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name);
-  return [...groups.values()];
-}
-
+/** Groups each call with its partial calls and its rounds, which list the same children. It leaves out the groups that have all results. */
 function unfinishedGroupsOf(calls: readonly CallProgress[]): CallProgress[][] {
-  return groupsOf(calls).filter((related) => related.some(({ counts, childCount }) => counts.result < childCount));
+  const groups = Map.groupBy(calls, (call) => callOfPartial(call.name) ?? callOfRound(call.name) ?? call.name);
+  return [...groups.values()].filter((related) => related.some(({ counts, childCount }) => counts.result < childCount));
 }
 
 /** Yields the children of a group that are still to be cancelled. The newest call that lists a child tells whether it has a result. */
@@ -126,15 +85,6 @@ async function* partsOf({ reader, name }: ParentSteps, related: readonly CallPro
       yield { call: { ...call, refs }, progress, next: from + part.length };
     }
     for (const ref of call.refs) listedLater.add(ref);
-  }
-}
-
-/** The children's queue may be unavailable. */
-async function unlessRejected(work: () => Promise<void>): Promise<void> {
-  try {
-    await work();
-  } catch (error) {
-    if (!isPicoError(error)) throw error;
   }
 }
 

@@ -1,8 +1,10 @@
 /**
- * Cancels, in the children's queue, the children of a parent that has ended. The parent's queue first has all of them withheld.
+ * Cancels, in the children's queue, the children of a parent that has ended. `ancestors/child-gate.ts` keeps them from starting.
  *
  * That needs no right, because both sides have agreed: the parent's call names the job, and the job's header names the parent. So a call
  * cannot cancel a stranger's job, even as the original of its duplicate, and a forged header puts only its own job at risk.
+ *
+ * A worker may die before it stores its call. So the default id of a child, which begins with the parent's reference, can stand in for that.
  *
  * The cancel may come long after the parent's end. A child that has been redriven since then is spared, because a user wants it to run.
  */
@@ -11,15 +13,15 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import { UNTRACKED } from "../../coordination/tracked-change.ts";
-import type { Withholding } from "../endings/withheld-jobs.ts";
+import { type Fate, PATIENCE_MS } from "../ancestors/fate.ts";
+import { queuesOf } from "../directory.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
-import { firstOriginOf, originOf, parentOf } from "../message-format.ts";
+import { firstOriginOf, hasChildId, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job } from "../queue-service.ts";
 import { stepStreamName } from "../step-stream-names.ts";
 import type { ParentFinder } from "./parent-finder.ts";
 import type { Parents } from "./parents.ts";
-import type { Withholder } from "./withholder.ts";
 
 const CONCURRENT_CANCELS_MAX = 16;
 
@@ -27,8 +29,9 @@ interface ChildCancellerDeps {
   readonly jobs: Jobs;
   readonly parents: Parents;
   readonly finder: ParentFinder;
-  readonly withholder: Withholder;
 }
+
+export type Verdict = "start" | "wait" | "cancel";
 
 interface EndedParent {
   readonly ref: string;
@@ -41,26 +44,31 @@ export class ChildCanceller {
     private readonly deps: ChildCancellerDeps,
   ) {}
 
-  /** Withholds the jobs that `cancel` would end now. Until the cancels begin, so is any other job whose header names the parent. */
-  async withhold(parentQueueId: number | null, parentRef: string, refs: readonly string[], withholding: Withholding): Promise<void> {
-    const { jobs, withholder } = this.deps;
-    const parent = { ref: parentRef, endedAtMs: withholding.endedAtMs };
-    if (await this.#isAmbiguous(parentQueueId, parentRef)) return;
-    this.context.withheld.addParent(parentRef);
-    const children = await withholder.find(originsOf(refs), async (child) => {
-      const original = await this.#originalOf(child);
-      const found = await jobs.findJobOrCopy(original);
-      return found !== null && this.#endsWith(parent, original, found) ? found : null;
-    });
-    await withholder.withholdFamilies(withholding, children);
+  /** Decides what the fate of its parent means for a job that is about to start, or whose own child is. */
+  judge(found: Found, parentRef: string, fate: Fate & { readonly atMs: number }): Verdict {
+    const { state, view, queue, nowMs } = this.context;
+    const { record } = found.job;
+    // Only a cleanup knows whether a redrive came before the end, which may be that of a distant ancestor.
+    const parent = { ref: parentRef, endedAtMs: fate.state === "ending" ? fate.atMs : 0 };
+    if (!this.#endsWith(parent, firstOriginOf(queue, record) ?? originOf(found.job), found)) return "start";
+    if (fate.state === "ending") return "wait";
+    // Neither the id nor the header says which of the queues on a source was called.
+    const isOnlyQueue = queuesOf(view, state.config.settings.source).length === 1;
+    if (isOnlyQueue && hasChildId(record, parentRef)) return "cancel";
+    // The parent's worker may still send a call that lists the job.
+    return nowMs() - fate.atMs < PATIENCE_MS ? "wait" : "start";
+  }
+
+  /** Cancels jobs whose verdict was `cancel`. */
+  async cancelUnlisted(parentRef: string, children: readonly JobOrigin[]): Promise<void> {
+    await mapConcurrently(children, CONCURRENT_CANCELS_MAX, (child) => this.#cancelOne({ ref: parentRef, endedAtMs: 0 }, child));
+    await this.context.store();
   }
 
   async cancel(parentQueueId: number | null, parentRef: string, refs: readonly string[], endedAtMs: number): Promise<void> {
-    const { state, withheld, queue, queueId } = this.context;
+    const { state, queue, queueId } = this.context;
     const parent = { ref: parentRef, endedAtMs };
     if (await this.#isAmbiguous(parentQueueId, parentRef)) return;
-    // All parts have been withheld by now.
-    withheld.releaseParent(parentRef);
     const dead = await mapConcurrently(originsOf(refs), CONCURRENT_CANCELS_MAX, (child) => this.#cancelOne(parent, child));
     if (!state.config.hasCalls) return;
     const streams = dead
@@ -73,7 +81,7 @@ export class ChildCanceller {
 
   /** Returns the child if it is dead. It then stays, because its letter shows what went wrong, but its own children must go. */
   async #cancelOne(parent: EndedParent, child: JobOrigin): Promise<Job | null> {
-    const { clock, withheld } = this.context;
+    const { clock } = this.context;
     // Reads from the cache never wait for I/O, so the cancels would block other requests.
     await new Promise<void>((resolve) => clock.soon(resolve));
     try {
@@ -82,8 +90,6 @@ export class ChildCanceller {
       const isWanted = (found: Found): boolean => found.job.state !== "dead" && this.#endsWith(parent, original, found);
       const found = await this.deps.jobs.cancelIf(original, isWanted, UNTRACKED, parent.endedAtMs);
       if (found === null) return null;
-      // One of those duplicates may have saved a child that was withheld.
-      if (parentOf(found.job.record) === parent.ref) withheld.release(found);
       return found.job.state === "dead" && this.#endsWith(parent, original, found) ? found.job : null;
     } catch (error) {
       if (!isPicoError(error, "not_found")) throw error;

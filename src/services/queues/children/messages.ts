@@ -4,7 +4,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import type { Withholding } from "../endings/withheld-jobs.ts";
+import type { Fate } from "../ancestors/fate.ts";
 import { queueStreamName } from "../queue-service.ts";
 import type { CalledQueue } from "../steps/call-format.ts";
 
@@ -34,14 +34,14 @@ export interface AwaitedPage {
 export type AwaitedValues = [childQueueId: number, after: string | null];
 export type CollectValues = [parentQueueId: number, session: number | null, added: readonly NamedChild[]];
 /** `parentQueueId` is null if that queue has been deleted. */
-type CalledChildren = [parentQueueId: number | null, parent: string, refs: readonly string[]];
-export type CancelValues = [...CalledChildren, endedAtMs: number];
-export type WithholdValues = [...CalledChildren, withholding: Withholding];
+export type CancelValues = [parentQueueId: number | null, parent: string, refs: readonly string[], endedAtMs: number];
+/** The parents are named by their first references. `generation` is 1 if their own children ask, and 2 if their grandchildren do. */
+export type FateValues = [parents: readonly JobOrigin[], generation: number];
 
 export interface ChildMessages {
   readonly collectEnds: OwnerCall<CollectValues, CollectedEnds>;
   readonly notifyParents: OwnerCall<[childQueueId: number], void>;
-  readonly withholdChildren: OwnerCall<WithholdValues, void>;
+  readonly findFates: OwnerCall<FateValues, readonly Fate[]>;
   /** Whether the job with this first reference has steps. With null, whether any job of the queue has. */
   readonly hasSteps: OwnerCall<[first: JobOrigin | null], boolean>;
   readonly listAwaited: OwnerCall<AwaitedValues, AwaitedPage>;

@@ -2,29 +2,23 @@
 
 import { isPicoError } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
-import { type JobOrigin, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
+import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
+import type { ParentQueues } from "../ancestors/parent-queues.ts";
 import type { QueueContext } from "../messages/context.ts";
-import { queueOfStream, queueStreamName } from "../queue-service.ts";
 import { stepStreamName } from "../step-stream-names.ts";
 import type { ChildMessages } from "./messages.ts";
 
-/** A purge cancels the children of many parents, and must not list all queues for each. */
-const QUEUE_LIST_AGE_MS_MAX = 1000;
-
 export class ParentFinder {
-  /** The queues whose references have the prefix that was last asked for. */
-  #listed: { readonly prefix: string; readonly queueIds: readonly number[]; readonly atMs: number } | null = null;
-
   constructor(
     private readonly context: QueueContext,
-    private readonly deps: { readonly childMessages: ChildMessages },
+    private readonly deps: { readonly childMessages: ChildMessages; readonly parentQueues: ParentQueues },
   ) {}
 
   /** Whether any queue but the given one has steps under this reference. It has only a short hash of its queue's name, so several may. */
   async hasSteps(parent: string, ignoredQueueId: number | null = null): Promise<boolean> {
     const first = parseRef(parent);
     if (first === null) return false;
-    for (const queueId of this.#queuesWith(first.prefix)) {
+    for (const queueId of this.deps.parentQueues.idsWith(first.prefix)) {
       if (queueId !== ignoredQueueId && (await this.#hasStepsIn(queueId, first))) return true;
     }
     return false;
@@ -50,20 +44,8 @@ export class ParentFinder {
     const { duplicateLinks, redrivenChildren } = this.context.state;
     const parent = redrivenChildren.parentOf(job);
     if (parent === undefined) return true;
-    // Sorting puts the parents of one queue together, so that they share one listing of the queues.
-    for (const each of [parent, ...duplicateLinks.parentsOf(job)].sort()) if (await this.hasSteps(each)) return false;
+    for (const each of [parent, ...duplicateLinks.parentsOf(job)]) if (await this.hasSteps(each)) return false;
     redrivenChildren.forget(job);
     return true;
-  }
-
-  #queuesWith(prefix: string): readonly number[] {
-    const { view, clock } = this.context;
-    const atMs = clock.monotonicMs();
-    if (this.#listed?.prefix !== prefix || atMs - this.#listed.atMs > QUEUE_LIST_AGE_MS_MAX) {
-      const queues = view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
-      const queueIds = queues.filter(({ name }) => refPrefixOf(queueOfStream(name)) === prefix).map(({ streamId }) => streamId);
-      this.#listed = { prefix, queueIds, atMs };
-    }
-    return this.#listed.queueIds;
   }
 }

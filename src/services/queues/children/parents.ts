@@ -15,7 +15,6 @@ import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { formatRef, type JobOrigin, OPEN_CHILDREN_MAX, parseRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { mustRun } from "../directory.ts";
-import type { Withholding } from "../endings/withheld-jobs.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import { adviceForMoreRoom } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -30,7 +29,7 @@ import type { StepSummary } from "../steps/step-summaries.ts";
 import type { CallKeeper } from "../steps/steps.ts";
 import { wake } from "../steps/waits.ts";
 import { listAwaitedChildren } from "./awaited-children.ts";
-import { cancelStoredCalls, cancelUnstoredCall, type ParentSteps, withholdStoredCalls } from "./cancel-calls.ts";
+import { cancelStoredCalls, cancelUnstoredCall, type ParentSteps } from "./cancel-calls.ts";
 import type { EndOfCall } from "./child-poller.ts";
 import { withinTotal } from "./end-limits.ts";
 import type { AwaitedPage, MessageDeps } from "./messages.ts";
@@ -63,8 +62,6 @@ export class Parents implements CallKeeper {
   readonly #workerPriority: WorkerPriority;
   /** The streams of steps whose children are being cancelled. */
   readonly #cancelling = new Set<string>();
-  /** Each is the id of a request and the stream of steps whose children it is withholding. */
-  readonly #withholding = new Set<string>();
   /** A monotonic time. */
   #busyUntilMs = Number.NEGATIVE_INFINITY;
   #needsFirstScan = true;
@@ -181,22 +178,6 @@ export class Parents implements CallKeeper {
     const call = parseCall(step);
     const refs = call.refs.filter((ref) => !listed.has(ref));
     await cancelUnstoredCall(this.deps, queueId, { ...call, parent: formatRef(refPrefixOf(queue), first), refs });
-  }
-
-  /** Withholds the descendants of a job that has ended, or is about to. */
-  async withholdChildren(stream: string, withholding: Withholding): Promise<void> {
-    const { streams } = this.deps;
-    const key = `${withholding.requestId} ${stream}`;
-    // This stops the descent if forged headers have made a job its own ancestor.
-    if (this.#withholding.has(key)) return;
-    this.#withholding.add(key);
-    try {
-      // Taking the lock waits for a request that is storing a call.
-      await streams.withLock(stream, async () => {});
-      await withholdStoredCalls(this.deps, this.#stepsOf(stream), withholding);
-    } finally {
-      this.#withholding.delete(key);
-    }
   }
 
   /** Cancels the children of a parent whose end is durable. */

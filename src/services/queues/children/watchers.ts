@@ -87,8 +87,6 @@ export class Watchers {
     this.react();
     for (const [childId, ref] of added) watcher.children.add(childId, parseRef(ref) ?? TRIMMED_ORIGIN);
     const ends = await this.#check(watcher).finally(() => watcher.children.endCheck());
-    // A purge can end both a child and its grandparent. The parent in between is then about to be cancelled, and must not wake and run.
-    if (ends.length > 0) await this.context.untilDescendantsWithheld();
     const more = watcher.children.due.size > 0;
     watcher.needsNotification = !more;
     return { session: watcher.session, ends, more };

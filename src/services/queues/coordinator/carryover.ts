@@ -26,6 +26,8 @@ export interface Carryover {
   readonly activity: WorkerActivity;
   readonly loggedWarnings: readonly Warning[];
   readonly largestRecordBytes: number | null;
+  /** See `KnownParents.pack`. */
+  readonly knownParents: string;
   readonly progress: PartsProgress;
 }
 
@@ -33,13 +35,13 @@ export interface Carryover {
  * A carryover while its queue is unloaded. As dozens of small objects, those of thousands of queues would be scattered over the pages that
  * their coordinators have freed, and keep those from being returned to the system.
  */
-export interface PackedCarryover extends Pick<Carryover, "clockOffsetMs" | "activity"> {
+export interface PackedCarryover extends Pick<Carryover, "clockOffsetMs" | "activity" | "knownParents"> {
   /** A string, because a buffer takes several objects. */
   readonly rest: string;
 }
 
-export function packCarryover({ clockOffsetMs, activity, ...rest }: Carryover): PackedCarryover {
-  return { clockOffsetMs, activity, rest: serialize(rest, { binaryType: "nodebuffer" }).toString("latin1") };
+export function packCarryover({ clockOffsetMs, activity, knownParents, ...rest }: Carryover): PackedCarryover {
+  return { clockOffsetMs, activity, knownParents, rest: serialize(rest, { binaryType: "nodebuffer" }).toString("latin1") };
 }
 
 export function unpackCarryover({ rest, ...unpacked }: PackedCarryover): Carryover {
@@ -77,7 +79,7 @@ export function progressOf(parts: QueueParts): PartsProgress {
   };
 }
 
-export function resumeParts(parts: QueueParts, progress: PartsProgress): void {
+export function resumeParts(parts: QueueParts, { progress, knownParents }: Carryover): void {
   const { stepCleaner, parents, watchers, intake, finished } = parts;
   const { state, mustRunFlag } = parts.context;
   state.entries.resumeTurns(progress.turns);
@@ -85,6 +87,7 @@ export function resumeParts(parts: QueueParts, progress: PartsProgress): void {
   parents.resume(progress.parents);
   watchers.resume(progress.parentQueueIds);
   intake.resume(progress.ingestedTimes);
+  parts.knownParents.resume(knownParents);
   state.ids.resumeForgottenEarly(progress.forgottenIdCount);
   state.uniques.resumeForgottenEarly(progress.forgottenNameCount);
   if (progress.isFlagSet) mustRunFlag.resumeAsSet();
@@ -124,8 +127,9 @@ function nextReadyAtMs({ context: { state }, intake, limiter }: QueueParts, nowM
   if (state.entries.availableTo({ max: 1, isolatesSuspects: false }) > 0) return nowMs;
   // A request or the end of a lease can also lift a limit, but both load the queue anyway.
   if (limiter.isReached) return limiter.nextDueAtMs;
-  // Room to ingest may come from other queues, of which this one does not hear.
+  // Room to ingest may come from other queues, of which this one does not hear. Nor does it hear that waiting children may start.
   const isStalled = intake.positions === null;
   const ingestAtMs = isStalled && !intake.hasDueBlocks ? nowMs + UPKEEP_MS : state.blocks.nextDueAtMs;
-  return Math.min(state.entries.nextDueAtMs, ingestAtMs);
+  const screenAtMs = state.entries.counts.withheld > 0 ? nowMs + UPKEEP_MS : Number.POSITIVE_INFINITY;
+  return Math.min(state.entries.nextDueAtMs, ingestAtMs, screenAtMs);
 }

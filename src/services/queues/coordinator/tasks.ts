@@ -1,5 +1,6 @@
 /** Lists all work of a queue that no request asks for. The tasks run in this order, and the first stall among them is the queue's. */
 
+import type { KnownParents } from "../ancestors/known-parents.ts";
 import type { Parents } from "../children/parents.ts";
 import type { Watchers } from "../children/watchers.ts";
 import type { Limiter } from "../delivery/limiter.ts";
@@ -38,6 +39,7 @@ export interface QueueParts {
   readonly stepCleaner: StepCleaner;
   readonly parents: Parents;
   readonly watchers: Watchers;
+  readonly knownParents: KnownParents;
   readonly trimmer: Trimmer;
 }
 

@@ -112,7 +112,7 @@ export class Unloader implements Unloadable {
   }
 
   #carryover(): Carryover {
-    const { context, trimmer, receivers } = this.parts;
+    const { context, trimmer, receivers, knownParents } = this.parts;
     return {
       clockOffsetMs: this.deps.time.offsetMs,
       snapshots: this.deps.log.snapshotProgress,
@@ -121,6 +121,7 @@ export class Unloader implements Unloadable {
       activity: receivers.workers,
       loggedWarnings: context.warnings.logged,
       largestRecordBytes: context.records.largestBytes,
+      knownParents: knownParents.pack(),
       progress: progressOf(this.parts),
     };
   }

@@ -15,14 +15,15 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { QUEUE_RECEIVE_BYTES, QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import { changed, type StateLog } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import type { ChildGate } from "../ancestors/child-gate.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { applySettlement, attemptLimitOf, extendedEntries, releaseLease } from "../endings/settlement.ts";
 import type { FairReading } from "../fair/fair-reading.ts";
 import type { LetterAppender } from "../letters/appender.ts";
-import { attemptsMaxOf, fromDeadLetter, parentOf, uniqueNameOf, withUniqueNameRestored } from "../message-format.ts";
+import { attemptsMaxOf, fromDeadLetter, uniqueNameOf, withUniqueNameRestored } from "../message-format.ts";
 import { endMissing, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import { type Found, isStored } from "../messages/records.ts";
+import { isStored } from "../messages/records.ts";
 import type { CountRequest, Message, ReadyCount, Received, ReceiveRequest, Settlement, SizeLimit } from "../queue-service.ts";
 import { formatReceipt, receiptsOf } from "../receipt.ts";
 import type { Entry } from "../state/entries/entry.ts";
@@ -48,6 +49,7 @@ interface DeliveryDeps {
   readonly intake: Intake;
   readonly fairReading: FairReading;
   readonly limiter: Limiter;
+  readonly gate: ChildGate;
   readonly receivers: Receivers;
   readonly appender: LetterAppender;
   /** Starts to write what has changed. */
@@ -189,9 +191,8 @@ export class Delivery {
     if (reserving instanceof Promise) this.deps.write();
     const reservation = held.use(await reserving);
     const found = await records.load(isOver() ? [] : reserved, sizeLimit.bytes, reservation);
-    // The end of a parent may have freed the slot for one of its own descendants.
-    const withholding = this.deps.limiter.makesJobsWait && found.values().some(isChild) ? this.context.untilDescendantsWithheld() : null;
-    if (withholding !== null) await withholding;
+    const screening = this.deps.gate.screen(found);
+    const waitingChildren = screening === null ? null : await screening;
     const nowMs = this.context.nowMs();
     const leaseMs = request.leaseMs ?? state.config.settings.leaseMs;
     const leased = new Map<Entry, Message>();
@@ -207,7 +208,7 @@ export class Delivery {
       if (record === "missing") endMissing(this.context, entry);
       else if (record instanceof PicoError) state.entries.putBack(entry, nowMs, UNREADABLE_MS);
       else if (record === undefined || roomBytes <= 0 || !isNextOfKey || withheld.has(entry)) state.entries.putBack(entry, nowMs, 0);
-      else if (withheld.addIfParentEnds(entry, record)) state.entries.putBack(entry, nowMs, 0);
+      else if (waitingChildren?.has(entry) === true) state.entries.putBack(entry, nowMs, 0);
       else {
         if (stream?.streamId !== entry.streamId) stream = this.#leasedStreamOf(entry.streamId);
         const message = this.#leaseOne(entry, record, stream, nowMs, leaseMs);
@@ -300,8 +301,4 @@ export class Delivery {
     assert(this.deps.log.isDurableBefore(tail), "a lease is durable before its message is delivered");
     this.context.react();
   }
-}
-
-function isChild(record: Found): boolean {
-  return isStored(record) && parentOf(record) !== null;
 }

@@ -26,12 +26,6 @@ export class Limiter {
     return this.#allowance() === 0;
   }
 
-  /** Whether the end of a job can let another one start, by freeing a slot or a key. */
-  get makesJobsWait(): boolean {
-    const { ordered, concurrencyMax = null, keyConcurrencyMax = null } = this.context.state.config.settings;
-    return ordered || concurrencyMax !== null || keyConcurrencyMax !== null;
-  }
-
   /** The time at which the oldest bucket leaves the window, so that more leases are allowed. */
   get nextDueAtMs(): number {
     return Math.min(...this.#window().map((bucket) => this.#endOf(bucket)));

@@ -5,30 +5,16 @@
  * *withholds* all of them. A withheld job keeps its place in its key's order, is shown as before, and stays with its worker if it has one.
  *
  * Nothing is stored, because the request may die. Its jobs are released once it has neither withheld nor ended one for `PATIENCE_MS`.
- * A job is known by its position, so a redrive gives it one that is not withheld.
- *
- * A parent's children are named in parts, and those that its worker is still sending are named only later. So from the first part on, the
- * queue also withholds each job that it would deliver and whose header names that parent. A header proves nothing, so these jobs are
- * released when the cancels begin, or `PATIENCE_MS` after the last part, unless a request has named them.
+ * Their descendants wait too, because a queue counts a withheld parent as ending (`ancestors/parent-fates.ts`).
  */
-import type { StoredRecord } from "../../../engine/records/record.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
-import { parentOf } from "../message-format.ts";
 import type { Position } from "../state/entries/entry.ts";
 import type { QueueState } from "../state/state.ts";
 
-/** It spans two repeats of a cleanup that has failed. */
 const PATIENCE_MS = 30_000;
 const REVIEW_INTERVAL_MS = 5000;
 /** Further jobs are not withheld. Those in the backlog have no entries, so nothing else bounds their number. */
 const WITHHELD_MAX = 500_000;
-
-/** The request for which descendants are withheld. */
-export interface Withholding {
-  readonly requestId: string;
-  /** When their ancestor ended. A job that has been redriven since is spared. */
-  readonly endedAtMs: number;
-}
 
 interface WithheldJobsDeps {
   readonly state: QueueState;
@@ -41,17 +27,9 @@ interface WithheldJobsDeps {
 }
 
 interface WithheldJob {
-  /** Null if no request has named the job, and it is withheld only because of its parent. */
-  readonly requestId: string | null;
+  readonly requestId: string;
   /** Whether it was asleep in a call. The request may wake it, by ending its children. */
   readonly wasInCall: boolean;
-}
-
-/** A parent whose children are withheld by their header. */
-interface EndingParent {
-  /** The monotonic time of the last part. */
-  readonly activeAtMs: number;
-  readonly children: Position[];
 }
 
 export class WithheldJobs {
@@ -59,8 +37,6 @@ export class WithheldJobs {
   readonly #jobs = new Map<number, Map<number, WithheldJob>>();
   /** For each request, the monotonic time of its last progress. */
   readonly #activeAtMs = new Map<string, number>();
-  /** By first reference. */
-  readonly #parents = new Map<string, EndingParent>();
   /** The request that is deleting the queue, and so withholds all its jobs. */
   #deleteRequestId: string | null = null;
   #size = 0;
@@ -83,11 +59,6 @@ export class WithheldJobs {
     return this.#size > 0 && this.#jobs.get(streamId)?.has(offset) === true;
   }
 
-  /** Whether a request has named the job. Its parent's reference in its header does not count. */
-  isNamed(position: Position): boolean {
-    return (this.#find(position)?.requestId ?? null) !== null;
-  }
-
   wasInCall(position: Position): boolean {
     return this.#find(position)?.wasInCall === true;
   }
@@ -97,44 +68,9 @@ export class WithheldJobs {
     if (this.#insert(requestId, position)) this.#noteProgress(requestId);
   }
 
-  /** Makes `addIfParentEnds` withhold the jobs whose header names this parent. */
-  addParent(parentRef: string): void {
-    const known = this.#parents.get(parentRef);
-    if (known === undefined && this.#parents.size >= WITHHELD_MAX) return;
-    this.#parents.set(parentRef, { activeAtMs: this.deps.clock.monotonicMs(), children: known?.children ?? [] });
-    this.#startReviews();
-  }
-
-  /** Call it before a job is delivered. Returns whether it has withheld the job. That is no progress, so senders cannot prolong the wait. */
-  addIfParentEnds(position: Position, record: StoredRecord): boolean {
-    if (this.#parents.size === 0 || this.has(position)) return false;
-    const parentRef = parentOf(record);
-    const parent = parentRef === null ? undefined : this.#parents.get(parentRef);
-    if (parent === undefined || !this.#insert(null, position)) return false;
-    parent.children.push({ streamId: position.streamId, offset: position.offset });
-    return true;
-  }
-
-  /** Releases the jobs that are withheld only because their header names this parent. */
-  releaseParent(parentRef: string): void {
-    const children = this.#parents.get(parentRef)?.children ?? [];
-    this.#parents.delete(parentRef);
-    const unnamed = children.filter((child) => !this.isNamed(child));
-    for (const child of unnamed) this.release(child);
-    if (unnamed.length > 0) this.deps.react();
-  }
-
   addAll(requestId: string): void {
     this.#deleteRequestId = requestId;
     this.#noteProgress(requestId);
-  }
-
-  /** Call it once the job's request has dealt with it, whether it has ended the job or not. */
-  release(position: Position): void {
-    const job = this.#find(position);
-    if (job === undefined) return;
-    this.#remove(position);
-    if (job.requestId !== null) this.#noteProgress(job.requestId);
   }
 
   releaseRequest(requestId: string): void {
@@ -146,7 +82,7 @@ export class WithheldJobs {
   }
 
   /** Returns false if there is no room for the job. */
-  #insert(requestId: string | null, position: Position): boolean {
+  #insert(requestId: string, position: Position): boolean {
     const { streamId, offset } = position;
     if (!this.has(position)) {
       if (this.#size >= WITHHELD_MAX) return false;
@@ -177,23 +113,19 @@ export class WithheldJobs {
       if (this.#deleteRequestId === requestId) this.#deleteRequestId = null;
     }
     for (const [position, { requestId }] of this.#all()) {
-      if (requestId !== null && requestIds.has(requestId)) this.#remove(position);
+      if (requestIds.has(requestId)) this.#remove(position);
     }
   }
 
   #noteProgress(requestId: string): void {
     this.#activeAtMs.set(requestId, this.deps.clock.monotonicMs());
-    this.#startReviews();
-  }
-
-  #startReviews(): void {
     if (!this.#isReviewing) this.deps.inBackground(this.#reviewUntilEmpty());
   }
 
   async #reviewUntilEmpty(): Promise<void> {
     const { clock, ended, react } = this.deps;
     this.#isReviewing = true;
-    while (this.#activeAtMs.size > 0 || this.#parents.size > 0) {
+    while (this.#activeAtMs.size > 0) {
       await sleep(clock, REVIEW_INTERVAL_MS, ended);
       if (ended.aborted) return;
       this.#review();
@@ -208,12 +140,13 @@ export class WithheldJobs {
     const nowMs = clock.monotonicMs();
     const unfinished = new Set([this.#deleteRequestId]);
     for (const [position, { requestId }] of this.#all()) {
-      if (state.statusOf(position.streamId, position.offset) === "settled") this.release(position);
-      else unfinished.add(requestId);
+      if (state.statusOf(position.streamId, position.offset) === "settled") {
+        this.#remove(position);
+        this.#noteProgress(requestId);
+      } else unfinished.add(requestId);
     }
     const over = [...this.#activeAtMs].filter(([requestId, atMs]) => !unfinished.has(requestId) || nowMs - atMs >= PATIENCE_MS);
     this.#releaseRequests(new Set(over.map(([requestId]) => requestId)));
-    for (const [parentRef, { activeAtMs }] of this.#parents) if (nowMs - activeAtMs >= PATIENCE_MS) this.releaseParent(parentRef);
   }
 
   *#all(): Generator<[Position, WithheldJob]> {

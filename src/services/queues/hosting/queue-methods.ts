@@ -7,6 +7,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { defineOwnerMethods, type OwnerCall, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
 import type { CallOptions } from "../../ownership/peer-channel.ts";
+import type { PackedCarryover } from "../coordinator/carryover.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
 import type { QueueHost } from "./queue-host.ts";
 
@@ -27,6 +28,8 @@ export interface QueueMethodOptions<Values, Result> extends CallOptions {
   readonly waitMsOf?: (values: Values) => number;
   /** For a call that asks for jobs. It returns null if the request settles jobs too, which makes it urgent. */
   readonly asJobPoll?: (values: Values) => JobPoll<Result> | null;
+  /** For a call that may do with what an unloaded queue has left behind. If it resolves with null, the queue is loaded after all. */
+  readonly withoutLoad?: (carryover: PackedCarryover, entry: StreamEntry, values: Values) => Promise<Result | null>;
 }
 
 type Handler<Values, Result> = (queue: Coordinator, values: Values, signal: AbortSignal, waitMs: number) => Promise<Result>;
@@ -66,10 +69,14 @@ class QueueMethod<Values, Result> {
   prepare(entry: StreamEntry, values: Values): Promise<unknown> | null {
     const { host, options } = this;
     const poll = options.asJobPoll?.(values);
-    if (poll && host.standInFor(entry.streamId) !== undefined) return null;
+    if ((poll || options.withoutLoad) && host.standInFor(entry.streamId) !== undefined) return null;
     const settlesJobs = poll === null;
-    const isUrgent = typeof options.isUrgent === "function" ? options.isUrgent(values) : options.isUrgent === true;
-    return host.getForRequest(entry, { isUrgent: isUrgent || settlesJobs });
+    return host.getForRequest(entry, { isUrgent: this.#isUrgent(values) || settlesJobs });
+  }
+
+  #isUrgent(values: Values): boolean {
+    const { isUrgent } = this.options;
+    return typeof isUrgent === "function" ? isUrgent(values) : isUrgent === true;
   }
 
   async run(entry: StreamEntry, values: Values, signal: AbortSignal): Promise<Result> {
@@ -87,6 +94,11 @@ class QueueMethod<Values, Result> {
         standIn.carryover.activity.noteReceive(poll.askedAgoMs);
         if (!(await standIn.waitForJob(leftMs(), signal))) return poll.emptyResult;
         waitMs = leftMs();
+      }
+      if (standIn !== undefined && options.withoutLoad !== undefined) {
+        const result = await options.withoutLoad(standIn.carryover, entry, values);
+        if (result !== null && !standIn.hasEnded) return result;
+        await host.getForRequest(entry, { isUrgent: this.#isUrgent(values) });
       }
       const result = await this.#runLoaded(entry, values, signal, waitMs);
       if (result !== UNLOADED) return result;

@@ -13,7 +13,7 @@ export interface Delivered {
 }
 
 export class Family {
-  private constructor(
+  constructor(
     readonly cluster: PayloadCluster,
     public parents: JobRequests,
     public children: JobRequests,

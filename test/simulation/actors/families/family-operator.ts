@@ -32,7 +32,9 @@ export class FamilyOperator extends ClientActor {
     const { ref } = parent;
     if (ref === null) return false;
     parent.mayHaveEnded = true;
-    return (await this.shared.ask(`cancel ${ref}`, (queues) => queues.jobs("parents").change(ref, "cancel"))) !== null;
+    const previous = await this.shared.ask(`cancel ${ref}`, (queues) => queues.jobs("parents").change(ref, "cancel"));
+    if (previous !== null && previous !== "done" && previous !== "dead") parent.cancelledAtMs ??= this.stage.world.nowMs;
+    return previous !== null;
   }
 
   async purge(queue: FamilyQueue): Promise<void> {

@@ -2,7 +2,7 @@
 import type { RecordHeader } from "../../../../src/engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { streamsOf } from "../../../../src/services/cluster/units.ts";
-import { originOf } from "../../../../src/services/queues/message-format.ts";
+import { originOf, parentOf } from "../../../../src/services/queues/message-format.ts";
 import type { QueueService } from "../../../../src/services/queues/queue-service.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
@@ -81,14 +81,16 @@ export class FamilyStage {
   }
 
   async receive(queue: FamilyQueue): Promise<FamilyDelivery[]> {
+    const askedAtMs = this.deps.stage.world.nowMs;
     const received = await this.ask(`receive ${queue}`, (queues, signal) =>
       queues.receive(queue, { max: 4, waitMs: 1000, leaseMs: null }, signal),
     );
-    return (received?.messages ?? []).map((message) => ({
-      ref: formatRef(refPrefixOf(queue), originOf(message)),
-      receipt: message.receipt,
-      body: JSON.parse(utf8Decoder.decode(message.record.body ?? undefined)),
-    }));
+    return (received?.messages ?? []).map((message) => {
+      const { record, receipt, attempt, isRedelivered } = message;
+      const ref = formatRef(refPrefixOf(queue), originOf(message));
+      if (queue === "children" && attempt === 1 && !isRedelivered) this.checker.sawFirstLease(ref, parentOf(record), askedAtMs);
+      return { ref, receipt, body: JSON.parse(utf8Decoder.decode(record.body ?? undefined)) };
+    });
   }
 
   async readFinished(): Promise<FinishedJob[] | null> {

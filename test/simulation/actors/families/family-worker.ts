@@ -58,11 +58,22 @@ export class FamilyWorker extends ClientActor {
     if (page?.status !== "running" || page.more) return { release: [receipt] };
     const records = page.steps.map((text): CallRecord => JSON.parse(text));
     checker.sawRecords(parent, knownCount, records);
-    const halt = (records.length === 0 ? await this.#call(parent, delivery) : null) ?? (await this.#drawMishap(receipt));
+    const isFirstCall = records.length === 0;
+    const halt = (isFirstCall ? await this.#call(parent, delivery) : null) ?? (await this.#drawMishap(receipt));
     if (halt !== null) return halt;
     if (!parent.waits || endsIn(records).size === parent.children.length) {
       parent.mayHaveEnded = true;
       return { ack: [receipt] };
+    }
+    if (this.prng.chance(0.5)) {
+      // After its first call, the worker has that one record.
+      const news = await this.#listen(delivery, isFirstCall ? 1 : records.length);
+      // The worker may have gone to sleep just before this response.
+      if (news !== null && this.prng.chance(0.5)) {
+        const hasAllEnds = endsIn([...records, ...news]).size === parent.children.length;
+        parent.mayHaveEnded ||= hasAllEnds;
+        if (hasAllEnds) return { ack: [receipt] };
+      }
     }
     // A child that ends now finds its parent leased, and about to sleep.
     await this.sleep(this.prng.around(options.thinkMs));
@@ -74,7 +85,7 @@ export class FamilyWorker extends ClientActor {
     const { ref, receipt } = delivery;
     const headers = [textHeader(JOB_HEADERS.output, "true"), textHeader(PARENT_HEADER, ref)];
     const sends = parent.children.map((kind, index) =>
-      this.shared.send("children", `${ref} ${index}`, kind, headers, kind === "delayed" ? DAY_MS : null),
+      this.shared.send("children", `${ref} work ${index}`, kind, headers, kind === "delayed" ? DAY_MS : null),
     );
     const refs = (await Promise.all(sends)).filter((child) => child !== null);
     if (refs.length < sends.length) return { release: [receipt] };
@@ -91,6 +102,16 @@ export class FamilyWorker extends ClientActor {
     if (hasParentEnded) this.stage.world.trace.count("call after its parent's end");
     if (response.stored || hasParentEnded) for (const child of refs) parent.called.add(child);
     return response.stored && response.status === "running" ? null : { release: [receipt] };
+  }
+
+  /** Returns the records from `from` on, or null if there is no news. */
+  async #listen({ ref, receipt }: FamilyDelivery, from: number): Promise<CallRecord[] | null> {
+    const request = { receipt, from, step: null, waitMs: this.prng.between(0, 250) };
+    const [response = null] =
+      (await this.shared.ask(`listen ${ref}`, (queues) => queues.jobs("parents").exchangeStepBatch([[ref, request]]))) ?? [];
+    if (response === null || response === "open" || response.status !== "running") return null;
+    this.stage.world.trace.count("news during a pause");
+    return response.steps.map((text): CallRecord => JSON.parse(text));
   }
 
   #exchange({ ref, receipt }: FamilyDelivery, step: NewStep | null): Promise<StepExchange | null> {

@@ -150,8 +150,10 @@ export class EntryTable {
     this.#allowance = allowance;
   }
 
+  /** Adds a reason to withhold an entry. */
   withholdIf(isWithheld: (entry: Entry) => boolean): void {
-    this.#isWithheld = isWithheld;
+    const earlier = this.#isWithheld;
+    this.#isWithheld = (entry) => isWithheld(entry) || earlier(entry);
   }
 
   /** Call it after the entry has been withheld or released. */

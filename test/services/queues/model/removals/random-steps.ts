@@ -34,12 +34,14 @@ export class RandomRemovalSteps {
     const job = this.#pickJob("leased");
     const letter = this.#pickJob("dead");
     if (letter !== undefined && random.below(8) === 0) return { do: "runNow", job: letter };
+    if (random.below(12) === 0) return { do: "unload" };
     if (job === undefined || random.below(6) === 0) {
       return { do: "send", queue: random.pick(["jobs", ...QUEUES]), hasOutput: random.below(2) === 0, ...this.#newJob() };
     }
     const kind = random.pick(["call", "call", "call", "sleep", "sleep", "reject", "reject", "backOff"]);
     if (kind !== "call") return { do: kind, job };
-    return { do: "call", job, to: random.pick(QUEUES), children: Array.from({ length: 1 + random.below(3) }, () => this.#newJob()) };
+    const children = Array.from({ length: 1 + random.below(3) }, () => ({ ...this.#newJob(), hasOwnId: random.below(2) === 0 }));
+    return { do: "call", job, to: random.pick(QUEUES), children, isUnlisted: random.below(5) === 0 };
   }
 
   #removal() {
@@ -57,6 +59,7 @@ export class RandomRemovalSteps {
     if ("job" in step && step.job === undefined) return this.#removal();
     if (random.below(2) === 0) return step;
     const isCleanupLate = random.below(2) === 0;
+    if (random.below(2) === 0) return { ...step, isCleanupLate, [random.pick(["thenCrashes", "thenUnloads"])]: true };
     return { ...step, redrives: random.pick(["singly", "all"]), afterTurns: random.below(4), isCleanupLate };
   }
 

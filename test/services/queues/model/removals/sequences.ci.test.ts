@@ -80,6 +80,28 @@ describe("no job starts that is ended by", () => {
   ])("%s", (_name, limits, steps) => check(limits, steps));
 });
 
+const GRANDCHILDREN = [send("p"), call("p", "jobs", "c"), call("c", "children", "g1", "g2", "g3")];
+const unlisted = (...values) => ({ ...call(...values), isUnlisted: true });
+const CRASH = { isCleanupLate: true, thenCrashes: true };
+/** "other" has the only slot, until it is acknowledged at the end. */
+const behindOther = (...steps) => [send("other", { queue: "children" }), ...steps, ...on("other", "ack")];
+
+describe("once a cancel is acknowledged, no descendant starts", () => {
+  test.each([
+    ["after a crash", [...MANY_CALLS, { do: "cancel", job: "p", ...CRASH }]],
+    ["after a purge and a crash", [...TWO_PARENTS, { do: "purge", ...CRASH }]],
+    ["after a crash, two generations down", [...GRANDCHILDREN, ...on("g1", "sleep"), { do: "cancel", job: "p", ...CRASH }]],
+    ["after a crash that follows the delete of the parents' queue", [...TWO_PARENTS, { do: "delete", ...CRASH }]],
+    ["if the queues were unloaded before", [...GRANDCHILDREN, { do: "unload" }, { do: "cancel", job: "p", isCleanupLate: true }]],
+    ["if no call lists it", behindOther(send("p"), unlisted("p", "children", "c"), ...on("p", "cancel"))],
+    ["if no call lists it, after a purge and a crash", behindOther(send("p"), unlisted("p", "children", "c"), { do: "purge", ...CRASH })],
+    [
+      "if no call lists it, and its parent is cancelled as a child",
+      behindOther(send("p"), call("p", "jobs", "c"), unlisted("c", "children", "g"), ...on("p", "cancel")),
+    ],
+  ])("%s", (_name, steps) => check({ children: ONE_SLOT }, steps));
+});
+
 describe("a child that is redriven before the cleanup runs", () => {
   const late = { redrives: "singly", isCleanupLate: true };
   test.each([

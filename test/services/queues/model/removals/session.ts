@@ -6,6 +6,7 @@
  * - `redrives`: a user redrives the remaining dead letters, "singly" or "all" at once, `afterTurns` turns of the event loop after the response.
  * - `isCleanupLate`: no child can be cancelled until after that.
  * - `thenCrashes`: the node crashes before that.
+ * - `thenUnloads`: the queues are unloaded after that.
  */
 import { MatchChanger } from "../../../../../src/cli/queue/filters/change-matches.ts";
 import { PicoClient } from "../../../../../src/client/pico-client.ts";
@@ -13,13 +14,14 @@ import { sleep } from "../../../../../src/lib/clock.ts";
 import { unavailable } from "../../../../../src/lib/errors.ts";
 import { ClusterStreams } from "../../../../../src/services/cluster/cluster-streams.ts";
 import { ChildCanceller } from "../../../../../src/services/queues/children/child-canceller.ts";
+import { StepCleaner } from "../../../../../src/services/queues/steps/step-cleaner.ts";
 import { patchMethod } from "../../../../simulation/variants/patch-method.ts";
 import { SeededRandom } from "../../../../support/seeded-random.ts";
 import { QueueApi, succeeded } from "../api.ts";
 import { expectEqual } from "../difference.ts";
 import { ModelNode } from "../node.ts";
 import { UPKEEP_MS, VERY_LONG_MS } from "../set-ups.ts";
-import { Removal } from "./laws.ts";
+import { checkUnlisted, Removal } from "./laws.ts";
 import { Workers } from "./workers.ts";
 
 export const QUEUES = ["jobs", "children"];
@@ -31,7 +33,7 @@ const POKE_MS = 300;
 export class RemovalSession {
   readonly node = new ModelNode();
   readonly workers = new Workers(this.node);
-  /** Each has its `name`, `queue`, `ref`, `isMarked` and `children`. */
+  /** Each has its `name`, `queue`, `ref`, `isMarked`, `parent`, `children` and `unlisted` children. */
   jobs = [];
   /** The state of each job after the last step. */
   states = new Map();
@@ -61,14 +63,17 @@ export class RemovalSession {
     if (step.do in REMOVALS) await this.#remove(REMOVALS[step.do](this, job, step), step);
     else await STEPS[step.do](this, job, step);
     await this.#quiet();
+    checkUnlisted(this.#deliveredSince(0));
   }
 
   /** Every job that is left must still be delivered. */
   async finish() {
-    for (const _round of this.jobs) {
+    for (const _round of [...this.jobs, ...this.jobs]) {
       const waiting = this.jobs.filter((job) => ["leased", "delayed"].includes(this.states.get(job)));
-      if (waiting.length === 0) break;
+      if (waiting.length === 0 && !this.jobs.some((job) => this.states.get(job) === "ready")) break;
       for (const job of waiting) await this.api(job.queue).call("DELETE", `/messages/${job.ref}`);
+      // An unlisted child may be waiting for a late call.
+      if (waiting.length === 0) await this.#cleanUp();
       await this.#quiet();
     }
     const ready = this.jobs.filter((job) => this.states.get(job) === "ready").map(({ name }) => name);
@@ -76,12 +81,13 @@ export class RemovalSession {
     this.workers.stop();
   }
 
-  async send({ name, queue = "jobs", key, isDelayed, isMarked = false, hasOutput = true }, parent = undefined) {
+  async send({ name, queue = "jobs", key, isDelayed, isMarked = false, hasOutput = true, hasOwnId = false }, parent = undefined) {
     const headers = parent === undefined ? [] : [{ name: "pico-parent", value: parent.ref }];
     const body = isMarked ? `${name} marked` : name;
     const delayMs = isDelayed ? VERY_LONG_MS : undefined;
-    const { ref } = await this.api(queue).call("POST", "/messages", { body, key, delayMs, headers, output: hasOutput });
-    const job = { name, queue, ref, isMarked, children: [] };
+    const id = parent === undefined || hasOwnId ? undefined : `${parent.ref} ${name} 0`;
+    const { ref } = await this.api(queue).call("POST", "/messages", { body, key, id, delayMs, headers, output: hasOutput });
+    const job = { name, queue, ref, isMarked, parent, children: [], unlisted: [] };
     this.jobs.push(job);
     // References differ in their times, also after a queue has been created again.
     await this.node.jump(1);
@@ -100,12 +106,16 @@ export class RemovalSession {
     await this.api(queue).call("PUT", "", { leaseMs: VERY_LONG_MS, ...this.setUp.limits[queue] });
   }
 
-  async #remove({ named, request, deletedQueue }, { redrives, afterTurns = 0, isCleanupLate, thenCrashes }) {
+  async #remove({ named, request, deletedQueue, isSuccess }, { redrives, afterTurns = 0, isCleanupLate, thenCrashes, thenUnloads }) {
     const { node, workers } = this;
-    const removal = new Removal(this.states, named);
+    const removal = new Removal(this.states, named, deletedQueue === undefined && !isSuccess);
+    // A queue's history goes with it, and only that knows of a cancel after the cleanup.
+    const unlisted = deletedQueue === undefined ? [] : this.inQueue(deletedQueue).flatMap((job) => job.unlisted);
+    for (const job of unlisted) job.mustNotStart = false;
     const deliveryCount = workers.deliveries.length;
     const refuse = () => () => Promise.reject(unavailable("the queue is moving"));
     const endOutage = isCleanupLate ? patchMethod(ChildCanceller.prototype, "cancel", refuse) : () => {};
+    const resumeCleanups = isCleanupLate && (thenCrashes || thenUnloads) ? stallCleanups() : () => {};
     const redriveLater = async () => {
       for (let turn = 0; turn < afterTurns; turn++) await new Promise((resolve) => node.clock.soon(resolve));
       if (redrives !== undefined) await this.#redrive(removal, redrives);
@@ -117,22 +127,36 @@ export class RemovalSession {
         await node.start();
         await node.finish(redriveLater());
       }
+      if (thenUnloads) await node.unload();
+      if (thenCrashes || thenUnloads) {
+        // The running descendants give their slots back, so that the next ones could start before the cleanup.
+        for (const job of removal.running) if (job.queue !== deletedQueue) await settle(this, job, "release", (receipt) => receipt);
+        for (const queue of QUEUES) if (queue !== deletedQueue) workers.poll(queue);
+        await node.jump(POKE_MS);
+      }
     } finally {
       endOutage();
+      resumeCleanups();
     }
     if (deletedQueue !== undefined) {
       for (const job of this.inQueue(deletedQueue)) job.isDeleted = true;
       await this.#create(deletedQueue);
     }
+    await this.#cleanUp();
+    removal.checkDeliveries(this.#deliveredSince(deliveryCount));
+    removal.checkStates(this.states);
+  }
+
+  async #cleanUp() {
     for (let round = 0; round < UPKEEPS_UNTIL_CLEAN; round++) {
       await this.#quiet();
-      await node.jump(UPKEEP_MS);
+      await this.node.jump(UPKEEP_MS);
     }
     await this.#quiet();
-    const delivered = workers.deliveries.slice(deliveryCount).map(({ ref }) => this.jobs.find((job) => job.ref === ref));
-    // A queue keeps it only in memory that a job is about to end.
-    if (!thenCrashes) removal.checkDeliveries(delivered);
-    removal.checkStates(this.states);
+  }
+
+  #deliveredSince(deliveryCount) {
+    return this.workers.deliveries.slice(deliveryCount).map(({ ref }) => this.jobs.find((job) => job.ref === ref));
   }
 
   async #redrive(removal, how) {
@@ -166,6 +190,14 @@ function settle(session, job, action, itemOf) {
   return session.api(job.queue).call("POST", "/settle", { [action]: [itemOf(session.receiptOf(job))] });
 }
 
+/** In memory, a new coordinator would find its leftover steps before any worker could ask. */
+function stallCleanups() {
+  const undos = ["react", "keepUp"].map((method) => patchMethod(StepCleaner.prototype, method, () => async () => {}));
+  return () => {
+    for (const undo of undos) undo();
+  };
+}
+
 /** In memory, the streams of a queue would be deleted before anything could happen in between. */
 function delayDeletes(clock) {
   return patchMethod(
@@ -184,11 +216,14 @@ const STEPS = {
     await session.send(step);
   },
 
-  /** `children` have the options of a send. */
-  async call(session, job, { to = "children", children = [] }) {
+  unload: (session) => session.node.unload(),
+
+  /** `children` have the options of a send. With `isUnlisted`, the worker stores no call after the sends. */
+  async call(session, job, { to = "children", children = [], isUnlisted = false }) {
     if (children.length === 0) return;
     const sent = [];
-    for (const child of children) sent.push(await session.send({ ...child, queue: to }, job));
+    for (const child of children) sent.push(await session.send({ ...child, queue: to, hasOwnId: child.hasOwnId && !isUnlisted }, job));
+    if (isUnlisted) return void job.unlisted.push(...sent);
     const step = { type: "call", name: `call ${sent[0].name}`, value: { queue: to, refs: sent.map(({ ref }) => ref) } };
     const exchange = (from) =>
       session.api(job.queue).call("POST", `/messages/${job.ref}/steps`, { receipt: session.receiptOf(job), from, step });
@@ -207,7 +242,11 @@ const STEPS = {
 const REMOVALS = {
   cancel: (session, job) => ({ named: [job], request: () => session.begin(job.queue, "DELETE", `/messages/${job.ref}`) }),
 
-  ack: (session, job) => ({ named: [job], request: () => session.begin(job.queue, "POST", "/settle", { ack: [session.receiptOf(job)] }) }),
+  ack: (session, job) => ({
+    named: [job],
+    isSuccess: true,
+    request: () => session.begin(job.queue, "POST", "/settle", { ack: [session.receiptOf(job)] }),
+  }),
 
   purge: (session, _job, { queue = "jobs" }) => ({
     named: session.inQueue(queue).filter((job) => session.states.get(job) !== "dead"),

@@ -1,0 +1,67 @@
+/** Finds the jobs that a request is about to end, and withholds them (`withheld-jobs.ts`). */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { JobOrigin, ListedState } from "../../../wire/jobs.ts";
+import type { Found, Jobs } from "../jobs/jobs.ts";
+import type { LetterTaker } from "../letters/letter-taker.ts";
+import type { QueueContext } from "../messages/context.ts";
+
+const CONCURRENT_LOOKUPS_MAX = 16;
+/** A request waits this long for the dead-letter queue, which may be unavailable. The letters are then withheld in the background. */
+const LETTERS_WAIT_MS = 10_000;
+
+interface WithholderDeps {
+  readonly jobs: Jobs;
+  readonly taker: LetterTaker;
+}
+
+export class Withholder {
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: WithholderDeps,
+  ) {}
+
+  /** Withholds the jobs that a client is about to cancel, and returns their number. With `state`, it leaves those in other states. */
+  async withholdJobs(requestId: string, origins: readonly JobOrigin[], state: ListedState | null): Promise<number> {
+    const found = (await this.#find(origins)).filter(({ job }) => state === null || job.state === state);
+    // That includes dead jobs, whose children must wait too.
+    for (const each of found) this.context.withheld.add(requestId, each);
+    await this.#withholdInDeadLetterQueue(requestId, found);
+    return found.length;
+  }
+
+  /** Withholds, in the dead-letter queue, the letters that a client is about to redrive, and returns their number. Their children go on. */
+  async withholdLetters(requestId: string, origins: readonly JobOrigin[]): Promise<number> {
+    const letters = (await this.#find(origins)).filter(({ job }) => job.state === "dead");
+    await this.#withholdInDeadLetterQueue(requestId, letters);
+    return letters.length;
+  }
+
+  /** Withholds all jobs of a queue that is about to be deleted. */
+  withholdQueue(): void {
+    this.context.withheld.addAll(`delete ${this.context.queueId}`);
+  }
+
+  /** Leaves out the jobs that have ended or are unknown. */
+  async #find(origins: readonly JobOrigin[]): Promise<Found[]> {
+    const found = await mapConcurrently(origins, CONCURRENT_LOOKUPS_MAX, async (origin) => {
+      // Reads from the cache never wait for I/O, so the lookups would block other requests.
+      await new Promise<void>((resolve) => this.context.clock.soon(resolve));
+      try {
+        return await this.deps.jobs.findJobOrCopy(origin);
+      } catch (error) {
+        if (!isPicoError(error, "not_found")) throw error;
+        return null;
+      }
+    });
+    return found.filter((each) => each !== null);
+  }
+
+  async #withholdInDeadLetterQueue(requestId: string, found: readonly Found[]): Promise<void> {
+    const letters = found.filter(({ job }) => job.deadAtMs !== undefined);
+    const withholding = this.deps.taker.withholdLetters(requestId, letters);
+    this.context.inBackground(withholding);
+    await settlesWithin(this.context.clock, withholding, LETTERS_WAIT_MS);
+  }
+}
