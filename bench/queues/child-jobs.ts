@@ -1,6 +1,7 @@
 /**
- * Compares child jobs with BullMQ's flows, for one parent with many children and for as many parents with one child each. PicoMQ also runs
- * a parent with a tenth of the children and one with ten times as many.
+ * Compares child jobs with BullMQ's flows, for a lone parent, for one parent with many children, and for as many parents with one child
+ * each. Those run once more with children that outlast the parents' pause. PicoMQ also runs a parent with a tenth of the children and one
+ * with ten times as many.
  *
  *   bun bench/queues/child-jobs.ts [--count 1000] [--rounds 3] [--warm-up 0] [--repeats 1] [--baseline CHECKOUT] [--source]
  *
@@ -20,16 +21,19 @@ import { median, spread, sum } from "../lib/statistics.ts";
 import { type ChildSystem, numbersOf, startBullMq, startPico } from "./child-systems.ts";
 
 const WARM_UP_RUNS = 3;
+const SLOW_CHILD_MS = 400;
 const RUN_MS_MAX = 120_000;
 
 interface Shape {
   readonly parentCount: number;
   readonly childCount: number;
+  /** How long each child takes. */
+  readonly childMs?: number;
 }
 
 interface Subject {
   readonly label: string;
-  /** In the order in which they run. Many parents come last, because their steps are deleted later, which would count for the next shape. */
+  /** In the order in which they run. Many parents follow the large families, because their steps are deleted later, which would count for those. */
   readonly shapes: readonly Shape[];
   start(): Promise<ChildSystem>;
 }
@@ -55,10 +59,14 @@ if (!(count > 0 && count % 10 === 0 && count * 10 <= CALL_CHILDREN_MAX)) {
 }
 const fanOut: Shape = { parentCount: 1, childCount: count };
 const pairs: Shape = { parentCount: count, childCount: 1 };
-const compared = [fanOut, pairs];
+const slowPairs: Shape = { ...pairs, childMs: SLOW_CHILD_MS };
+const lone: Shape = { parentCount: 1, childCount: 1 };
+const compared = [fanOut, pairs, slowPairs, lone];
+/** The slow children mostly wait, so more runs of them would add nothing. */
+const repeated = [fanOut, pairs, lone];
 const pico: Subject = {
   label: "PicoMQ",
-  shapes: [{ parentCount: 1, childCount: count / 10 }, fanOut, { parentCount: 1, childCount: count * 10 }, pairs],
+  shapes: [{ parentCount: 1, childCount: count / 10 }, fanOut, { parentCount: 1, childCount: count * 10 }, pairs, slowPairs, lone],
   start: () => startPico({ fromSource: values.source }),
 };
 const bullMq: Subject = { label: "BullMQ, appendfsync always", shapes: compared, start: startBullMq };
@@ -80,7 +88,7 @@ for (let round = 1; round <= Number(values.rounds); round++) {
     await using system = await subject.start();
     for (let run = 0; run < WARM_UP_RUNS; run++) await measure(system, { parentCount: 10, childCount: count / 10 });
     for (const shape of subject.shapes) {
-      const measurement = compared.includes(shape) ? await measureRepeatedly(system, shape) : await measure(system, shape);
+      const measurement = repeated.includes(shape) ? await measureRepeatedly(system, shape) : await measure(system, shape);
       runs.push({ ...measurement, subject, shape });
       console.error(`round ${round}, ${subject.label}, ${labelOf(shape)}: ${JSON.stringify(measurement)}`);
     }
@@ -97,7 +105,7 @@ async function measureRepeatedly(system: ChildSystem, shape: Shape): Promise<Mea
   return { elapsedMs: meanOf("elapsedMs"), cpuMs: meanOf("cpuMs") };
 }
 
-async function measure(system: ChildSystem, { parentCount, childCount }: Shape): Promise<Measurement> {
+async function measure(system: ChildSystem, { parentCount, childCount, childMs = 0 }: Shape): Promise<Measurement> {
   const parents = Array.from({ length: parentCount }, (_, index) => ({ firstNumber: 1 + index * childCount, childCount }));
   const unfinished = new Set(parents.map(({ firstNumber }) => firstNumber));
   const finished = Promise.withResolvers<void>();
@@ -106,7 +114,7 @@ async function measure(system: ChildSystem, { parentCount, childCount }: Shape):
     if (!Bun.deepEquals(results, expected)) finished.reject(new Error(`parent ${parent.firstNumber} has the wrong results: ${results}`));
     if (!unfinished.delete(parent.firstNumber)) finished.reject(new Error(`parent ${parent.firstNumber} has finished twice`));
     if (unfinished.size === 0) finished.resolve();
-  });
+  }, childMs);
   const timeout = setTimeout(() => finished.reject(new Error(`${unfinished.size} parents have not finished`)), RUN_MS_MAX);
 
   const cpuSeconds = startCpuMeter(system.serverPid);
@@ -123,7 +131,7 @@ async function measureOnBucket(): Promise<string> {
   await using system = await startPico({ fromSource: values.source, flags: ["--storage", bucket.uri] });
   await measure(system, { parentCount: 1, childCount: 1 });
   const rows = [["on a bucket, parents x children", "ms", "PUTs", "GETs", "bytes written", "bytes read"]];
-  for (const shape of pico.shapes) {
+  for (const shape of pico.shapes.filter((each) => each !== slowPairs)) {
     const before = await bucket.counts();
     const { elapsedMs } = await measure(system, shape);
     const after = await bucket.counts();
@@ -168,8 +176,8 @@ function roundsOf(subject: Subject, shape: Shape): Measurement[] {
   return runs.filter((run) => run.subject === subject && run.shape === shape);
 }
 
-function labelOf({ parentCount, childCount }: Shape): string {
-  return `${parentCount} x ${childCount}`;
+function labelOf({ parentCount, childCount, childMs }: Shape): string {
+  return `${parentCount} x ${childCount}${childMs === undefined ? "" : ` of ${childMs} ms`}`;
 }
 
 function cellOf(samples: readonly number[], digits: number): string {

@@ -11,15 +11,21 @@ export interface Parent {
   readonly childCount: number;
 }
 
+type OnResults = (parent: Parent, results: readonly unknown[]) => void;
+
 export interface ChildSystem extends AsyncDisposable {
   readonly serverPid: number;
   send(parents: readonly Parent[]): Promise<unknown>;
   /** Starts both workers. The function that it returns stops them, and resolves once their jobs are acknowledged. */
-  work(onResults: (parent: Parent, results: readonly unknown[]) => void): Promise<() => Promise<unknown>>;
+  work(onResults: OnResults, childMs: number): Promise<() => Promise<unknown>>;
 }
 
 export function numbersOf({ firstNumber, childCount }: Parent): number[] {
   return Array.from({ length: childCount }, (_, index) => firstNumber + index);
+}
+
+function double(number: number, delayMs: number): number | Promise<number> {
+  return delayMs === 0 ? 2 * number : Bun.sleep(delayMs).then(() => 2 * number);
 }
 
 interface PicoOptions {
@@ -42,7 +48,7 @@ export async function startPico({ fromSource, checkout = THIS_CHECKOUT, flags = 
   return {
     serverPid: cluster.first.server.pid,
     send: (jobs) => Promise.all(jobs.map((job) => parents.send(job))),
-    async work(onResults) {
+    async work(onResults, childMs) {
       const handleParent = async (message: QueueMessage<Parent>): Promise<void> => {
         const jobs = numbersOf(message.json()).map((value) => ({ value }));
         const ends = await message.callEach("double", children, jobs);
@@ -53,7 +59,7 @@ export async function startPico({ fromSource, checkout = THIS_CHECKOUT, flags = 
       const options = { concurrency: CONCURRENCY, signal: stopping.signal };
       const stopped = Promise.all([
         parents.work(handleParent, { ...options, ...parentOptions }),
-        children.work((message) => 2 * message.json(), options),
+        children.work((message) => double(message.json(), childMs), options),
       ]);
       return () => {
         stopping.abort();
@@ -99,14 +105,17 @@ export async function startBullMq(): Promise<ChildSystem> {
   return {
     serverPid: redis.pid,
     send: (parents) => producer.addBulk(parents.map(flowOf)),
-    async work(onResults) {
+    async work(onResults, childMs) {
       const handleParent = async (job: FlowJob<Parent>): Promise<void> => {
         // BullMQ returns the results in no particular order.
         const results = Object.values(await job.getChildrenValues()).sort((left, right) => left - right);
         onResults(job.data, results);
       };
       const options = { connection, concurrency: CONCURRENCY };
-      const workers = [new Worker("parents", handleParent, options), new Worker<number>("children", async ({ data }) => 2 * data, options)];
+      const workers = [
+        new Worker("parents", handleParent, options),
+        new Worker<number>("children", async ({ data }) => double(data, childMs), options),
+      ];
       await Promise.all(workers.map((worker) => worker.waitUntilReady()));
       return () => Promise.all(workers.map((worker) => worker.close()));
     },
