@@ -107,6 +107,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/steps",
   "services/queues/finished",
   "services/queues/children",
+  "services/queues/ancestors",
   "services/queues/schedules",
   "services/queues/trimming",
   "services/queues/delivery",

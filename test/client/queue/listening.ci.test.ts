@@ -107,6 +107,24 @@ test("the pause before a later sleep listens from the tail, which removes the wa
   expect(run.deliveryCount).toBe(1);
 });
 
+test("a loop of quick calls stops listening, so that it sleeps, once it has waited for as long as four pauses", async () => {
+  await using scene = await CallScene.withParent();
+  const sleepAfterMs = 2000;
+  const handler = async (message) => {
+    await message.call("first", scene.children, 1);
+    return message.call("second", scene.children, 2);
+  };
+  const runChild = async (child) => {
+    await eventually(() => run.listens.length > 0);
+    scene.pausedMs = 4 * sleepAfterMs;
+    return child.json();
+  };
+  await using run = work(scene, handler, { sleepAfterMs, runChild });
+  expect(await scene.job.result()).toBe(2);
+  const listensOfFirstDelivery = run.listens.flat().filter(({ receipt }) => receipt === run.listens[0][0].receipt);
+  expect(new Set(listensOfFirstDelivery.map(({ from }) => from))).toEqual(new Set([1]));
+});
+
 test("a job without children does not listen", async () => {
   await using scene = await CallScene.withParent();
   await using run = work(scene, (message) => message.sleep("rest", DAY_MS), { sleepAfterMs: 100 });

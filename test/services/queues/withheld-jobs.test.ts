@@ -68,6 +68,17 @@ test("the children of a withheld dead letter wait for as long as its client goes
   expect(await family.children.refsReceived()).toEqual([]);
 });
 
+test("a withheld dead letter that is redriven after all is delivered at once", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const ref = await queue.post();
+  await queue.rejectAll();
+  await queue.dead();
+  await withhold(queue, [ref]);
+  await queue.call("POST", `/messages/${ref}/retry`, {});
+  expect(await queue.refsReceived()).toEqual([ref]);
+});
+
 /** The parent has the only slot of its children's queue, and is cancelled before its worker has stored the whole call. */
 async function cancelDuringSends(family: Family) {
   family.children = family.parents;

@@ -51,7 +51,8 @@ const CONFIRMED_MS = 100;
 const CLEANUP_MS = 250;
 /**
  * A wait that ends within `sleepAfterMs` ends in this worker, without the job going to sleep. After this many of those, the job sleeps
- * anyway. Otherwise a loop of short sleeps would occupy the worker's slot indefinitely.
+ * anyway. Otherwise a loop of short sleeps would occupy the worker's slot indefinitely. For the same reason, a job stops listening for its
+ * children once its pauses have lasted as long as this many whole ones.
  */
 const SHORT_WAITS_MAX = 4;
 /**
@@ -100,6 +101,9 @@ export class JobSteps implements StepMethods {
   /** Whether a call has been open in this delivery. Its end wakes the job, and the server keeps that wake until the worker listens again. */
   #hasAwaitedChildren = false;
   #shortWaitCount = 0;
+  /** The length of the pauses that have ended, and the monotonic time at which the last one began. */
+  #pausedMs = 0;
+  #pausedAtMs = 0;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
   /** The monotonic time at which `#isWaiting` last ended through a timer, a deadline or a signal. The timeout restarts from it. */
@@ -454,7 +458,9 @@ export class JobSteps implements StepMethods {
 
   /** A stopping worker does not listen, because it would have to wait for the rest of the handler. */
   get #listenMs(): number {
-    return this.#isWaiting && !this.deps.worker.isStopped ? this.#quiet.leftMs : 0;
+    const { worker, sleepAfterMs } = this.deps;
+    const mayKeepSlot = this.#pausedMs < SHORT_WAITS_MAX * sleepAfterMs;
+    return this.#isWaiting && mayKeepSlot && !worker.isStopped ? this.#quiet.leftMs : 0;
   }
 
   #awaitMissingCalls(): void {
@@ -466,6 +472,7 @@ export class JobSteps implements StepMethods {
   }
 
   #afterQuiet(quietMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
+    if (!this.#isWaiting) this.#pausedAtMs = this.deps.clock.monotonicMs();
     this.#isWaiting = true;
     this.#quiet.start(quietMs, (handler) => {
       this.#noteEndOfWaiting();
@@ -474,7 +481,9 @@ export class JobSteps implements StepMethods {
   }
 
   #noteEndOfWaiting(): void {
-    if (this.#isWaiting) this.#waitedUntilMs = this.deps.clock.monotonicMs();
+    if (!this.#isWaiting) return;
+    this.#waitedUntilMs = this.deps.clock.monotonicMs();
+    this.#pausedMs += this.#waitedUntilMs - this.#pausedAtMs;
     this.#isWaiting = false;
   }
 

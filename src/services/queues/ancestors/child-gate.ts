@@ -9,13 +9,13 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { ChildCanceller, Verdict } from "../children/child-canceller.ts";
+import { type Fate, PATIENCE_MS, UNKNOWN } from "../children/fate.ts";
 import { jobAt } from "../jobs/job-list.ts";
 import { callerOf, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { type Found as FoundRecord, isStored } from "../messages/records.ts";
 import type { Entry } from "../state/entries/entry.ts";
-import { type Fate, PATIENCE_MS, UNKNOWN } from "./fate.ts";
 import type { FateRequests } from "./fate-requests.ts";
 import type { KnownParents } from "./known-parents.ts";
 
@@ -142,11 +142,16 @@ export class ChildGate {
     return fate.state !== this.#fates.get(parent)?.state;
   }
 
-  /** A cleanup may have to wait until this queue has read on in its backlog. It never does if the children that wait fill its memory. */
+  /**
+   * Only so many jobs can be cancelled in a backlog, so a cleanup may have to wait until this queue has read on. That never happens if the
+   * children that wait have filled its memory.
+   */
   get #isStuck(): boolean {
     const { state, clock } = this.context;
     const { ready, leased } = state.entries.counts;
-    return ready + leased === 0 && this.deps.intake.stall !== null && clock.monotonicMs() - this.#progressAtMs >= PATIENCE_MS;
+    const blocksCleanups = state.cursors.keys().some((streamId) => state.overrides.isFull(streamId));
+    const isFull = ready + leased === 0 && this.deps.intake.stall !== null;
+    return blocksCleanups && isFull && clock.monotonicMs() - this.#progressAtMs >= PATIENCE_MS;
   }
 
   /** A child that is released is screened again when its turn comes. */

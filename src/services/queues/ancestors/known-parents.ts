@@ -3,11 +3,11 @@
  * unloaded leaves some of them to its stand-in, which then responds without a load.
  */
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import { ALIVE, type Fate } from "../children/fate.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import type { Jobs } from "../jobs/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Entry } from "../state/entries/entry.ts";
-import { ALIVE, type Fate } from "./fate.ts";
 import type { FateRequests } from "./fate-requests.ts";
 
 /** A job takes up to 60 bytes there, and a node may have thousands of unloaded queues. */

@@ -6,20 +6,23 @@
  * itself. In the other order, a whole cleanup could pass between the two, and both would seem to go on.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { hasChildrenToCancel } from "../children/cancel-calls.ts";
 import type { ChildCanceller } from "../children/child-canceller.ts";
+import { ALIVE, type Fate, UNANSWERED, UNKNOWN } from "../children/fate.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
 import { callerOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Entry } from "../state/entries/entry.ts";
 import type { StepStreams } from "../steps/step-streams.ts";
-import { ALIVE, type Fate, UNKNOWN } from "./fate.ts";
 import type { FateRequests } from "./fate-requests.ts";
 import type { KnownParents } from "./known-parents.ts";
 
 const CONCURRENT_LOOKUPS_MAX = 16;
+/** The node that asks waits a little longer. So a few parents whose records cannot be read do not make the whole queue seem down. */
+const LOOKUPS_MS_MAX = 1500;
 
 interface ParentFatesDeps {
   readonly jobs: Jobs;
@@ -44,13 +47,40 @@ export class ParentFates {
 
   /** `origins` are the jobs' first references. The caller must make sure that the state was current. */
   async find(origins: readonly JobOrigin[], generation: number): Promise<Fate[]> {
-    const own = await mapConcurrently(origins, CONCURRENT_LOOKUPS_MAX, (first) => this.#findOwn(first));
-    const parents = own.flatMap(({ parent }) => parent ?? []);
-    if (parents.length === 0) return own.map(({ fate }) => fate);
-    const fatesOfParents = await this.deps.fateRequests.ask(parents, generation + 1);
-    return mapConcurrently(own, CONCURRENT_LOOKUPS_MAX, async ({ first, fate, parent }) => {
-      if (parent === null) return fate;
-      return (await this.#inherit(first, parent, fatesOfParents.get(parent) ?? UNKNOWN)) ?? (await this.#findOwn(first)).fate;
+    const { clock, inBackground } = this.context;
+    const fates = origins.map(() => UNANSWERED);
+    const parents = new Map<number, string>();
+    const lookUp = async ([at, first]: [number, JobOrigin]): Promise<void> => {
+      const { fate, parent } = await this.#findOwn(first);
+      if (parent === null) fates[at] = fate;
+      else parents.set(at, parent);
+    };
+    const lookUpAgain = async ([at, first]: [number, JobOrigin], fatesOfParents: ReadonlyMap<string, Fate>): Promise<void> => {
+      const parent = parents.get(at);
+      if (parent === undefined) return;
+      fates[at] = (await this.#inherit(first, parent, fatesOfParents.get(parent) ?? UNKNOWN)) ?? (await this.#findOwn(first)).fate;
+    };
+    const finding = this.#visit(origins, lookUp).then(async () => {
+      if (parents.size === 0) return;
+      const fatesOfParents = await this.deps.fateRequests.ask(parents.values(), generation + 1);
+      await this.#visit(origins, (job) => lookUpAgain(job, fatesOfParents));
+    });
+    inBackground(finding);
+    await settlesWithin(clock, finding, LOOKUPS_MS_MAX);
+    return [...fates];
+  }
+
+  /** The jobs that need no read go first, so that they wait for no other. One that fails is skipped. */
+  async #visit(origins: readonly JobOrigin[], visit: (job: [at: number, first: JobOrigin]) => Promise<void>): Promise<void> {
+    const { known = [], others = [] } = Object.groupBy(origins.entries(), ([, first]) =>
+      this.#knownParentOf(this.deps.jobs.entryInSource(first)) === undefined ? "others" : "known",
+    );
+    await mapConcurrently([...known, ...others], CONCURRENT_LOOKUPS_MAX, async (job) => {
+      try {
+        await visit(job);
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+      }
     });
   }
 
@@ -95,9 +125,15 @@ export class ParentFates {
     const name = streams.nameOf(first);
     const isCleanupPending = streams.exists(name) && (await hasChildrenToCancel({ queueId, reader: streams, name }));
     const end = state.history.find(first);
-    if (isCleanupPending) return { state: "ending", atMs: end?.endedAtMs ?? nowMs() };
-    // A job lists all its children before it succeeds, so any other job that names it is meant to outlive it.
-    return end?.outcome === "cancelled" || end?.outcome === "purged" ? { state: "removed", atMs: end.endedAtMs } : UNKNOWN;
+    const removedAtMs = state.stepEnds.recentRemovalOf(first, nowMs());
+    if (isCleanupPending) {
+      state.stepEnds.hurry(first, end?.endedAtMs);
+      // Without a time, a redriven child starts, since the cleanup may spare it.
+      return { state: "ending", atMs: removedAtMs ?? end?.endedAtMs ?? 0 };
+    }
+    if (end?.outcome === "cancelled" || end?.outcome === "purged") return { state: "removed", atMs: end.endedAtMs };
+    // The worker of a job that has left no outcome may still send a call. A job that succeeds has listed all its children by then.
+    return removedAtMs === null ? UNKNOWN : { state: "ending", atMs: removedAtMs };
   }
 
   async #findJob(first: JobOrigin): Promise<Found | null> {

@@ -26,8 +26,10 @@ interface CallPart {
  * spared: a stored call names them too, and only the parent's cleanup knows whether the redrive came before its end.
  */
 export async function cancelUnstoredCall(deps: MessageDeps, parentQueueId: number | null, call: StoredCall): Promise<void> {
-  for (let at = 0; at < call.refs.length; at += MESSAGE_CHILDREN_MAX) {
-    await cancel(deps, parentQueueId, { ...call, refs: call.refs.slice(at, at + MESSAGE_CHILDREN_MAX) }, 0);
+  // If the call was refused, its parent is alive, and no child waits. So the last goes first, before an earlier one has freed its slot.
+  const refs = call.refs.toReversed();
+  for (let at = 0; at < refs.length; at += MESSAGE_CHILDREN_MAX) {
+    await cancel(deps, parentQueueId, { ...call, refs: refs.slice(at, at + MESSAGE_CHILDREN_MAX) }, 0);
   }
 }
 

@@ -13,13 +13,13 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
 import { UNTRACKED } from "../../coordination/tracked-change.ts";
-import { type Fate, PATIENCE_MS } from "../ancestors/fate.ts";
 import { queuesOf } from "../directory.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
 import { firstOriginOf, hasChildId, originOf, parentOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job } from "../queue-service.ts";
 import { stepStreamName } from "../step-stream-names.ts";
+import { type Fate, PATIENCE_MS } from "./fate.ts";
 import type { ParentFinder } from "./parent-finder.ts";
 import type { Parents } from "./parents.ts";
 

@@ -4,9 +4,9 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import type { Fate } from "../ancestors/fate.ts";
 import { queueStreamName } from "../queue-service.ts";
 import type { CalledQueue } from "../steps/call-format.ts";
+import type { Fate } from "./fate.ts";
 
 /** The most children that one request names. */
 export const MESSAGE_CHILDREN_MAX = 500;

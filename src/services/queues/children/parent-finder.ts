@@ -3,10 +3,10 @@
 import { isPicoError } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type JobOrigin, parseRef } from "../../../wire/jobs.ts";
-import type { ParentQueues } from "../ancestors/parent-queues.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { stepStreamName } from "../step-stream-names.ts";
 import type { ChildMessages } from "./messages.ts";
+import type { ParentQueues } from "./parent-queues.ts";
 
 export class ParentFinder {
   constructor(

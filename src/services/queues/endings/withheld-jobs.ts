@@ -30,6 +30,8 @@ interface WithheldJob {
   readonly requestId: string;
   /** Whether it was asleep in a call. The request may wake it, by ending its children. */
   readonly wasInCall: boolean;
+  /** A dead job is withheld only for the sake of its children. A redrive gives it an entry at the same position, and ends that. */
+  readonly wasDead: boolean;
 }
 
 export class WithheldJobs {
@@ -55,8 +57,11 @@ export class WithheldJobs {
     return this.#deleteRequestId !== null;
   }
 
-  has({ streamId, offset }: Position): boolean {
-    return this.#size > 0 && this.#jobs.get(streamId)?.has(offset) === true;
+  has(position: Position): boolean {
+    const job = this.#size > 0 ? this.#find(position) : undefined;
+    if (job === undefined) return false;
+    const entry = job.wasDead ? this.deps.state.entries.find(position.streamId, position.offset) : undefined;
+    return entry === undefined || entry.state === "dead";
   }
 
   wasInCall(position: Position): boolean {
@@ -64,8 +69,8 @@ export class WithheldJobs {
   }
 
   /** Takes the job over if another request has withheld it. */
-  add(requestId: string, position: Position): void {
-    if (this.#insert(requestId, position)) this.#noteProgress(requestId);
+  add(requestId: string, position: Position, { isDead }: { readonly isDead: boolean } = { isDead: false }): void {
+    if (this.#insert(requestId, position, isDead)) this.#noteProgress(requestId);
   }
 
   addAll(requestId: string): void {
@@ -82,16 +87,16 @@ export class WithheldJobs {
   }
 
   /** Returns false if there is no room for the job. */
-  #insert(requestId: string, position: Position): boolean {
+  #insert(requestId: string, position: Position, wasDead: boolean): boolean {
     const { streamId, offset } = position;
-    if (!this.has(position)) {
+    if (this.#find(position) === undefined) {
       if (this.#size >= WITHHELD_MAX) return false;
       this.#size += 1;
     }
     const entry = this.deps.state.entries.find(streamId, offset);
     const wasInCall = this.wasInCall(position) || (entry?.isSnoozed === true && entry.traits?.call !== undefined);
     const ofStream = this.#jobs.get(streamId) ?? new Map<number, WithheldJob>();
-    this.#jobs.set(streamId, ofStream.set(offset, { requestId, wasInCall }));
+    this.#jobs.set(streamId, ofStream.set(offset, { requestId, wasInCall, wasDead }));
     if (entry !== undefined) this.deps.state.entries.reconsider(entry);
     return true;
   }

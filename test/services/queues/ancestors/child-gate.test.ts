@@ -1,9 +1,14 @@
 /** Before a queue leases a child, it asks what has become of the parent. The model's `removals` check this for random families. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { unavailable } from "../../../../src/lib/errors.ts";
 import { StateLog } from "../../../../src/services/coordination/state-log.ts";
 import { FateRequests } from "../../../../src/services/queues/ancestors/fate-requests.ts";
+import { KnownParents } from "../../../../src/services/queues/ancestors/known-parents.ts";
+import { ChildCanceller } from "../../../../src/services/queues/children/child-canceller.ts";
 import { Coordinator } from "../../../../src/services/queues/coordinator/coordinator.ts";
+import { Jobs } from "../../../../src/services/queues/jobs/jobs.ts";
+import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { Stage } from "../hosting/stage.ts";
 import { callAndSleep, cancel, failCleanups, fateOf, refsReceived, sendChild } from "./lineage.ts";
@@ -168,16 +173,78 @@ test("the purge of a queue whose references look the same cancels no child", asy
   expect(await refsReceived(children)).toEqual([child]);
 });
 
-test("children that fill their queue's memory start in the end, since their cleanup may be waiting for that queue", async () => {
+test.each([
+  ["start in the end, if cleanups must wait until the queue has read on", true],
+  ["go on waiting if no cleanup depends on that", false],
+])("children that fill their queue's memory %s", async (_name, isBacklogFull) => {
   using scene = await start({ budgets: { ...AMPLE_BUDGETS, queueEntries: 4 } });
   const { parents, children, pass } = scene;
   const parent = await parents.start();
   const refs = await callAndSleep(parents, parent, children, Array(6).fill({}));
-  using _ = failCleanups();
+  using _cleanups = failCleanups();
+  using _overrides = spyOn(OffsetOverrides.prototype, "isFull").mockReturnValue(isBacklogFull);
   await cancel(parents, parent.ref);
   expect(await refsReceived(children)).toEqual([]);
   await pass(PATIENCE_MS + 1000);
-  expect(await refsReceived(children, 1)).toEqual(refs.slice(0, 1));
+  expect(await refsReceived(children, 1)).toEqual(isBacklogFull ? refs.slice(0, 1) : []);
+});
+
+test.each([
+  ["fails", () => Promise.reject(unavailable("the store is down"))],
+  ["hangs", () => new Promise(() => {})],
+])("if the lookup of one parent %s, only its own children wait, and for 30 s", async (_name, findJobOrCopy) => {
+  using scene = await start();
+  const { parents, children, pass } = scene;
+  const dead = await parents.start();
+  const child = await sendChild(children, dead);
+  await parents.settle({ reject: [{ receipt: dead.receipt }] });
+  using _ = spyOn(Jobs.prototype, "findJobOrCopy").mockImplementation(findJobOrCopy);
+  for (let round = 0; round < 3; round++) {
+    const healthy = await callAndSleep(parents, await parents.start(), children);
+    expect(await refsReceived(children)).toEqual(healthy);
+    await pass(9000);
+  }
+  await pass(9000);
+  expect(await refsReceived(children)).toEqual([child]);
+});
+
+test("a parent without an outcome holds its unlisted children back for a late call", async () => {
+  using scene = await start();
+  const { parents, children } = scene;
+  await parents.call("PATCH", "", { historyMax: 0 });
+  const parent = await parents.start();
+  await parents.storeStep(parent, { type: "call", name: "work (partial 0)", value: { queue: "children", refs: [] } });
+  await sendChild(children, parent);
+  await cancel(parents, parent.ref);
+  expect(await refsReceived(children)).toEqual([]);
+});
+
+test("if a dead parent is trimmed before a backlog, its redriven child starts at once, and the other is cancelled soon", async () => {
+  using scene = await start({ budgets: { ...AMPLE_BUDGETS, queueEntries: 4 } });
+  const { stage, parents, children, pass } = scene;
+  const parent = await parents.start();
+  const refs = [await sendChild(children, parent), await sendChild(children, parent)];
+  await parents.storeStep(parent, { type: "call", name: "work", value: { queue: "children", refs } });
+  await children.settle({ reject: [{ receipt: (await children.receive())[0].receipt }] });
+  await parents.settle({ reject: [{ receipt: parent.receipt }] });
+  for (let count = 0; count < 20; count++) await parents.send();
+  await stage.trim("/parents/dead", 1);
+  await pass(UPKEEP_MS);
+  await children.call("POST", "/redrive");
+  expect(await refsReceived(children)).toEqual([refs[0]]);
+  await pass(1000);
+  expect([await fateOf(children, refs[0]), await fateOf(children, refs[1])]).toEqual(["leased", "cancelled"]);
+});
+
+test("the steps that a deleted queue has left do not hold up the children of another queue on its source", async () => {
+  using scene = await start();
+  const { stage, parents, children } = scene;
+  const twin = await stage.create({ source: "/parents" }, "twin");
+  const refs = await callAndSleep(parents, await parents.start(), children);
+  await callAndSleep(twin, (await twin.receive())[0], children);
+  using _ = spyOn(ChildCanceller.prototype, "cancel").mockImplementation(() => Promise.reject(unavailable("the queue is moving")));
+  await twin.call("DELETE", "?keepSource=true");
+  expect(await refsReceived(children)).toEqual(refs);
 });
 
 describe("what the questions cost", () => {
@@ -216,6 +283,19 @@ describe("what the questions cost", () => {
     await cancel(parents, parent.ref);
     await stage.unloadAll();
     expect(await refsReceived(grandchildren)).toEqual([]);
+  });
+
+  test("an unloaded queue gives up on its parents' queue too", async () => {
+    using scene = await start();
+    const { stage, parents, children } = scene;
+    const refs = await callAndSleep(parents, await parents.start(), children);
+    using _fates = spyOn(Coordinator.prototype, "findFates").mockImplementation(() => Promise.reject(unavailable("it is too large")));
+    using _known = spyOn(KnownParents.prototype, "pack").mockReturnValue("[]");
+    expect(await refsReceived(children)).toEqual([]);
+    await stage.pass(16_000);
+    const wait = await children.waitForJob();
+    await stage.pass(28_000);
+    expect(wait.response.body.messages).toMatchObject([{ ref: refs[0] }]);
   });
 
   test("a queue can be unloaded while children wait, and a waiting worker still gets them in the end", async () => {

@@ -13,6 +13,9 @@ import type { Entry } from "../entries/entry.ts";
 const ENDED_MAX = 100_000;
 /** Steps may take memory until they are deleted, so this many do not wait for the next upkeep. */
 const ENDED_BATCH_SIZE = 256;
+/** A job's removal is remembered for as long as its worker may take to store a call, and for this many jobs at most. */
+const REMOVAL_MS = 30_000;
+const REMOVALS_MAX = 10_000;
 
 export interface StepEnd {
   readonly first: JobOrigin;
@@ -40,6 +43,9 @@ export class StepEnds {
   readonly #withDeadChildren = new WeakSet<Entry>();
   /** The jobs that have steps, and that the sweep in progress has not found yet. */
   readonly #deletionCandidates = new Map<string, JobOrigin>();
+
+  /** The times at which jobs have recently been cancelled, purged or discarded, oldest first. The history may lack them. */
+  readonly #removedAtMs = new Map<string, number>();
 
   constructor(private readonly nextFinishedSequence: () => number) {}
 
@@ -123,6 +129,26 @@ export class StepEnds {
   endUrgently(first: JobOrigin | null, endedAtMs: number): void {
     if (first === null || this.#urgent.length >= ENDED_MAX) this.end(first, endedAtMs);
     else this.#urgent.push(this.#endOf(first, endedAtMs));
+  }
+
+  /** Lets a job that is known to have ended skip the sweep in progress, which may be waiting for the backlog. */
+  hurry(first: JobOrigin, endedAtMs: number = this.#sweepRequestedAtMs): void {
+    if (this.#deletionCandidates.delete(formatRef("", first))) this.endUrgently(first, endedAtMs);
+  }
+
+  noteRemoval(first: JobOrigin, endedAtMs: number): void {
+    this.#removedAtMs.set(formatRef("", first), endedAtMs);
+    const [oldest] = this.#removedAtMs.keys();
+    if (oldest !== undefined && this.#removedAtMs.size > REMOVALS_MAX) this.#removedAtMs.delete(oldest);
+  }
+
+  recentRemovalOf(first: JobOrigin, nowMs: number): number | null {
+    const atMs = this.#removedAtMs.get(formatRef("", first));
+    return atMs !== undefined && nowMs - atMs < REMOVAL_MS ? atMs : null;
+  }
+
+  forgetOldRemovals(nowMs: number): void {
+    for (const [key, atMs] of this.#removedAtMs) if (nowMs - atMs >= REMOVAL_MS) this.#removedAtMs.delete(key);
   }
 
   /** Even if its calls have ended, such a job may leave unfinished jobs: children that were redriven, or the children of dead ones. */

@@ -1,11 +1,11 @@
-/** Finds the jobs that a request is about to end, and withholds them (`withheld-jobs.ts`). */
+/** Finds the jobs that a request is about to end, and withholds them (`endings/withheld-jobs.ts`). */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { JobOrigin, ListedState } from "../../../wire/jobs.ts";
-import type { Found, Jobs } from "../jobs/jobs.ts";
 import type { LetterTaker } from "../letters/letter-taker.ts";
 import type { QueueContext } from "../messages/context.ts";
+import type { Found, Jobs } from "./jobs.ts";
 
 const CONCURRENT_LOOKUPS_MAX = 16;
 /** A request waits this long for the dead-letter queue, which may be unavailable. The letters are then withheld in the background. */
@@ -25,8 +25,7 @@ export class Withholder {
   /** Withholds the jobs that a client is about to cancel, and returns their number. With `state`, it leaves those in other states. */
   async withholdJobs(requestId: string, origins: readonly JobOrigin[], state: ListedState | null): Promise<number> {
     const found = (await this.#find(origins)).filter(({ job }) => state === null || job.state === state);
-    // That includes dead jobs, whose children must wait too.
-    for (const each of found) this.context.withheld.add(requestId, each);
+    for (const each of found) this.context.withheld.add(requestId, each, { isDead: each.job.state === "dead" });
     await this.#withholdInDeadLetterQueue(requestId, found);
     return found.length;
   }
