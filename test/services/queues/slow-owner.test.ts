@@ -16,6 +16,7 @@ test("concurrent receives wait for a slow owner, instead of reading the other pa
   const emptyPage = [{ records: [], next: 0, isUpToDate: true, isEnd: false }];
   let slowId = null;
   let readCount = 0;
+  using _isAtTail = spyOn(ClusterStreams.prototype, "isAtTail").mockReturnValue(false);
   using _byOwner = spyOn(ClusterStreams.prototype, "byOwner").mockImplementation((parts) => parts.map((part) => [part]));
   using _read = spyOn(ClusterStreams.prototype, "read").mockImplementation(async ([{ streamId }]) => {
     slowId ??= streamId;

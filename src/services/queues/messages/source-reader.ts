@@ -51,12 +51,14 @@ export class SourceReader {
     const pages = await this.#readPages(parts);
     for (const [streamId, page] of pages) {
       if (page instanceof PicoError || !page.isUpToDate) this.#upToDateIds.delete(streamId);
-      else {
-        this.#upToDateIds.add(streamId);
-        this.#sweeps.delete(streamId);
-      }
+      else this.noteUpToDate(streamId);
     }
     return { pages, isPartial: false };
+  }
+
+  noteUpToDate(streamId: number): void {
+    this.#upToDateIds.add(streamId);
+    this.#sweeps.delete(streamId);
   }
 
   /** Call it when a stream has been deleted. */
