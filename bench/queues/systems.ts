@@ -4,7 +4,7 @@ import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { startPostgres } from "../../scripts/postgres.ts";
 import type { PicoQueue } from "../../src/client/index.ts";
-import { LocalCluster } from "../lib/local-cluster.ts";
+import { type BenchNode, LocalCluster } from "../lib/local-cluster.ts";
 import { startRedis } from "../lib/redis.ts";
 import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
@@ -23,6 +23,8 @@ export interface Job {
 export interface JobSystem extends AsyncDisposable {
   /** Absent if the server has several processes. */
   readonly serverPid?: number;
+  /** Only PicoMQ has one. */
+  readonly node?: BenchNode;
   /** Resolves once the server has accepted the job. */
   readonly send: (job: Job) => Promise<unknown>;
   /** Resolves with what the handler returns. Absent if the system cannot wait for that. */
@@ -62,7 +64,7 @@ export function jobOf(id: number): Job {
   return { id, to: `user-${id}@example.com`, subject: "Your order has shipped and should arrive on Thursday" };
 }
 
-async function startPico(fromSource: boolean, isWalInPostgres = false, checkout = THIS_CHECKOUT): Promise<JobSystem> {
+export async function startPico(fromSource: boolean, isWalInPostgres = false, checkout = THIS_CHECKOUT): Promise<JobSystem> {
   const { PicoClient }: typeof import("../../src/client/index.ts") = await import(resolve(checkout, "src/client/index.ts"));
   await using starting = new AsyncDisposableStack();
   const database = isWalInPostgres ? starting.adopt(await startPostgres(), (server) => server.stop()) : null;
@@ -73,6 +75,7 @@ async function startPico(fromSource: boolean, isWalInPostgres = false, checkout 
   const started = starting.move();
   return {
     serverPid: cluster.first.server.pid,
+    node: cluster.first,
     send: (job) => queue.send(job),
     sendForResult: async (job) => queue.job(await queue.send(job, { output: true })).result(),
     sendMany: (jobs) => Promise.all(jobs.map((job) => queue.send(job))),
