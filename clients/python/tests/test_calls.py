@@ -42,8 +42,8 @@ def deliver(queue, handler, **options):
     queue.work(lambda job: stop.set() or handler(job), stop=stop, sleep_after=0, **options)
 
 
-def run_children(parent, children, handler=lambda job: job.json()):
-    children.work(handler, until_empty=True)
+def run_children(parent, children, handler=lambda job: job.json(), **options):
+    children.work(handler, until_empty=True, **options)
     wait_until(lambda: parent.describe().children.open == 0)
 
 
@@ -117,7 +117,8 @@ def test_redrives_work_with_one_child_for_each_branch_although_a_sibling_has_sto
         return charge(job)
 
     deliver(queue, handler)
-    run_children(parent, children, decline_anna)
+    # The branches send their children in either order.
+    run_children(parent, children, decline_anna, concurrency=2)
     queue.work(handler, until_empty=True)
     assert parent.describe().state == "dead"
     children.redrive()
