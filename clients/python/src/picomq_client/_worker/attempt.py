@@ -206,6 +206,7 @@ class Attempt:
         self.lease.is_rejected = isinstance(error, PermanentError) and not self.lease.is_refused
         self._report(job, error)
         if isinstance(error, Snooze):
+            self.handling.prepare_snooze()
             return Outcome("snooze", self.lease, delay=error.delay)
         failed_step = self.handling.failed_step_of(error)
         if isinstance(error, PermanentError):

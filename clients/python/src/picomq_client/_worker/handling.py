@@ -117,6 +117,10 @@ class Handling:
     def failed_step_of(self, error: BaseException) -> str | None:
         return None if self._steps is None else self._steps.failed_step_of(error)
 
+    def prepare_snooze(self) -> None:
+        if self._steps is not None:
+            self._steps.prepare_snooze()
+
     def take_step_errors(self) -> list[BaseException]:
         """Call it once the outcome is known. It also returns the errors that the handler has caught."""
         return [] if self._steps is None else self._steps.take_errors()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from typing import Literal
 
 from .._errors import PicoError
@@ -14,6 +15,8 @@ from .retry_rules import RetryRules
 #: Well below the default lease, so that one retry can still extend it.
 RESPONSE_SECONDS_MAX = 10
 SLOW_UPLOAD_BYTES_PER_SECOND = 20_000
+#: Each job that listens holds a connection, which may outlast its delivery by a second. Further jobs wait for a free one.
+LISTENS_MAX = 100
 
 
 class Routes:
@@ -25,6 +28,7 @@ class Routes:
         self.retries = retries
         #: What the server has last said about calls from this queue to each other one.
         self.checked_queues: dict[str, Literal["accepted", "unavailable"]] = {}
+        self.listen_slots = threading.Semaphore(LISTENS_MAX)
         self._path = queue_path(queue)
 
     def receive(self, request: Document) -> Document:
@@ -44,6 +48,12 @@ class Routes:
 
     def exchange_steps(self, ref: str, body: bytes) -> Document:
         return self._post(f"/messages/{ref}/steps", body, "status")
+
+    def listen(self, ref: str, receipt: str, known_count: int, wait_ms: int) -> Document:
+        """Reads a job's steps once a call of it has ended. Only the batch of steps can wait for that."""
+        body = encode_json({"requests": [{"ref": ref, "receipt": receipt, "from": known_count, "waitMs": wait_ms}]})
+        [response] = self._post("/steps", body, "responses", wait=wait_ms / 1000)["responses"]
+        return dict(response)
 
     def _post_outcomes(self, route: str, request: Document, required: str, wait: float = 0) -> Document:
         """A node of 0.6.0 or older rejects a request that names a failed step, and does nothing. It gets it again without the names."""

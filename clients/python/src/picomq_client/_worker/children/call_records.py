@@ -84,6 +84,10 @@ class CallRecords:
         rounds = self._rounds_of(name)
         return bool(rounds) and rounds[-1].place is not None
 
+    def has_open_call(self) -> bool:
+        """Whether any record lists a child that has no end."""
+        return any(listed.refs and listed.place is None for listed in self._rounds.values())
+
     def next_round_name(self, name: str) -> str:
         return with_suffix(name, "redriven", len(self._rounds_of(name)))
 

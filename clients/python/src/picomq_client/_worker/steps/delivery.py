@@ -2,7 +2,7 @@
 
 A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts*, and the job goes to sleep, once
 nothing is left but parked waits and the handler has been quiet for a moment. It also halts if its lease is lost, if a step cannot be
-stored, or if the handler goes on after a step has failed.
+stored, or if the handler goes on after a step has failed. During the pause before a sleep, a job with children listens for their ends.
 
 One lock guards the state, and is never held during a request or a step's function. This file has the events. Each ends with
 `Scheduler.advance`, which has the rules.
@@ -255,6 +255,10 @@ class Delivery:
             for call in state.calls.that_are("running"):
                 call.cancel_task()
             state.changed.wait_for(has_values)
+
+    def prepare_snooze(self) -> None:
+        """Call it before any snooze. The end of a call that the handler has got must not cut that short."""
+        self._state.listener.remove_wake()
 
     def failed_step_of(self, error: BaseException) -> str | None:
         """Returns the step that has ended the attempt with this error. The handler may have caught a step's error, and raised its own."""

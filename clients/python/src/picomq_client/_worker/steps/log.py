@@ -2,6 +2,8 @@
 
 One request is in flight at a time. Each names the records that the worker has, and the server stores nothing if there are more. So a
 request is safe to repeat, and the worker learns of every record that comes before its own.
+
+Only `Listener` reads beside that request.
 """
 
 from __future__ import annotations
@@ -49,6 +51,8 @@ class StepLog:
         self.records = Records()
         #: The number of the job's records that the worker has seen.
         self.count = 0
+        #: What `count` was after the last response that has ended a call, or 0. The first response has the ends from before the delivery.
+        self.count_at_call_end = 0
         #: The monotonic time of the last response, which has also confirmed the lease.
         self.responded_at: float | None = None
         #: By the names of their records, in order. It includes the one in flight.
@@ -59,6 +63,7 @@ class StepLog:
         self._lock = lock
         self._on_request_end = on_request_end
         self._is_read_wanted = False
+        self._has_unread_news = False
         self._is_sending = False
         self._request_ended_at = -math.inf
         self.takes_marks = False
@@ -73,6 +78,18 @@ class StepLog:
         """Reads the records that the worker lacks. Any response serves for that."""
         self._is_read_wanted = True
         self._start_sending()
+
+    def read_news(self) -> None:
+        """Like `read`, but the request in flight does not serve, because its response may be older than the news."""
+        self._has_unread_news = True
+        self._start_sending()
+
+    def add_news(self, known_count: int, response: Document) -> None:
+        """Takes the records that a listener has got. If another request may have overtaken it, they are read again instead."""
+        if self._is_sending or self.count != known_count:
+            self.read_news()
+        else:
+            self._end_request(None, {**response, "respondedAt": time.monotonic()})
 
     def poll(self) -> float:
         """Looks for signals if that is due. Returns the seconds until it should be called again."""
@@ -106,6 +123,7 @@ class StepLog:
         while True:
             with self._lock:
                 write = next(iter(self.writes.values()), None)
+                self._has_unread_news = False
             outcome: Document | BaseException
             try:
                 outcome = self._take_delivered_steps() or self._exchange(write)
@@ -113,7 +131,7 @@ class StepLog:
                 outcome = error
             with self._lock:
                 self._end_request(write, outcome)
-                if not self.writes and not self._is_read_wanted:
+                if not self.writes and not self._is_read_wanted and not self._has_unread_news:
                     self._is_sending = False
                     return
 
@@ -123,10 +141,13 @@ class StepLog:
         if isinstance(outcome, BaseException):
             self._on_request_end([] if write is None else [self.writes.pop(write.name).call], outcome)
             return
+        is_first_response = self.responded_at is None
         self.responded_at = outcome["respondedAt"]
         ended: list[Call] = []
         for record in outcome["steps"]:
             self.records.add(record)
+            if record["type"] == "ended" and not is_first_response and self.records.children.place_of(record["name"]) is not None:
+                self.count_at_call_end = outcome["next"]
             pending = self.writes.get(record["name"])
             if pending is not None and KINDS[pending.record_type] == KINDS.get(record["type"]):
                 ended.append(self.writes.pop(record["name"]).call)

@@ -37,13 +37,20 @@ class Quiet:
     def has_lasted(self, seconds: float) -> bool:
         return self._seconds >= seconds and not self._is_reporting()
 
+    def seconds_until(self, seconds: float) -> float:
+        """Returns how much more quiet it takes to last this long, as of the last tick."""
+        return seconds - self._seconds
+
+    def seconds_since_activity(self) -> float:
+        return time.monotonic() - self._active_at
+
     def tick(self) -> None:
         now = time.monotonic()
         self._seconds += min(now - self._measured_at, TICK_SECONDS_MAX)
         self._measured_at = now
 
     def _is_reporting(self) -> bool:
-        return self._open_reports > 0 and time.monotonic() - self._active_at < REPORTS_SECONDS_MAX
+        return self._open_reports > 0 and self.seconds_since_activity() < REPORTS_SECONDS_MAX
 
     def _restart(self) -> None:
         self._seconds = 0.0

@@ -14,6 +14,7 @@ from .state import DeliveryState
 
 SLEEP_AFTER_SECONDS_DEFAULT = 0.25
 #: This many waits may end during the pause before a sleep. Then the job does sleep, or a loop of short sleeps would keep its slot.
+#: For the same reason, a job stops listening for its children once its pauses have lasted as long as this many whole ones.
 SHORT_WAITS_MAX = 4
 
 
@@ -124,6 +125,8 @@ class Scheduler:
         if state.handler_state == "draining":
             state.halt_with(checks.handler_ended())
         elif state.turns.seconds_before(parked[0]) > 0 or not state.quiet.has_lasted(self._sleep_after()):
+            if state.paused_seconds < SHORT_WAITS_MAX * self._sleep_after():
+                state.listener.listen(state.quiet.seconds_until(self._sleep_after()))
             return TICK_SECONDS
         elif state.failures:
             state.halt_with(state.explain_failure())
@@ -131,6 +134,7 @@ class Scheduler:
             state.note_end_of_waiting()
             state.children.warn_of_held_waits(parked)
             state.warnings.note_sleep(parked, state.has_branches)
+            state.listener.note_sleep()
             state.halt_with(Snooze(min(call.parked_until for call in parked) - state.log.server_time()))
         return math.inf
 

@@ -16,6 +16,7 @@ from ..routes import Routes
 from . import checks
 from .calls import Call, ChildCall, OpenCalls
 from .child_calls import ChildCalls
+from .listener import Listener
 from .log import StepLog
 from .order import Order
 from .quiet import Quiet
@@ -55,6 +56,7 @@ class DeliveryState:
         self.changed = threading.Condition()
         self.log = StepLog(deps.routes, deps.leases, deps.lease, self.changed, end_request)
         self.records = self.log.records
+        self.listener = Listener(deps.routes, deps.lease, self.log, self.changed, lambda: self.handler_state == "running")
         self.children = ChildCalls(deps.routes, deps.lease, self.log, self.changed, self._wants_children, self.has_room, end_calling)
         self.order = Order(self.records)
         self.calls = OpenCalls()
@@ -73,6 +75,8 @@ class DeliveryState:
         self.undecided_calls: set[Call] = set()
         self.has_refused_call = False
         self.waited_until = -math.inf
+        #: The length of the pauses that have ended.
+        self.paused_seconds = 0.0
 
     def has_stored_call(self, name: str) -> bool:
         with self.changed:
@@ -115,6 +119,7 @@ class DeliveryState:
     def note_end_of_waiting(self) -> None:
         if self.is_waiting():
             self.waited_until = time.monotonic()
+            self.paused_seconds += self.quiet.seconds_since_activity()
 
     def refuse(self, call: Call, reason: BaseException) -> None:
         """Ends the call with an error that halts the delivery."""
