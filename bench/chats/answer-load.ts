@@ -3,6 +3,7 @@
  *
  * Tokens are due on a fixed schedule, and a delay counts from that time. So a server that slows its writers down does not look faster.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { percentile } from "../lib/statistics.ts";
 import { forEachParallel } from "../lib/stream-client.ts";
 
@@ -117,10 +118,10 @@ export async function playAnswers(
       current.set(slot, answer);
       await answer.opened;
     });
-    await Bun.sleep(200);
+    await sleep(200);
     onStart();
     startedMs = performance.now();
-    for (let token = 0; token < tokenCount; await Bun.sleep(1)) {
+    for (let token = 0; token < tokenCount; await sleep(1)) {
       const dueCount = Math.min(tokenCount, (performance.now() - startedMs) / gapMs);
       for (; token < dueCount; token++) {
         if (answerSeconds !== undefined) replaceIfDue(token, tokensIn(answerSeconds));
@@ -128,13 +129,36 @@ export async function playAnswers(
       }
     }
     const deadlineMs = performance.now() + DRAIN_MS_MAX;
-    while (arrivedCount < tokenCount && performance.now() < deadlineMs) await Bun.sleep(5);
+    while (arrivedCount < tokenCount && performance.now() < deadlineMs) await sleep(5);
     if (arrivedCount !== tokenCount) throw new Error(`${arrivedCount} of ${tokenCount} tokens arrived`);
     onEnd();
   } finally {
     await Promise.all([...closings, ...[...current.values(), ...upcoming.values()].map((answer) => answer.close())]);
   }
   return { tokenCount, p50Ms: percentile(delaysMs, 0.5), p99Ms: percentile(delaysMs, 0.99), openingMs: percentile(openingsMs, 0.5) };
+}
+
+/**
+ * Plays whole answers without a schedule: each gets its next token once all have shown the previous one. So the number of requests does not
+ * depend on the speed of the machine. Returns the number of tokens.
+ */
+export async function playInLockstep(open: OpenAnswer, { answerCount, seconds }: AnswerLoad): Promise<number> {
+  let missingCount = 0;
+  let onArrived = (): void => {};
+  const onTokens = (count: number): void => {
+    missingCount -= count;
+    if (missingCount === 0) onArrived();
+  };
+  const answers = await Promise.all(Array.from({ length: answerCount }, (_, index) => open(index, onTokens)));
+  for (let token = 0; token < tokensIn(seconds); token++) {
+    missingCount = answerCount;
+    await new Promise<void>((resolve) => {
+      onArrived = resolve;
+      for (const answer of answers) answer.produce();
+    });
+  }
+  await Promise.all(answers.map((answer) => answer.close()));
+  return answerCount * tokensIn(seconds);
 }
 
 function tokensIn(seconds: number): number {

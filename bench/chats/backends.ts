@@ -1,9 +1,8 @@
 /** The backends of a chat. Each takes a model's tokens as a web stream, and gives its reader a web stream of server-sent events. */
-import type { PicoClient, RelayStartOptions } from "../../src/client/index.ts";
-import { importPeer } from "../queues/systems.ts";
+import type { PicoClient } from "../../src/client/index.ts";
 import { countMarks, type OpenAnswer, TOKEN } from "./answer-load.ts";
 
-type Events = ReadableStream<Uint8Array> | null;
+export type Events = ReadableStream<Uint8Array> | null;
 
 export interface Backend {
   start(chatId: string, tokens: ReadableStream<unknown>): Promise<Events>;
@@ -11,14 +10,8 @@ export interface Backend {
   resume(chatId: string): Promise<Events>;
 }
 
-interface RedisClient {
-  disconnect(): void;
-}
-
-interface ResumableStreams {
-  createNewResumableStream(id: string, makeStream: () => ReadableStream<string>): Promise<ReadableStream<string>>;
-  resumeExistingStream(id: string): Promise<ReadableStream<string>>;
-}
+export const RESUMED_EVERY = 10;
+const CHAT_OPTIONS = { continues: { id: "question", role: "user", parts: [] } };
 
 let chatCount = 0;
 
@@ -54,11 +47,11 @@ export function answersOf(backend: Backend, resumedEvery: number | null): OpenAn
   };
 }
 
-export function relayBackend(connect: () => PicoClient, options: RelayStartOptions): Backend {
+export function relayBackend(connect: () => PicoClient): Backend {
   const writer = connect();
   const reader = connect();
   return {
-    start: async (chatId, tokens) => (await writer.relay(streamOf(chatId)).start(() => tokens, options)).body,
+    start: async (chatId, tokens) => (await writer.relay(streamOf(chatId)).start(() => tokens, CHAT_OPTIONS)).body,
     resume: async (chatId) => (await reader.relay(streamOf(chatId)).resume()).body,
   };
 }
@@ -74,21 +67,7 @@ export function spreadOver(nodes: readonly PicoClient[], backend: Backend): Back
   };
 }
 
+/** Several processes may use one node. */
 function streamOf(chatId: string): string {
-  return `/chats/${chatId}`;
-}
-
-export async function redisBackend(port: number, clients: AsyncDisposableStack): Promise<Backend> {
-  const { Redis } = await importPeer<{ Redis: new (port: number, host: string) => RedisClient }>("ioredis");
-  const resumable = await importPeer<{ createResumableStreamContext(options: object): ResumableStreams }>("resumable-stream", "/generic");
-  const connect = (): RedisClient => clients.adopt(new Redis(port, "127.0.0.1"), (client) => client.disconnect());
-  const openBackend = () => resumable.createResumableStreamContext({ waitUntil: null, publisher: connect(), subscriber: connect() });
-  const [writer, reader] = [openBackend(), openBackend()];
-  const toEvents = () =>
-    new TransformStream<unknown, string>({ transform: (token, out) => out.enqueue(`data: ${JSON.stringify(token)}\n\n`) });
-  const toBytes = (events: ReadableStream<string>): Events => events.pipeThrough(new TextEncoderStream());
-  return {
-    start: (chatId, tokens) => writer.createNewResumableStream(chatId, () => tokens.pipeThrough(toEvents())).then(toBytes),
-    resume: (chatId) => reader.resumeExistingStream(chatId).then(toBytes),
-  };
+  return `/chats/${process.pid}/${chatId}`;
 }

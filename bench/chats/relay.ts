@@ -9,7 +9,7 @@
  * - `cluster`: three nodes on the stand-in bucket. Each owns a third of the streams, and the client has the URL of the first.
  * - `unshared`, `cluster-unshared`: the same with `shareAppends: false`.
  * - `redis`: `resumable-stream`, which needs `redis-server`. It keeps the tokens in the writer's memory, so they end with that process.
- * - `baseline`: the client and the server of another checkout. `--baseline` adds it.
+ * - `baseline`: the client and the server of another checkout, of 0.7.0 or later. `--baseline` adds it.
  *
  * With `+resumed`, a tenth of the readers have resumed their answer. All backends run in this process, whose CPU time includes the load.
  * Ratios are to the first row.
@@ -24,13 +24,12 @@ import { startRedis } from "../lib/redis.ts";
 import { sum } from "../lib/statistics.ts";
 import { ourServer } from "../lib/subjects.ts";
 import { type OpenAnswer, playAnswers } from "./answer-load.ts";
-import { answersOf, type Backend, redisBackend, relayBackend, spreadOver } from "./backends.ts";
+import { answersOf, type Backend, RESUMED_EVERY, relayBackend, spreadOver } from "./backends.ts";
+import { redisBackend } from "./redis-backend.ts";
 import { compare, type Figures } from "./rounds.ts";
 import { type RunningServer, Servers, startBucketCluster } from "./servers.ts";
 
 const RESUMED_SUFFIX = "+resumed";
-const RESUMED_EVERY = 10;
-const CHAT_OPTIONS = { continues: { id: "question", role: "user", parts: [] } };
 
 interface System {
   readonly backend: Backend;
@@ -60,7 +59,7 @@ let cluster: LocalCluster | undefined;
 async function onNode(options: Partial<PicoClientOptions>): Promise<System> {
   node ??= await servers.startPico(executable);
   const url = String(node.pico);
-  return { backend: relayBackend(() => new PicoClient({ ...options, url }), CHAT_OPTIONS), serverPids: [node.pid] };
+  return { backend: relayBackend(() => new PicoClient({ ...options, url })), serverPids: [node.pid] };
 }
 
 async function onCluster(options: Partial<PicoClientOptions>): Promise<System> {
@@ -68,7 +67,7 @@ async function onCluster(options: Partial<PicoClientOptions>): Promise<System> {
   const url = cluster.first.pico;
   const serverPids = cluster.nodes.map(({ server }) => server.pid);
   const nodes = cluster.nodes.map(({ pico }) => new PicoClient({ url: pico }));
-  const backend = relayBackend(() => new PicoClient({ ...options, url }), CHAT_OPTIONS);
+  const backend = relayBackend(() => new PicoClient({ ...options, url }));
   return { backend: spreadOver(nodes, backend), serverPids };
 }
 
@@ -84,8 +83,7 @@ async function onBaseline(): Promise<System> {
   const subject = ourServer({ id: "baseline", checkout, fromSource: false, flags: [] });
   console.log(`baseline: ${subject.description}\n`);
   const { pico, pid } = await servers.start(subject, "baseline");
-  // The relay of 0.6.0 does not take a chat's message.
-  return { backend: relayBackend(() => new earlier.PicoClient({ url: String(pico) }), {}), serverPids: [pid] };
+  return { backend: relayBackend(() => new earlier.PicoClient({ url: String(pico) })), serverPids: [pid] };
 }
 
 const SYSTEMS: Readonly<Record<string, () => Promise<System>>> = {
@@ -114,7 +112,7 @@ async function measure(open: OpenAnswer, serverPids: readonly number[], answerCo
 
 console.log(`${describeMachine("all backends in one process").join("\n")}\n`);
 const labels = new Set(values.systems.split(","));
-if (values.baseline !== undefined) labels.add("baseline");
+if (values.baseline !== undefined && !labels.has(`baseline${RESUMED_SUFFIX}`)) labels.add("baseline");
 const systems = await Array.fromAsync(labels, async (label) => {
   const start = SYSTEMS[label.replace(RESUMED_SUFFIX, "")];
   if (start === undefined) throw new Error(`--systems has ${label}; use ${Object.keys(SYSTEMS).join(", ")}`);
