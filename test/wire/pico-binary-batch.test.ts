@@ -4,9 +4,11 @@ import type { NewRecord } from "../../src/engine/records/record.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import {
+  encodeAsciiRecord,
   encodePicoBinaryAppend,
   encodePicoBinaryHeader,
   encodePicoBinaryRecord,
+  encodePicoNewRecord,
   picoBinaryBatchSteps,
 } from "../../src/wire/pico-binary-batch.ts";
 import { decodePicoBinaryBatch } from "../support/pico-batches.ts";
@@ -27,6 +29,11 @@ const RECORDS: NewRecord[] = [
 ];
 
 describe("binary batches", () => {
+  test.each([0, 1, 256, 70_000])("a record with %d ASCII characters has the same bytes from both encoders", (length) => {
+    const body = "a\x00\x7f".repeat(length).slice(0, length);
+    expect(encodeAsciiRecord(body)).toEqual(encodePicoNewRecord({ key: null, headers: [], body: text(body) }));
+  });
+
   test("decodes and encodes the example append batch", () => {
     expect(APPEND).toHaveLength(46);
     expect(decodePicoBinaryBatch(APPEND)).toEqual(RECORDS);

@@ -186,11 +186,12 @@ export class Transport {
 
   /** Calls `attempt` until it succeeds or the retry limits are reached. */
   async repeat<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined, retry: RetryOptions = {}): Promise<T> {
-    const budget = this.budget(retry);
+    let budget: RetryBudget | null = null;
     for (;;) {
       try {
         return await attempt();
       } catch (error) {
+        budget ??= this.budget(retry);
         await budget.again(error, signal);
       }
     }

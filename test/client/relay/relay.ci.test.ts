@@ -467,17 +467,21 @@ describe("memory", () => {
   });
 
   test.each([
-    [1, 2002],
-    [100_000, 22],
-  ])("a source of %d-byte values is held up while the server does not respond", async (size, countMax) => {
+    ["small values", "", 2002, false],
+    ["large values", " ".repeat(100_000), 22, false],
+    ["values with more bytes than characters", "\u3000".repeat(33_333), 22, false],
+    ["a chat's values", "", 2003, true],
+  ])("a source of %s is held up while the server does not respond", async (_kind, padding, countMax, isChat) => {
     const { name, backend } = setUp();
     const gate = Promise.withResolvers<void>();
     backend.intercept = (_line, send, headers) => (Number(headers.get("pico-producer-seq")) > 0 ? gate.promise.then(send) : send());
     let count = 0;
     async function* many() {
-      while (count < 2 * countMax) yield `${count++}`.padEnd(size);
+      while (count < 2 * countMax) yield `${count++}${padding}`;
     }
-    const response = await backend.client.relay(name).start(many);
+    const relay = backend.client.relay(name);
+    const continues = { id: "question", role: "user", parts: [] };
+    const response = await (isChat ? relay.start(() => ReadableStream.from(many()), { continues }) : relay.start(many));
     await backend.settle();
     expect(count).toBeLessThanOrEqual(countMax);
     gate.resolve();
