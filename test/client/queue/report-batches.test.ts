@@ -1,5 +1,5 @@
 /** The reports of a worker's jobs share requests, and go alone whenever that does not work. */
-import { expect, mock, test } from "bun:test";
+import { expect, mock, spyOn, test } from "bun:test";
 import { JobBatches } from "../../../src/client/queue/core/job-batches.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { refOf, ScriptedQueue, WITH_OUTPUT } from "./scripted-queue.ts";
@@ -37,6 +37,21 @@ test.each([401, 403, 404, 405, { page: "login" }])("after the reply %j to a batc
   await server.clock.advance(60_000);
   await server.deliver(["4.1", "5.1"], WITH_OUTPUT);
   expect([server.batches.length, server.written.length, server.errors]).toEqual([2, 6, []]);
+});
+
+test("a job whose output is written aborts nothing, which would capture a stack", async () => {
+  const server = workerWith(replyOf("finished", "finished"));
+  using abort = spyOn(AbortController.prototype, "abort");
+  await server.deliver(["0.1", "1.1"], WITH_OUTPUT);
+  expect([server.batches.length, abort.mock.calls.length]).toEqual([1, 0]);
+});
+
+test("failed jobs give up the request of their stalled output", async () => {
+  const server = workerWith("hang", () => Promise.reject(new Error("no model")));
+  await server.deliver(["0.1", "1.1"], WITH_OUTPUT);
+  expect(server.batches.map(({ signal }) => signal.aborted)).toEqual([false]);
+  await server.clock.advance(2000);
+  expect(server.batches.map(({ signal }) => signal.aborted)).toEqual([true]);
 });
 
 test("one 500 does not stop later batches", async () => {

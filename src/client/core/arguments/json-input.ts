@@ -6,10 +6,10 @@ import { describeValue, invalidInput, isError, isPlainObject, remedyFor } from "
 type Replace = (holder: object, member: unknown) => unknown;
 
 /** Follows `toJSON`, and leaves out members that are undefined. `replace` sees each value before it is checked. Throws `bad_request`. */
-export function encodeJson(value: unknown, replace?: Replace): Uint8Array {
+export function formatJson(value: unknown, replace?: Replace): string {
   if (value === undefined) throw invalidInput("cannot serialize undefined as JSON; use null");
   try {
-    return utf8Encoder.encode(JSON.stringify(value, replace === undefined ? checkMember : replacingFirst(replace)));
+    return JSON.stringify(value, replace === undefined ? checkMember : replacingFirst(replace));
   } catch (error) {
     if (isStreamError(error)) throw error;
     const reason = error instanceof Error ? error.message.split("\n")[0] : String(error);
@@ -17,6 +17,11 @@ export function encodeJson(value: unknown, replace?: Replace): Uint8Array {
       cause: error,
     });
   }
+}
+
+/** Like `formatJson`, as UTF-8. */
+export function encodeJson(value: unknown): Uint8Array {
+  return utf8Encoder.encode(formatJson(value));
 }
 
 /** The values of an `appendJson`: the elements of an array, or any other value alone. Throws `bad_request` if there is none. */

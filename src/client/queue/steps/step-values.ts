@@ -2,10 +2,11 @@
  * Turns what a step's function has returned into JSON. The function has already had its effect, and rejecting its value makes the job a
  * dead letter. So a value is rejected only if it is too large, or if JSON would misrepresent it.
  */
-import { utf8Decoder } from "../../../lib/bytes.ts";
+
+import { utf8LengthOf } from "../../../lib/encoding/utf8-length.ts";
 import { STEP_VALUE_BYTES_MAX } from "../../../wire/jobs.ts";
 import { isPlainObject } from "../../core/arguments/input.ts";
-import { encodeJson } from "../../core/arguments/json-input.ts";
+import { formatJson } from "../../core/arguments/json-input.ts";
 import { isStreamError } from "../../core/errors/stream-error.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText } from "../core/error-text.ts";
@@ -22,9 +23,9 @@ export class StepValues {
   encode(name: string, value: unknown, delivery: Delivery): string | undefined {
     if (value === undefined) return undefined;
     const lostGetters: string[] = [];
-    let json: Uint8Array;
+    let json: string;
     try {
-      json = encodeJson(value, (holder, member) => {
+      json = formatJson(value, (holder, member) => {
         if (isInstance(member)) lostGetters.push(...this.#gettersIfNewClass(member));
         // Accept undefined in an array, because `Promise.all` gives that for functions that return nothing.
         return member === undefined && Array.isArray(holder) ? null : member;
@@ -32,11 +33,12 @@ export class StepValues {
     } catch (error) {
       throw mistake(name, `${PROBLEM}: ${isStreamError(error) ? error.message : errorText(error)}`);
     }
-    if (json.length > STEP_VALUE_BYTES_MAX) {
-      throw mistake(name, `${PROBLEM}: it has ${json.length} bytes, and the limit is 1 MiB; store it elsewhere, and return a reference`);
+    const sizeBytes = utf8LengthOf(json);
+    if (sizeBytes > STEP_VALUE_BYTES_MAX) {
+      throw mistake(name, `${PROBLEM}: it has ${sizeBytes} bytes, and the limit is 1 MiB; store it elsewhere, and return a reference`);
     }
     if (lostGetters.length > 0) delivery.warn(lostGettersWarning(name, [...new Set(lostGetters)]));
-    return utf8Decoder.decode(json);
+    return json;
   }
 
   #gettersIfNewClass(instance: object): string[] {

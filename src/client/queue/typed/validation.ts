@@ -6,9 +6,8 @@
  * - A sender checks exactly what a reader will parse: the value after a round trip through JSON.
  * - Nothing here waits. That would reorder concurrent sends, and could give a workflow's race another winner in each delivery.
  */
-import { utf8Decoder } from "../../../lib/bytes.ts";
 import { binaryOf, invalidInput } from "../../core/arguments/input.ts";
-import { encodeJson } from "../../core/arguments/json-input.ts";
+import { formatJson } from "../../core/arguments/json-input.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { type Schema, type SchemaIssue, UNCHECKED } from "./schema.ts";
 
@@ -51,7 +50,7 @@ export function checkBeforeSending(schema: Schema, value: unknown, subject: stri
     throw invalidInput(`the ${subject} is bytes, but a defined queue takes only JSON; pass their base64, or use client.queue(name)`);
   }
   if (schema === UNCHECKED) return;
-  const { problem } = parse(schema, JSON.parse(utf8Decoder.decode(encodeJson(value))), subject);
+  const { problem } = parse(schema, JSON.parse(formatJson(value)), subject);
   if (problem === undefined) return;
   const isChangedByJson = parse(schema, value, subject).problem === undefined;
   throw invalidInput(isChangedByJson ? problem + JSON_REMEDY : problem);

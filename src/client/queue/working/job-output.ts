@@ -7,7 +7,7 @@
  * - The first attempt at a request may travel with those of other jobs (`JobBatches`). Its retries go alone.
  */
 
-import { utf8Encoder } from "../../../lib/bytes.ts";
+import { utf8LengthOf } from "../../../lib/encoding/utf8-length.ts";
 import { MIB } from "../../../lib/units.ts";
 import { PARENT_HEADER, RESULT_ERROR_MEMBER } from "../../../wire/jobs.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../wire/queue-settings.ts";
@@ -87,12 +87,14 @@ export class JobOutput {
   #written: Promise<Written> = Promise.resolve({ status: "running" });
   #finishing: Promise<Written> | null = null;
   #unwrittenBytes = 0;
+  #unwrittenBatchCount = 0;
   #nextSeq = 0;
   #startTimer: ClientTimer | null = null;
   #hasBatches = false;
   #isStartStored = false;
   #isStalled = false;
   #takesReports = true;
+  #isClosed = false;
   #lastWarning = "";
   /** Why the result can never be stored. */
   #resultProblem = "";
@@ -175,8 +177,10 @@ export class JobOutput {
   /** Gives up what has not been written. */
   close(): void {
     this.#takesReports = false;
+    this.#isClosed = true;
     this.#startTimer?.cancel();
-    this.#closing.abort();
+    // An abort creates an error with a stack, and most jobs have nothing left to give up.
+    if (this.#unwrittenBatchCount > 0) this.#closing.abort();
   }
 
   /** Returns null, after a warning, if the value cannot be stored. */
@@ -184,7 +188,7 @@ export class JobOutput {
     try {
       outputCheckOf(this.delivery.message)?.(part, value);
       const json = JSON.stringify(value, (name, member) => this.#encodeMember(name, member)) ?? "null";
-      const bytes = utf8Encoder.encode(json).length;
+      const bytes = utf8LengthOf(json);
       if (bytes <= VALUE_BYTES_MAX) return { json, bytes };
       throw new StreamError(
         "payload_too_large",
@@ -218,7 +222,9 @@ export class JobOutput {
   #addBatch(): Batch {
     const batch: Batch = { progress: [], result: null, bytes: 0 };
     this.#startTimer?.cancel();
+    if (this.#isClosed) this.#closing.abort();
     this.#hasBatches = true;
+    this.#unwrittenBatchCount += 1;
     this.#open = batch;
     this.#written = this.#written.then(() => this.#write(batch));
     return batch;
@@ -246,6 +252,7 @@ export class JobOutput {
       stallTimer.cancel();
       this.#isStalled = false;
       this.#unwrittenBytes -= batch.bytes;
+      this.#unwrittenBatchCount -= 1;
     }
   }
 
