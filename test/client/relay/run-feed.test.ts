@@ -1,7 +1,8 @@
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { globalSeams } from "../../../src/client/core/environment.ts";
 import { PicoRelay } from "../../../src/client/relay/relay.ts";
 import type { OpenFeeds } from "../../../src/client/relay/run-feed.ts";
+import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { Backend, errorEvent, newName, Page, Source, storedRecords } from "./stage.ts";
@@ -124,6 +125,42 @@ describe("the response of start", () => {
     await new Page(await other.start(name, new Source().push(...Array(count).fill(9)))).shows(count);
     source.push(2);
     expect(await backend.passUntil(page.ended)).toEqual(["1", errorEvent("The answer cannot be read.")]);
+  });
+
+  test("serves reads that are all pending at once, across a comment, and leaves no timer after its end", async () => {
+    const { name, backend, source } = setUp();
+    const reader = ((await backend.start(name, source)).body as ReadableStream<Uint8Array>).getReader();
+    const reads = Array.from({ length: 8 }, () => reader.read().then(({ value }) => Buffer.from(value ?? []).toString()));
+    await backend.pass(3000);
+    source.push(1);
+    expect(await reads[2]).toBe("data: 1\n\n");
+    source.push(2).end();
+    expect((await Promise.all(reads)).join("")).toBe(":\n\n:\n\ndata: 1\n\ndata: 2\n\ndata: [DONE]\n\n");
+    await source.finished.promise;
+    await backend.settle();
+    expect([readsOf(backend), backend.clock.timerCount]).toEqual([[], 0]);
+  });
+
+  test("that cannot send a value fails, while its run goes on", async () => {
+    const { name, backend, source, page } = await setUpRun();
+    using _encode = spyOn(utf8Encoder, "encode").mockImplementation((text) => {
+      if (text === "data: 2\n\n") throw new RangeError("out of memory");
+      return TextEncoder.prototype.encode.call(utf8Encoder, text);
+    });
+    source.push(2);
+    expect(await page.ended.catch(String)).toBe("RangeError: out of memory");
+    await source.push(3).end().finished.promise;
+    expect(await storedRecords(node, name)).toEqual(["start", "1", "2", "3", 'end "done"']);
+  });
+
+  test("shows a full batch without waiting for lingerMs, and the source then goes on", async () => {
+    const { name, backend, source } = setUp();
+    const page = new Page(await backend.start(name, source, { lingerMs: 1000 }));
+    const values = Array.from({ length: 1002 }, (_, index) => index);
+    source.push(...values);
+    await page.shows(1000);
+    source.end();
+    expect(await page.ended).toEqual([...values.map(String), DONE]);
   });
 
   test("makes no read after it is cancelled", async () => {

@@ -1,10 +1,11 @@
 /** The runs of one client share their requests, and nothing else. */
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { PicoClient, PicoStream, type RelayStartOptions } from "../../../src/client/index.ts";
+import { RunFeed } from "../../../src/client/relay/run-feed.ts";
 import { ROOT, settingsIn } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { Backend, errorEvent, newName, Page, Source } from "./stage.ts";
+import { Backend, errorEvent, newName, Page, Source, storedRecords } from "./stage.ts";
 
 const DONE = "[DONE]";
 const SHARED_REQUEST = "POST /_sys/append";
@@ -54,6 +55,36 @@ test("a run that is rejected, and whose onError throws, does not affect the othe
   expect(rejected).toEqual(["1", "2", "3", errorEvent("The answer was interrupted.")]);
   expect(others).toEqual(Array(2).fill(["1", "2", "3", "4", DONE]));
   expect(warn.mock.calls).toEqual([[expect.stringContaining("the logger is broken")]]);
+});
+
+test("a run that throws on its acknowledgement fails alone, and the others of its request are not repeated", async () => {
+  const backend = new Backend(node);
+  const runs = await startSharingRuns(backend, [newName(), newName(), newName()]);
+  const error = new Error("a bug");
+  using _add = spyOn(RunFeed.prototype, "add").mockImplementationOnce(() => {
+    throw error;
+  });
+  backend.requests.length = 0;
+  for (const { source } of runs) source.push(4);
+  await Promise.all(runs.map(({ page }) => page.shows(4)));
+  expect(backend.errors).toEqual([error]);
+  expect(runs.map(({ source }) => source.signal?.aborted)).toEqual([true, false, false]);
+  expect(backend.requests.filter((line) => line.startsWith("POST") && line !== SHARED_REQUEST)).toEqual([`POST ${runs[0].name}`]);
+});
+
+test("the appends of a shared request whose response is lost are repeated, and stored once", async () => {
+  const backend = new Backend(node);
+  const runs = await startSharingRuns(backend, [newName(), newName()]);
+  backend.intercept = async (_line, send) => {
+    backend.intercept = (_later, sendLater) => sendLater();
+    await send();
+    throw new TypeError("fetch failed");
+  };
+  for (const { source } of runs) source.push(4).end();
+  for (const { name, page } of runs) {
+    expect(await backend.passUntil(page.ended)).toEqual(["1", "2", "3", "4", DONE]);
+    expect((await storedRecords(node, name)).filter((record) => record === "4")).toHaveLength(1);
+  }
 });
 
 test("runs whose batches fill up at the same time each show all their values once, and in order", async () => {
