@@ -142,7 +142,7 @@ describe("the response of start", () => {
   });
 
   test("that cannot send a value fails, while its run goes on", async () => {
-    const { name, backend, source, page } = await setUpRun();
+    const { name, source, page } = await setUpRun();
     using _encode = spyOn(utf8Encoder, "encode").mockImplementation((text) => {
       if (text === "data: 2\n\n") throw new RangeError("out of memory");
       return TextEncoder.prototype.encode.call(utf8Encoder, text);
