@@ -1,0 +1,76 @@
+/**
+ * Compares executables that were built from the same sources, but with other flags or another Bun.
+ *
+ *   bun bench/builds/run.ts [--loads fresh,jobs,appends,entries,produce,fetch] [--rounds 9] [--warm-ups 20] EXECUTABLE...
+ *
+ * `fresh` starts a new node in each round, and measures its start, its first jobs and its memory. Each other load gets new nodes, warms them
+ * up, and then runs on all of them at the same time, so that a change in the machine's speed affects them alike. Ratios are to the first
+ * executable. `appends` needs `wrk`.
+ */
+import { readFileSync } from "node:fs";
+import { parseArgs } from "node:util";
+import { MIB } from "../../src/lib/units.ts";
+import { compare, type Figures } from "../chats/rounds.ts";
+import { Servers } from "../chats/servers.ts";
+import { describeMachine } from "../lib/machine.ts";
+import { cpuSecondsOf, memoryBytesOf, startCpuMeter } from "../lib/process-stats.ts";
+import { JOBS, LOADS, type Load, type Turn } from "./loads.ts";
+
+const { values, positionals: executables } = parseArgs({
+  allowPositionals: true,
+  options: {
+    loads: { type: "string", default: ["fresh", ...Object.keys(LOADS)].join() },
+    rounds: { type: "string", default: "9" },
+    "warm-ups": { type: "string", default: "20" },
+  },
+});
+if (executables.length === 0) throw new Error("name the executables to compare, such as dist/pico");
+const roundCount = Number(values.rounds);
+
+function mainThreadSecondsOf(pid: number): number {
+  return Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, "utf8"), 10) / 1e9;
+}
+
+async function measureTurn(pid: number, turn: Turn): Promise<Figures> {
+  const cpuSeconds = startCpuMeter(pid);
+  const mainSecondsBefore = mainThreadSecondsOf(pid);
+  const count = await turn();
+  return {
+    "cpu µs each": (cpuSeconds() * 1e6) / count,
+    "main thread µs each": ((mainThreadSecondsOf(pid) - mainSecondsBefore) * 1e6) / count,
+  };
+}
+
+async function measureFresh(executable: string): Promise<Figures> {
+  await using resources = new AsyncDisposableStack();
+  const server = await resources.use(new Servers()).startPico(executable);
+  const startCpuMs = cpuSecondsOf(server.pid) * 1000;
+  const firstJobs = await measureTurn(server.pid, await JOBS.prepare(server, resources));
+  return {
+    "cpu ms of the start": startCpuMs,
+    ...firstJobs,
+    "resident MiB": memoryBytesOf(server.pid, "VmRSS") / MIB,
+    "private MiB": memoryBytesOf(server.pid, "RssAnon") / MIB,
+  };
+}
+
+async function compareWarm({ unit, prepare }: Load): Promise<void> {
+  await using resources = new AsyncDisposableStack();
+  const servers = resources.use(new Servers());
+  const contenders = await Array.fromAsync(executables, async (label) => {
+    const server = await servers.startPico(label);
+    const turn = await prepare(server, resources);
+    return { label, measure: () => measureTurn(server.pid, turn) };
+  });
+  await compare(`warm: ${unit}`, contenders, { count: roundCount, warmUpCount: Number(values["warm-ups"]), isSimultaneous: true });
+}
+
+console.log(`${describeMachine("all clients in one process, and wrk").join("\n")}\n`);
+for (const name of values.loads.split(",")) {
+  const load = LOADS[name];
+  if (name === "fresh") {
+    const contenders = executables.map((label) => ({ label, measure: () => measureFresh(label) }));
+    await compare("fresh: job", contenders, { count: roundCount, warmUpCount: 1 });
+  } else if (load === undefined) throw new Error(`--loads has ${name}; use fresh, ${Object.keys(LOADS).join(", ")}`);
+  else await compareWarm(load);
+}
