@@ -159,7 +159,7 @@ test("a result stays for a parent whose child is its duplicate, although that li
   expect(await endsOf(children, original)).toEqual(["result"]);
 });
 
-test("a job that dies during a discard is no reason to repeat that", async () => {
+test("a discard succeeds even if a job becomes a dead letter meanwhile", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);
   const job = await running(queue);

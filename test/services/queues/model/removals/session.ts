@@ -228,7 +228,8 @@ const STEPS = {
     const exchange = (from) =>
       session.api(job.queue).call("POST", `/messages/${job.ref}/steps`, { receipt: session.receiptOf(job), from, step });
     let response = await exchange(0);
-    while (!response.stored) response = await exchange(response.next);
+    // An unlisted job of a cancelled parent is cancelled as soon as one of its own children asks about it.
+    while (!response.stored && !(job.isOrphan && response.status === "stale")) response = await exchange(response.next);
     job.children.push(...sent);
   },
 
