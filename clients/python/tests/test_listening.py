@@ -118,7 +118,8 @@ def has_record(parent, record_type, name):
 def end_call(parent, children, name="bill"):
     wait_until(lambda: has_record(parent, "call", name))
     children.work(echo, until_empty=True)
-    wait_until(lambda: has_record(parent, "ended", name))
+    # A parent that has been woken may finish at once, and then has no records.
+    wait_until(lambda: has_record(parent, "ended", name) or parent.describe().state == "done")
 
 
 def assert_stays_asleep(parent, snoozes):
@@ -214,6 +215,32 @@ def test_a_call_that_was_heard_does_not_cut_the_handlers_own_snooze_short(queue,
     start_worker(children, echo)
     start_worker(queue, handler)
     assert_stays_asleep(parent, snoozes)
+
+
+def test_an_end_that_comes_after_the_handlers_own_snooze_wakes_the_job(queue, parent, children, start_worker, pauses):
+    has_raised = threading.Event()
+
+    def end_call_later():
+        assert has_raised.wait(WAIT_SECONDS_MAX)
+        wait_until(lambda: states[0].handler_state == "draining")
+        end_call(parent, children)
+
+    states = []
+
+    async def handler(job):
+        if has_raised.is_set():
+            return "woken"
+        states.append(job._open_steps()._state)
+        calling = asyncio.ensure_future(job.call_async("bill", children, 7))
+        stepping = asyncio.ensure_future(job.step_async("beside", asyncio.to_thread, end_call_later))
+        await asyncio.to_thread(wait_until, lambda: states[0].log.records.children.has_open_call())
+        assert not calling.done()
+        assert not stepping.done()
+        has_raised.set()
+        raise Snooze(HOUR)
+
+    start_worker(queue, handler)
+    assert parent.result(timeout=WAIT_SECONDS_MAX) == "woken"
 
 
 @pytest.mark.parametrize("is_own_snooze", [False, True])

@@ -40,40 +40,76 @@ export function readValue<Schema extends TSchema>(schema: Schema, value: unknown
   return value as Static<Schema>;
 }
 
-function check(schema: TSchema, value: unknown, name: string): void {
-  if (value === undefined && KindGuard.IsOptional(schema)) return;
+/** What a check needs to know of a schema. It is found out once; a batch checks the same few schemas hundreds of times. */
+interface Shape {
+  readonly isOptional: boolean;
+  /** The other member, if the schema is a union with null. */
+  readonly unlessNull: TSchema | null;
+  /** For a list, the same schema with any items. */
+  readonly anyList: TSchema | null;
+  readonly kind: "list" | "record" | "object" | "other";
+  readonly fields: readonly (readonly [key: string, schema: TSchema])[];
+}
+
+const shapes = new WeakMap<TSchema, Shape>();
+
+function shapeOf(schema: TSchema): Shape {
+  const known = shapes.get(schema);
+  if (known !== undefined) return known;
   const [inner, other, ...more]: readonly TSchema[] = schema.anyOf ?? [];
-  if (inner !== undefined && other?.type === "null" && more.length === 0) {
-    if (value !== null) check(inner, value, name);
+  const shape: Shape = {
+    isOptional: KindGuard.IsOptional(schema),
+    unlessNull: other?.type === "null" && more.length === 0 ? (inner ?? null) : null,
+    anyList: schema.type === "array" ? { ...schema, items: t.Unknown() } : null,
+    kind: kindOf(schema),
+    fields: Object.entries<TSchema>(schema.properties ?? {}),
+  };
+  shapes.set(schema, shape);
+  return shape;
+}
+
+function kindOf(schema: TSchema): Shape["kind"] {
+  if (KindGuard.IsArray(schema)) return "list";
+  if (KindGuard.IsRecord(schema)) return "record";
+  return KindGuard.IsObject(schema) ? "object" : "other";
+}
+
+function check(schema: TSchema, value: unknown, name: string): void {
+  const shape = shapeOf(schema);
+  if (value === undefined && shape.isOptional) return;
+  if (shape.unlessNull !== null) {
+    if (value !== null) check(shape.unlessNull, value, name);
     return;
   }
   if (!matches(schema, value)) throw invalidMember(name, expectedOf(schema), value);
-  if (ruleOf(schema).accepts === undefined) checkParts(schema, value, name);
+  if (ruleOf(schema).accepts === undefined) checkParts(schema, shape, value, name);
 }
 
 /** Looks at the value itself, but not at the fields or items in it. */
 export function matches(schema: TSchema, value: unknown): boolean {
   const { accepts } = ruleOf(schema);
   if (accepts !== undefined) return accepts(value);
-  if (schema.type === "object") return isObject(value) && Object.keys(value).length >= (schema.minProperties ?? 0);
-  if (schema.type === "array") return Value.Check({ ...schema, items: t.Unknown() }, value);
+  if (schema.type === "object")
+    return isObject(value) && (schema.minProperties === undefined || Object.keys(value).length >= schema.minProperties);
+  if (schema.type === "array") return Value.Check(shapeOf(schema).anyList ?? schema, value);
   return Value.Check(schema, value) && (schema.type !== "integer" || isWholeNumber(value, Number.MIN_SAFE_INTEGER));
 }
 
-function checkParts(schema: TSchema, value: unknown, name: string): void {
-  if (KindGuard.IsArray(schema) && Array.isArray(value)) {
-    for (const item of value) check(schema.items, item, `each item of ${name}`);
-  } else if (KindGuard.IsRecord(schema) && isObject(value)) {
-    const [each = t.Unknown()] = Object.values(schema.patternProperties);
+function checkParts(schema: TSchema, { kind, fields }: Shape, value: unknown, name: string): void {
+  if (kind === "list" && Array.isArray(value)) {
+    const itemName = `each item of ${name}`;
+    for (const item of value) check(schema.items, item, itemName);
+  } else if (kind === "record" && isObject(value)) {
+    const [each = t.Unknown()] = Object.values<TSchema>(schema.patternProperties);
     for (const [key, item] of Object.entries(value)) check(each, item, `${quoteInput(key)} in ${name}`);
-  } else if (KindGuard.IsObject(schema) && isObject(value)) {
-    const known = Object.keys(schema.properties);
-    const unknown = schema.additionalProperties === false ? Object.keys(value).find((key) => !known.includes(key)) : undefined;
+  } else if (kind === "object" && isObject(value)) {
+    const isUnknown = (key: string): boolean => !Object.hasOwn(schema.properties, key);
+    const unknown = schema.additionalProperties === false ? Object.keys(value).find(isUnknown) : undefined;
     if (unknown !== undefined) {
-      const message = `${name} has the unknown member ${quoteInput(unknown)}; it can have ${known.join(", ")}`;
+      const message = `${name} has the unknown member ${quoteInput(unknown)}; it can have ${Object.keys(schema.properties).join(", ")}`;
       throw new PicoError("bad_request", message, { what: name });
     }
-    for (const [key, field] of Object.entries(schema.properties)) check(field, value[key], key);
+    for (const [key, field] of fields) check(field, value[key], key);
   }
 }
 

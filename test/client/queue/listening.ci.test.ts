@@ -95,6 +95,28 @@ test("the handler's own snooze is not cut short by an end that it has got", asyn
   expect(run.deliveryCount).toBe(1);
 });
 
+test("an end that comes only after the handler's own snooze still wakes the job", async () => {
+  await using scene = await CallScene.withParent();
+  const hasThrown = Promise.withResolvers();
+  const hasEnded = async () => (await scene.job.describe()).children?.succeeded === 1;
+  const handler = async (message) => {
+    if (run.deliveryCount > 1) return "woken";
+    void message.call("work", scene.children, 7).catch(() => {});
+    await eventually(() => run.listens.length > 0);
+    const hasStarted = Promise.withResolvers();
+    void message.step("slow", () => {
+      hasStarted.resolve();
+      return eventually(hasEnded);
+    });
+    await hasStarted.promise;
+    setImmediate(hasThrown.resolve);
+    throw new SnoozeError(DAY_MS);
+  };
+  await using run = work(scene, handler, { runChild: () => hasThrown.promise.then(() => 7) });
+  await eventually(() => run.deliveryCount === 2);
+  expect(await scene.job.result()).toBe("woken");
+});
+
 test("the pause before a later sleep listens from the tail, which removes the wake", async () => {
   await using scene = await CallScene.withParent();
   const released = Promise.withResolvers();

@@ -94,6 +94,8 @@ export class JobSteps implements StepMethods {
   #loading: Promise<void> | null = null;
   #isLoaded = false;
   #hasHandlerReturned = false;
+  /** The number of records that the worker had when the handler ended. It has acted on no later one. */
+  #countAtHandlerEnd = 0;
   /** Whether the handler has returned before any halt. */
   #isSucceeding = false;
   /** Whether the handler has reached a skipped call after work of its own. */
@@ -206,6 +208,7 @@ export class JobSteps implements StepMethods {
 
   /** Call it when the handler has ended. It resolves once the steps that still run are stored, and never rejects. */
   async drain(handlerEnd: "returned" | "threw"): Promise<void> {
+    this.#countAtHandlerEnd = this.#log.count;
     this.#hasHandlerReturned = handlerEnd === "returned";
     this.#isSucceeding = this.#hasHandlerReturned && this.delivery.halt === null;
     if (this.#hasHandlerReturned) this.#diagnostics.noteHandlerWorking();
@@ -226,7 +229,7 @@ export class JobSteps implements StepMethods {
 
   /** Call it if the handler has thrown a `SnoozeError`. The end of a call that it has already got must not cut that snooze short. */
   async prepareOwnSnooze(): Promise<void> {
-    if (this.#hasAwaitedChildren && this.delivery.abortReason === null) await this.#log.confirmSeen();
+    if (this.#hasAwaitedChildren && this.delivery.abortReason === null) await this.#log.confirmSeen(this.#countAtHandlerEnd);
   }
 
   async #callsEnded(isWanted: (call: StepCall) => boolean): Promise<void> {

@@ -113,7 +113,7 @@ export class StepLog {
     let from = this.count;
     const format = (waitMs: number): string => {
       from = this.count;
-      return this.#formatListen(waitMs);
+      return this.#formatListen(from, waitMs);
     };
     while (leftMs() > 0) {
       const news = await this.deps.stepListener.listen({ leftMs, format });
@@ -136,13 +136,14 @@ export class StepLog {
     this.onResponse();
   }
 
-  /** Tells the server that the records so far need no wake. If this fails, the job only wakes too early once. */
-  async confirmSeen(): Promise<void> {
-    await this.deps.stepListener.sendNow([this.#formatListen(0)]);
+  /** Tells the server that this many records need no wake. If this fails, the job only wakes too early once. */
+  async confirmSeen(count: number): Promise<void> {
+    await this.deps.stepListener.sendNow([this.#formatListen(count, 0)]);
   }
 
-  #formatListen(waitMs: number): string {
-    return `{"ref":"${this.delivery.message.ref}",${this.#position},"waitMs":${waitMs}}`;
+  #formatListen(from: number, waitMs: number): string {
+    const { ref, receipt } = this.delivery.message;
+    return JSON.stringify({ ref, receipt, from, waitMs });
   }
 
   /**

@@ -37,7 +37,7 @@ class WorkingMethods(QueueBase, Generic[Body]):
             lease: If this worker dies, its jobs wait this long at most. The default is the queue's.
             sleep_after: A job that has only sleeps and waits left goes to sleep after this long without a call from its handler, and
                 keeps its slot meanwhile. The default is 0.25, or 0 if only the thread of a handler without asyncio has used the job.
-                If a call of children ends in that time, the handler goes on in the same delivery.
+                If a call of children ends in that time, the handler goes on in the same delivery, until its pauses add up to four.
             around: Takes the job, and returns a context manager, plain or async, inside which the handler runs. If that raises,
                 the attempt fails. It sees the handler's exception, but cannot suppress or replace it. If `picomq-worker` has set Django
                 up, the default is `DjangoJob`.

@@ -231,6 +231,7 @@ class Delivery:
             was_halted = state.handler_state == "halted"
             state.handler_state = "draining"
             state.warnings.note_handler_end()
+            state.listener.note_sleep()
             self._scheduler.advance()
             if was_halted or state.failures:
                 self._wait_for_needed_values()

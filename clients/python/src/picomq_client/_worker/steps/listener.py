@@ -57,13 +57,14 @@ class Listener:
             self._is_in_flight = True
 
     def note_sleep(self) -> None:
-        """A request in flight may still bring records, but the worker no longer acts on those."""
-        self._count_at_sleep = self._log.count
+        """Call it when the job goes to sleep, and when its handler ends. The worker does not act on the records that come later."""
+        if self._count_at_sleep is None:
+            self._count_at_sleep = self._log.count
 
     def remove_wake(self) -> None:
         """Call it before a snooze, and without the lock, because it blocks. If it fails, the job only wakes too early once."""
         with self._lock:
-            known_count = self._log.count if self._count_at_sleep is None else self._count_at_sleep
+            known_count = self._count_at_sleep or 0
             has_wake = self._confirmed_count < self._log.count_at_call_end <= known_count
         if has_wake and self._lease.loss is None:
             self._request(known_count, 0)
