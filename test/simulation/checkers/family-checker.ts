@@ -10,6 +10,7 @@
  */
 import type { JobEnd } from "../../../src/wire/jobs.ts";
 import type { FinishedJob } from "../../support/finished-jobs-check.ts";
+import { PARENTS_OUTAGE } from "../cluster/trace-logger.ts";
 import type { World } from "../world/world.ts";
 
 /** An `endless` child is snoozed whenever it runs, and a `delayed` one is never due. */
@@ -48,6 +49,8 @@ export function endsIn(records: readonly CallRecord[]): Map<number, JobEnd> {
 
 export class FamilyChecker {
   readonly parents = new Map<string, Parent>();
+  /** The children whose workers have stored a result, or may have. A parent can get that into its steps, and end without having read it. */
+  readonly withResult = new Set<string>();
 
   constructor(private readonly world: World) {}
 
@@ -73,7 +76,7 @@ export class FamilyChecker {
     const { world } = this;
     const parent = this.parents.values().find(({ ref }) => ref === parentRef);
     if (parent === undefined || parent.cancelledAtMs === null || askedAtMs <= parent.cancelledAtMs) return;
-    const hadOutage = world.trace.counts.keys().some((kind) => kind.startsWith("warning: a queue of parents does not respond"));
+    const hadOutage = world.trace.counts.has(PARENTS_OUTAGE);
     world.check(hadOutage, () => `child ${child} has started after the cancel of ${parent.label}`);
   }
 
@@ -107,7 +110,10 @@ export class FamilyChecker {
       const withResult = refsIn(records).filter((_, index) => endsIn(records).get(index)?.type === "result");
       const unacknowledged = isPurged ? [] : withResult.filter((ref) => endingsOf(ref).every(({ outcome }) => outcome === "dead"));
       const isExcused = (ref = ""): boolean => unacknowledged.some((other) => originalOf(other) === originalOf(ref));
-      for (const ref of called) if (endingsOf(ref).length === 0 && !isExcused(ref)) problems.push(`child ${ref} has outlived ${label}`);
+      const mayHaveSucceeded = (ref: string): boolean => isExcused(ref) || (!isPurged && this.withResult.has(originalOf(ref)));
+      for (const ref of called) {
+        if (endingsOf(ref).length === 0 && !mayHaveSucceeded(ref)) problems.push(`child ${ref} has outlived ${label}`);
+      }
       for (const [index, end] of endsIn(records)) {
         const endings = endingsOf(refsIn(records)[index]);
         if (isExcused(refsIn(records)[index]) || endings.some((ending) => explains(ending, end))) continue;

@@ -4,6 +4,9 @@ import type { LogFields, Logger } from "../../../src/lib/telemetry/log.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { Trace } from "../world/trace.ts";
 
+/** After this warning, children may start although their parents have been cancelled. */
+export const PARENTS_OUTAGE = "a queue of parents does not respond";
+
 /** `onError` is called for each error-level line from a live process. */
 export function traceLogger(trace: Trace, process: SimProcess, onError: (line: string) => void = () => {}, base: LogFields = {}): Logger {
   const note =
@@ -13,7 +16,7 @@ export function traceLogger(trace: Trace, process: SimProcess, onError: (line: s
       const pairs = Object.entries({ ...base, ...fields }).map(([name, value]) => ` ${name}=${describe(value)}`);
       const line = `${process.name} ${level}: ${message}${pairs.join("")}`;
       trace.note(line);
-      if (level === "warn") trace.count(`warning: ${message}`);
+      if (message.startsWith(PARENTS_OUTAGE)) trace.count(PARENTS_OUTAGE);
       if (level === "error") onError(line);
     };
   return {

@@ -51,11 +51,14 @@ export async function sendParents(queue: PicoQueue<string>, sent: string[], stop
     sent.push(parent);
     const sentRef = await sendUntilLocated(queue, parent);
     const job = queue.job((await queue.job(sentRef).describe()).duplicateOf ?? sentRef);
+    let seen = "";
     const hasCalled = async (): Promise<boolean> => {
       await Bun.sleep(POLL_MS);
-      return (await job.steps({ calls: true })).some(({ name }) => name === "linger");
+      const steps = await job.steps({ calls: true });
+      seen = JSON.stringify(steps.map(({ type, name, atMs }) => `${type} ${name} ${Date.now() - atMs} ms ago`));
+      return steps.some(({ name }) => name === "linger");
     };
-    await eventually(`parent ${parent} has the ends of its children`, hasCalled, patienceMs);
+    await eventually(() => `parent ${parent} has made its second call; its records are ${seen}`, hasCalled, patienceMs);
     await (isCancelled(parent) ? job.cancel() : job.signal("timeout"));
   }
 }

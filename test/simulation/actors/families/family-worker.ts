@@ -43,6 +43,7 @@ export class FamilyWorker extends ClientActor {
       result: JSON.stringify(`${this.name} result ${this.#resultCount++}`),
     };
     const status = await this.shared.ask(`result ${ref}`, (queues) => queues.jobs("children").report(ref, report));
+    if (status === "finished" || status === null) this.shared.checker.withResult.add(ref);
     if (status !== "finished") return { release: [receipt] };
     return (await this.#drawMishap(receipt)) ?? { ack: [receipt] };
   }
