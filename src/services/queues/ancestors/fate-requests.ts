@@ -96,7 +96,8 @@ export class FateRequests {
     const deletedAtMs = parentQueues.recentDeleteOf(prefix);
     // A worker may have been sending children during the delete. Its call then cancels them, although it cannot be stored.
     if (deletedAtMs !== null && first.timestampMs <= deletedAtMs) return { state: "ending", atMs: deletedAtMs };
-    return parentQueues.hasOrphanedSteps(first) ? this.#endingNow : fate;
+    // Without a time, a redriven child starts, since the cleanup may spare it.
+    return parentQueues.hasOrphanedSteps(first) ? { state: "ending", atMs: 0 } : fate;
   }
 
   /** This node may not have heard of a new queue yet. */

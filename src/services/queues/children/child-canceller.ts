@@ -55,8 +55,9 @@ export class ChildCanceller {
     // Neither the id nor the header says which of the queues on a source was called.
     const isOnlyQueue = queuesOf(view, state.config.settings.source).length === 1;
     if (isOnlyQueue && hasChildId(record, parentRef)) return "cancel";
-    // The parent's worker may still send a call that lists the job.
-    return nowMs() - fate.atMs < PATIENCE_MS ? "wait" : "start";
+    // The parent's worker may still send a call that lists the job, but hardly to a second queue in which no parent follows children.
+    const mayBeCalled = isOnlyQueue || state.watchedEnds.isTracking;
+    return mayBeCalled && nowMs() - fate.atMs < PATIENCE_MS ? "wait" : "start";
   }
 
   /** Cancels jobs whose verdict was `cancel`. */

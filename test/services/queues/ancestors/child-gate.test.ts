@@ -129,14 +129,13 @@ describe("a job that only has a child's headers", () => {
     expect(await refsReceived(letters)).toHaveLength(1);
   });
 
-  test("is not cancelled by a queue that shares the children's source", async () => {
+  test("is neither cancelled nor delayed by a queue that shares the children's source", async () => {
     using scene = await start();
-    const { stage, parents, children, pass } = scene;
+    const { stage, parents, children } = scene;
     const audit = await stage.create({ source: "/children" }, "audit");
     const parent = await parents.start();
     await callAndSleep(parents, parent, children);
     await cancel(parents, parent.ref);
-    await pass(PATIENCE_MS + 1000);
     expect(await refsReceived(audit)).toHaveLength(1);
   });
 

@@ -9,6 +9,10 @@ export class WatchedEnds {
   #offsets: number[] = [];
   #hasUnknown = false;
 
+  get isTracking(): boolean {
+    return this.#isTracking;
+  }
+
   get isEmpty(): boolean {
     return this.#offsets.length === 0 && !this.#hasUnknown;
   }

@@ -56,8 +56,17 @@ export class Removal {
     return [...this.#ended].filter((job) => this.before.get(job) === "leased");
   }
 
+  /** Call it if the queue will not know whether earlier redrives came before this request. */
+  excuseRedriven() {
+    for (const job of this.#ended) {
+      if (!job.wasRedriven || !hasEndedAncestor(job, this.#ended)) continue;
+      for (const each of [job, ...this.#descendantsOf(job)]) this.#undecided.add(each);
+    }
+  }
+
   noteRedrive(job) {
     this.#redriven.add(job);
+    job.wasRedriven = true;
     for (const descendant of this.#descendantsOf(job)) if (this.#ended.has(descendant)) this.#undecided.add(descendant);
   }
 
@@ -77,6 +86,10 @@ export class Removal {
       fail("a request ends the jobs that it names, their descendants, and no others", `${job.name} is ${state}`);
     }
   }
+}
+
+function hasEndedAncestor({ parent }, ended) {
+  return parent !== undefined && (ended.has(parent) || hasEndedAncestor(parent, ended));
 }
 
 function hasOrphanInLine(job) {

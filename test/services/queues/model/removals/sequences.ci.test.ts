@@ -109,6 +109,10 @@ describe("a child that is redriven before the cleanup runs", () => {
     ["after the success of its parent", [...DEAD_CHILD, { do: "ack", job: "p", ...late, redrives: "all" }]],
     ["after a purge of dead parents", [...DEAD_CHILD, ...on("p", "reject"), { do: "purgeDead", ...late }]],
     ["after the delete of its parent's queue", [...DEAD_CHILD, { do: "delete", keepSource: true, ...late }]],
+    [
+      "after the delete of its parent's queue and a crash",
+      [...DEAD_CHILD, { do: "delete", ...late, thenCrashes: true, isRedriveFirst: true }],
+    ],
     ["after a cancel and a crash", [...DEAD_CHILD, { do: "cancel", job: "p", ...late, thenCrashes: true }]],
     [
       "after the cancel of its grandparent",

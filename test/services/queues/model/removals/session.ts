@@ -5,7 +5,7 @@
  * A removal can have these options:
  * - `redrives`: a user redrives the remaining dead letters, "singly" or "all" at once, `afterTurns` turns of the event loop after the response.
  * - `isCleanupLate`: no child can be cancelled until after that.
- * - `thenCrashes`: the node crashes before that.
+ * - `thenCrashes`: the node crashes before that, or with `isRedriveFirst` after it.
  * - `thenUnloads`: the queues are unloaded after that.
  */
 import { MatchChanger } from "../../../../../src/cli/queue/filters/change-matches.ts";
@@ -106,12 +106,18 @@ export class RemovalSession {
     await this.api(queue).call("PUT", "", { leaseMs: VERY_LONG_MS, ...this.setUp.limits[queue] });
   }
 
-  async #remove({ named, request, deletedQueue, isSuccess }, { redrives, afterTurns = 0, isCleanupLate, thenCrashes, thenUnloads }) {
+  async #remove(
+    { named, request, deletedQueue, isSuccess },
+    { redrives, afterTurns = 0, isCleanupLate, thenCrashes, isRedriveFirst, thenUnloads },
+  ) {
     const { node, workers } = this;
     const removal = new Removal(this.states, named, deletedQueue === undefined && !isSuccess);
     // A queue's history goes with it, and only that knows of a cancel after the cleanup.
     const unlisted = deletedQueue === undefined ? [] : this.inQueue(deletedQueue).flatMap((job) => job.unlisted);
     for (const job of unlisted) job.mustNotStart = false;
+    // Only the history tells a new coordinator when a parent has ended.
+    const lacksOutcome = deletedQueue !== undefined || named.some((job) => this.states.get(job) === "dead");
+    if (lacksOutcome && (thenCrashes || thenUnloads)) removal.excuseRedriven();
     const deliveryCount = workers.deliveries.length;
     const refuse = () => () => Promise.reject(unavailable("the queue is moving"));
     const endOutage = isCleanupLate ? patchMethod(ChildCanceller.prototype, "cancel", refuse) : () => {};
@@ -121,11 +127,11 @@ export class RemovalSession {
       if (redrives !== undefined) await this.#redrive(removal, redrives);
     };
     try {
-      await node.finish(thenCrashes ? request() : request().then(redriveLater));
+      await node.finish(thenCrashes && !isRedriveFirst ? request() : request().then(redriveLater));
       if (thenCrashes) {
         node.crash();
         await node.start();
-        await node.finish(redriveLater());
+        if (!isRedriveFirst) await node.finish(redriveLater());
       }
       if (thenUnloads) await node.unload();
       if (thenCrashes || thenUnloads) {
@@ -236,7 +242,10 @@ const STEPS = {
   sleep: (session, job) => settle(session, job, "snooze", (receipt) => ({ receipt, delayMs: VERY_LONG_MS })),
   backOff: (session, job) => settle(session, job, "retry", (receipt) => ({ receipt, delayMs: VERY_LONG_MS, error: "failed" })),
   reject: (session, job) => settle(session, job, "reject", (receipt) => ({ receipt, error: "rejected" })),
-  runNow: (session, job) => session.api(job.queue).call("POST", `/messages/${job.ref}/retry`),
+  async runNow(session, job) {
+    job.wasRedriven ||= session.states.get(job) === "dead";
+    await session.api(job.queue).call("POST", `/messages/${job.ref}/retry`);
+  },
 };
 
 /** Each returns the jobs that its request names, and a function that makes the request. */
