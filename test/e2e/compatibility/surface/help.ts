@@ -12,7 +12,10 @@ export async function helpSurface(checkout: string): Promise<Surface> {
   // A pipe would lose what it has no room for when the process exits.
   await using folder = await makeTemporaryFolder();
   const path = join(folder.path, "help.json");
-  const { exitCode, stderr } = await runPico(checkout, ["--help"], { bunFlags, environment: { HELP_PATH: path } });
+  // A listing loads no command, but `completion` needs them all.
+  const hasCompletion = await Bun.file(join(checkout, "src/cli/completion/completion.ts")).exists();
+  const words = hasCompletion ? ["completion", "--help"] : ["--help"];
+  const { exitCode, stderr } = await runPico(checkout, words, { bunFlags, environment: { HELP_PATH: path } });
   if (exitCode !== 0) throw new Error(`pico --help exited with code ${exitCode}: ${stderr}`);
   const entries = Object.entries<string>(await Bun.file(path).json()).map(([command, help]) => {
     const flags = [...help.matchAll(FLAG_ENTRY)].flatMap(([, short, long = ""]) => (short ? [long, `${short} ${long}`] : [long]));

@@ -6,10 +6,29 @@ import { LEASE_GRACE_MS } from "./set-ups.ts";
 /** The shared route may pass over a job for a moment after it has become ready. */
 const MOMENT_MS = 600;
 
+/** A job that names a cancelled parent waits this long for a call that lists it. */
+const LATE_CALL_MS = 30_000;
+/** By session, the ended parents for which that time has passed. */
+const awaitedParents = new WeakMap();
+
+async function waitForLateCalls(session) {
+  const queues = [...session.world.queues.values()];
+  const running = new Set(queues.flatMap(({ unfinished }) => unfinished.map(({ ref }) => ref)));
+  const dead = new Set(queues.flatMap((queue) => queue.inState("dead").map(({ ref }) => ref)));
+  const awaited = awaitedParents.get(session) ?? new Set();
+  const named = queues.flatMap(({ unfinished }) => unfinished.flatMap(({ origin }) => origin.headers["pico-parent"] ?? []));
+  const ended = named.filter((ref) => !running.has(ref) && !dead.has(ref) && !awaited.has(ref));
+  if (ended.length === 0) return;
+  awaitedParents.set(session, new Set([...awaited, ...ended]));
+  // In several jumps, so that a cleanup that a crash has delayed gets its upkeeps.
+  for (let part = 0; part < 3; part++) await session.node.jump(LATE_CALL_MS / 3 + MOMENT_MS);
+}
+
 export const RECEIVE_STEPS = {
   /** `via` is "sqs" or "shared". */
   async receive(session, { api, queue }, { max = 10, leaseMs, via }) {
     if (via === "shared") await session.node.jump(MOMENT_MS);
+    await waitForLateCalls(session);
     await avoidEndsOfKeyLocks(session, [queue]);
     const { deliverable } = queue;
     const bodies = deliverable.map(({ origin }) => origin.body);
@@ -51,6 +70,7 @@ export const RECEIVE_STEPS = {
     const running = someRunning && queues.map((_queue, index) => someRunning[index] ?? 0);
     await session.readWhatDependsOnReading();
     await session.node.jump(MOMENT_MS);
+    await waitForLateCalls(session);
     await avoidEndsOfKeyLocks(session, queues);
     const { messages } = await receiveShared(session, queues, { max, running });
     const byQueue = queues.map(({ name }) => messages.filter(({ queue }) => queue === name));
