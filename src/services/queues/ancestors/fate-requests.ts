@@ -2,7 +2,7 @@
  * Asks the queues of parents for their fates. The queues of a node share this, so that they share what it knows of outages.
  *
  * A queue that does not respond in time may have acknowledged a cancel, so its jobs count as ending. After `PATIENCE_MS` without a response
- * they count as alive, or one broken queue would stop the others for good. The same holds for a single parent that cannot be looked up.
+ * they count as alive, or one broken queue would stop the others forever. The same holds for a single parent that cannot be looked up.
  */
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -19,7 +19,7 @@ import { Outages } from "./outages.ts";
 const RESPONSE_MS_MAX = 2000;
 /** If one queue of parents takes longer than this, the responses of the others are too old to start a child. */
 const STALE_AFTER_MS = 250;
-/** Jobs whose parents' queue is gone for good must not cost a read of the command log each. */
+/** Jobs whose parents' queue no longer exists must not cost a read of the command log each. */
 const REFRESH_INTERVAL_MS = 1000;
 /** Forged headers can make a job its own ancestor. */
 const ANCESTORS_MAX = 16;
