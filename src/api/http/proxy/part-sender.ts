@@ -17,7 +17,7 @@ export function partSender(forwarder: RequestForwarder, bodies: RequestBodies, e
     try {
       const headers = { ...exchange.headers, "accept-encoding": undefined };
       const response = await forwarder.forward({ ...exchange, headers, body }, owner);
-      // A response that breaks off fails with `unavailable`, although its entries may be stored.
+      // The entries of a response that breaks off may be stored, so its failure must not count as a rejection.
       const bytes = await response.bytes().catch(() => null);
       if (REJECTION_STATUSES.includes(response.status)) throw unavailable(`the owner has responded with ${response.status}`);
       return response.status === 200 && bytes !== null ? (readAppendOutcomes(bytes) ?? []) : [];

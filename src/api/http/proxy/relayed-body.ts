@@ -4,6 +4,8 @@
  */
 import type { IncomingMessage } from "node:http";
 import type { Release, ResponseBudget } from "../../../domain/memory/response-budget.ts";
+import { unavailable } from "../../../lib/errors.ts";
+import { breakOff } from "../server/broken-body.ts";
 import { pacedBody } from "../server/response-budget.ts";
 import { EventBoundary } from "./event-boundary.ts";
 
@@ -46,7 +48,7 @@ export class RelayedBody {
     });
     source.on("readable", () => this.#relay());
     source.on("end", () => this.#relay());
-    source.on("error", (error) => this.abort(error));
+    source.on("error", () => this.abort(unavailable("the connection to the owner was lost")));
   }
 
   get isEventStream(): boolean {
@@ -66,7 +68,8 @@ export class RelayedBody {
 
   /** Cuts the client's connection, so that it cannot take the body for complete. */
   abort(error: unknown): void {
-    this.#finish()?.error(error);
+    const controller = this.#finish();
+    if (controller !== null) breakOff(controller, error);
   }
 
   #relay(): void {

@@ -15,6 +15,7 @@ import { Expecting } from "../../../wire/schemas/read-value.ts";
 import { checkStreamName } from "../../../wire/stream-name.ts";
 import { requirePayload } from "../access/payload-access.ts";
 import { onNamedStreams } from "../access/permissions.ts";
+import { bodyOfStream } from "../server/broken-body.ts";
 import { absoluteName, type ResponseHeaders, reachedAt } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { Call } from "./framework/call.ts";
@@ -235,9 +236,9 @@ function payloadResponse(
   };
   if (method === "HEAD") return protocol.respond(exchange, 200, null, { ...head, "content-length": String(sizeBytes) });
   const range = (headers["if-range"] ?? etag) === etag ? parseByteRange(headers.range, sizeBytes) : null;
-  if (range === null) return protocol.respond(exchange, 200, open({ start: 0, end: sizeBytes }, request.signal), head);
+  if (range === null) return protocol.respond(exchange, 200, bodyOfStream(open({ start: 0, end: sizeBytes }, request.signal)), head);
   if (range === "unsatisfiable") return protocol.respond(exchange, 416, null, { ...head, "content-range": `bytes */${sizeBytes}` });
-  return protocol.respond(exchange, 206, open(range, request.signal), {
+  return protocol.respond(exchange, 206, bodyOfStream(open(range, request.signal)), {
     ...head,
     "content-range": `bytes ${range.start}-${range.end - 1}/${sizeBytes}`,
   });

@@ -4,6 +4,7 @@
  */
 import { sleep } from "../../../lib/clock.ts";
 import type { Account, Traffic } from "../../../services/auth/account.ts";
+import { breakOff } from "./broken-body.ts";
 import type { Exchange } from "./exchange.ts";
 import { pacedBody } from "./response-budget.ts";
 
@@ -99,7 +100,7 @@ function meterStream(exchange: Exchange, account: Account, source: ReadableStrea
         if (!isCancelled) controller.enqueue(slice);
       } catch (error) {
         end();
-        controller.error(error);
+        breakOff(controller, error);
       }
     },
     cancel(reason) {

@@ -12,9 +12,9 @@ import type { Steps, WorkQueue } from "../../../lib/async/work-queue.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../services/streams/stream-service.ts";
-import { toRejection } from "../../../wire/error-table.ts";
 import { type Chunks, joinParts, type NextPiece, piecesOf } from "../codec/chunks.ts";
 import { isOversized, runEncoder } from "../codec/page-encoding.ts";
+import { breakOff } from "./broken-body.ts";
 import { pacedBody } from "./response-budget.ts";
 
 export type PageService = Pick<StreamService, "read">;
@@ -98,8 +98,7 @@ export function streamPages(
         else controller.enqueue(part);
       } catch (error) {
         release?.();
-        // The runtime prints the error it is given, and an expected rejection concerns only the client.
-        controller.error(toRejection(error).status === 500 ? error : undefined);
+        breakOff(controller, error);
       }
     },
     cancel() {

@@ -18,7 +18,8 @@ test.each(["read", "cancel"])("bodies that clients do not read are bounded, and 
     return new RelayedBody(source as IncomingMessage, budget, { onProgress() {}, onEnd: () => ended++ });
   });
   await eventually("three bodies are aborted", async () => ended === 3);
-  await expect(new Response(bodies[7]?.stream).bytes()).rejects.toMatchObject({ code: "unavailable" });
+  // The runtime would print a reason.
+  await expect(bodies[7]?.stream.getReader().read()).rejects.toBeUndefined();
   for (const { stream, isBlockedByClient } of bodies.slice(0, 5)) {
     expect(isBlockedByClient).toBeTrue();
     if (end === "cancel") await stream.cancel();
