@@ -1,7 +1,7 @@
 /**
  * Draws the last run of the soak into docs/images/soak.svg, with one panel for each measure. A bad day is shaded.
  *
- *   bun bench/soak/run.ts && bun scripts/soak-chart.ts
+ *   bun bench/soak/run.ts --minutes 60 --bad-day 10 && bun scripts/soak-chart.ts
  */
 import { MEASURES, type Measure, SAMPLES_FILE, type Sample } from "../bench/soak/measures.ts";
 import { BLUE, GRID, heading, text, tickStep, ticks, WIDTH, writeChart } from "./chart.ts";
@@ -16,7 +16,7 @@ const endMinute = Math.ceil(samples.at(-1)?.minute ?? 1);
 const measures = Object.keys(MEASURES) as Measure[];
 const panelsHeight = Math.ceil(measures.length / COLUMN_COUNT) * PANEL.height;
 const elements = [...measures.flatMap(drawPanel), text(WIDTH / 2, panelsHeight + 14, "Minutes since the start", "middle")];
-await writeChart("soak", "What three nodes use and store under a steady mix of all features", panelsHeight + 26, elements);
+await writeChart("soak", "What three nodes use and store under a mix of all features", panelsHeight + 26, elements);
 
 function drawPanel(measure: Measure, index: number): string[] {
   const left = (index % COLUMN_COUNT) * PANEL.width + MARGIN.left;
