@@ -100,6 +100,14 @@ export const RELEASES = [
     isDirectoryBackupRestored: true,
     hasClusterBackup: true,
   },
+  {
+    name: "0.9.0",
+    commit: "bb56f73f",
+    adds: ["columnMarks", "keptRemains", "lostJobs", "moveBatches", "parkedRecords", "repeatedReports", "replacedSignals"],
+    directoryBackupOmits: [],
+    isDirectoryBackupRestored: true,
+    hasClusterBackup: true,
+  },
 ] as const satisfies readonly Release[];
 
 const FIRST_RELEASE = RELEASES[0].commit;
