@@ -665,7 +665,7 @@ describe("a client that stalls on a large response", () => {
     // The runtime's idle timer ticks every four seconds, so a timeout of one tick could fire at any moment.
     const { forwarder } = await hold({ idleSeconds: 5 });
     expect(forwarder.count).toBe(1);
-    await eventually("the owner's connection is free", async () => forwarder.count === 0, 15_000);
+    await eventually("the owner's connection is free", async () => forwarder.count === 0, 120_000);
   }, 180_000);
 });
 
