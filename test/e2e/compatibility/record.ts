@@ -3,7 +3,7 @@
  *
  *   bun test/e2e/compatibility/record.ts 0.4.0 [node|cluster|surface]
  *
- * A release's surface has only what it adds, so after changing a probe, record the surfaces from the oldest release on.
+ * Only the last release has a recorded surface. Record it again after changing a probe.
  */
 import { deepStrictEqual } from "node:assert";
 import { join } from "node:path";
@@ -16,9 +16,9 @@ import { type NodeOptions, startNode } from "./fixture/node.ts";
 import { readAllStreams } from "./fixture/read-streams.ts";
 import type { Recording, Setup } from "./fixture/recording.ts";
 import { writeRecording } from "./fixture/write.ts";
-import { extractRelease, featuresOf, goldenPath, RELEASES, type Release, releasesBefore } from "./release.ts";
+import { extractRelease, featuresOf, goldenPath, RELEASES, type Release } from "./release.ts";
 import { type Surface, sortedSet } from "./surface/facts.ts";
-import { AREAS, observeSurfaces, releasedSurface } from "./surface/observe.ts";
+import { AREAS, observeSurfaces, releasedSurfacePath } from "./surface/observe.ts";
 
 const PARTS = ["node", "cluster", "surface"];
 
@@ -69,20 +69,18 @@ async function recordData(release: Release, checkout: string, setup: Setup): Pro
 }
 
 /** Observes twice and fails on any difference, because a fact that depends on timing would make the test flaky. */
-async function recordSurface(release: Release, checkout: string): Promise<void> {
+async function recordSurface(checkout: string): Promise<void> {
   const first = await observeSurfaces(checkout);
   const second = await observeSurfaces(checkout);
   for (const area of AREAS) {
-    const earlier = await Promise.all(releasesBefore(release).map((each) => releasedSurface(each, area)));
-    const added: Surface = {};
+    const surface: Surface = {};
     for (const subject of Object.keys(first[area]).sort()) {
       const facts = new Set(first[area][subject]);
       const unstable = facts.symmetricDifference(new Set(second[area][subject]));
       if (unstable.size > 0) throw new Error(`facts about "${subject}" differ between two runs: ${[...unstable].join(", ")}`);
-      const newFacts = facts.difference(new Set(earlier.flatMap((surface) => surface[subject] ?? [])));
-      if (newFacts.size > 0) added[subject] = sortedSet(newFacts);
+      surface[subject] = sortedSet(facts);
     }
-    await Bun.write(goldenPath(release, `${area}.json`), `${formatJson(added, 1)}\n`);
+    await Bun.write(releasedSurfacePath(area), `${formatJson(surface, 1)}\n`);
   }
 }
 
@@ -96,4 +94,4 @@ const parts = chosenParts.length === 0 ? PARTS : chosenParts;
 using sources = await extractRelease(release.commit);
 if (parts.includes("node")) await recordData(release, sources.checkout, "node");
 if (parts.includes("cluster") && release.hasClusterBackup) await recordData(release, sources.checkout, "cluster");
-if (parts.includes("surface")) await recordSurface(release, sources.checkout);
+if (parts.includes("surface") && release === RELEASES.at(-1)) await recordSurface(sources.checkout);

@@ -110,7 +110,7 @@ export const RELEASES = [
   },
   {
     name: "0.10.0",
-    commit: "4d4619db",
+    commit: "a2f13517",
     adds: [
       "childReruns",
       "commitsWithoutJoin",

@@ -1,7 +1,6 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { goldenPath, type Release } from "../release.ts";
 import { clientSurface } from "./client.ts";
 import type { Surface } from "./facts.ts";
 import { helpSurface } from "./help.ts";
@@ -11,9 +10,9 @@ export const AREAS = ["flags", "output", "http", "openapi", "metrics", "client"]
 
 export type Area = (typeof AREAS)[number];
 
-/** The facts that a release added to those of the earlier ones. */
-export function releasedSurface(release: Release, area: Area): Promise<Surface> {
-  return Bun.file(goldenPath(release, `${area}.json`)).json();
+/** The file with all the facts of the last release in one area. */
+export function releasedSurfacePath(area: Area): string {
+  return join(import.meta.dir, "../golden/surface", `${area}.json`);
 }
 
 /** Observes the whole public surface of a checkout. */
