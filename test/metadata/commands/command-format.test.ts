@@ -232,6 +232,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_version_14" }, "c4"],
   [{ type: "enable_version_15" }, "c5"],
   [{ type: "enable_version_16" }, "c6"],
+  [{ type: "enable_version_17" }, "c7"],
   [{ type: "acquire_expired_stream", streamId: 7 }, "c107"],
   [{ type: "end_final_export", streamId: 7, isAbandoned: true }, "dc0701"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],

@@ -12,7 +12,7 @@ import { randomHex } from "../../../lib/random.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
 import { COMMAND_VERSION } from "../../../metadata/commands/features.ts";
-import { commandsToReachFloor } from "../../../metadata/commands/floor.ts";
+import { commandsToRaiseLog } from "../../../metadata/commands/floor.ts";
 import type { CommandOf } from "../../../metadata/commands/outcome.ts";
 import { postNotice } from "../../../metadata/log/notices.ts";
 import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/persisted-slots.ts";
@@ -82,7 +82,7 @@ export async function registerRestore(
 ): Promise<{ readonly self: RegistrationName; readonly kept: readonly string[] }> {
   const wals = [...metadata.view.unendedRegistrations()].map(({ name }) => name);
   const self = await fenceAll(options, metadata);
-  await raiseLogToFloor(metadata);
+  await raiseLog(metadata);
   const post = (notice: string): Promise<void> => postNoticeAsRestore(metadata, notice);
   // The mirror has no heartbeats, so nothing shows whether each WAL is complete, or whether the bucket is an earlier copy.
   await post(lossNoticeName(self));
@@ -124,8 +124,8 @@ export async function fenceAll(
 }
 
 /** Call after `fenceAll`. No node has ever run on the restored database, so there are no heartbeats to watch. */
-export async function raiseLogToFloor(metadata: MetadataLog): Promise<void> {
-  for (const command of commandsToReachFloor(metadata.view)) await propose(metadata, command);
+export async function raiseLog(metadata: MetadataLog): Promise<void> {
+  for (const command of commandsToRaiseLog(metadata.view, [])) await propose(metadata, command);
 }
 
 /** Returns a command that raises the next ids above all assigned ones, including those assigned by lost commands. */

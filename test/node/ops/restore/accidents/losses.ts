@@ -24,7 +24,7 @@ export function asRelease080() {
       return register.call(this, { ...command, commandVersion: 14 }, ...rest);
     }),
     spyOn(floor, "isBelowFloor").mockImplementation(({ commandVersion }) => commandVersion < 14),
-    spyOn(floor, "commandsToReachFloor").mockImplementation((view) => (view.commandVersion < 14 ? [{ type: "enable_version_14" }] : [])),
+    spyOn(floor, "commandsToRaiseLog").mockImplementation((view) => (view.commandVersion < 14 ? [{ type: "enable_version_14" }] : [])),
     withoutSurvivorSearch(),
   ];
   const mockRestore = () => {
