@@ -189,7 +189,6 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         60,
       ),
     ],
-    [program("generated handlers on a node of 0.6.0", "test/e2e/handlers/run.ts", ["--released-node"], 400, 10)],
     [program("simulation, 20,000 seeds", "test/simulation/run.ts", ["--seeds", "20000", "--from", "1000000"], 20_000, 360)],
     [
       program(

@@ -1,4 +1,4 @@
-/** This checkout's readers, and those of the second release, on streams that a real node has compacted. */
+/** Readers on streams that a real node has compacted. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +7,6 @@ import { ANY_PORTS } from "../../support/child-server.ts";
 import { appendAndCompact, COMPACTED_TAIL, createCompactedStream, QUICK_COMPACTION, SURVIVORS } from "../../support/compacted-history.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
-import { extractRelease, isReleaseThere, SECOND_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
@@ -24,8 +23,8 @@ async function readAll(url: string): Promise<string[]> {
   return shown(await Array.fromAsync(new PicoClient({ url }).stream("/s").records({ live: "off", recordsMax: 1 })));
 }
 
-function pico(words: string, checkout = THIS_CHECKOUT) {
-  return runPico(checkout, words.split(" "), { environment: { PICO_ENDPOINT: server.pico, PICO_ADMIN_ENDPOINT: server.admin } });
+function pico(words: string) {
+  return runPico(THIS_CHECKOUT, words.split(" "), { environment: { PICO_ENDPOINT: server.pico, PICO_ADMIN_ENDPOINT: server.admin } });
 }
 
 function sequencesOf(jsonLines: string): number[] {
@@ -99,16 +98,4 @@ test("a backup has the survivors, and a scrub finds nothing wrong", async () => 
   expect(await pico("admin scrub --verify")).toMatchObject({ exitCode: 0 });
   await using restored = await startServer(THIS_CHECKOUT, ["--data-dir", copy, ...ANY_PORTS]);
   expect(await readAll(restored.pico)).toEqual([...SURVIVORS]);
-});
-
-test.skipIf(!isReleaseThere())("the released client fails at a gap without committing, and reads a whole topic", async () => {
-  using release = await extractRelease(SECOND_RELEASE);
-  const checkout = release.checkout;
-  expect(await pico("read /s --group old", checkout)).toMatchObject({
-    exitCode: 1,
-    stdout: "",
-    stderr: expect.stringContaining("the page from"),
-  });
-  expect(await pico("read /s --group old --json").then(({ stdout }) => sequencesOf(stdout))).toEqual(SEQUENCES);
-  expect(sequencesOf((await pico("read /t --json", checkout)).stdout)).toHaveLength(2 * SURVIVORS.length);
 });

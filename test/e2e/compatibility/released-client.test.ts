@@ -1,12 +1,11 @@
-/** Programs that use a release's client keep working after an operator gives their stream a setting that they do not know. */
+/** The TypeScript client and the commands of the floor release work with this checkout's node. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import { PicoClient, type SettingsChanges } from "../../../src/client/index.ts";
 import { ANY_PORTS } from "../../support/child-server.ts";
-import { inLongRun } from "../../support/long-run.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
-import { extractRelease, isReleaseThere, SECOND_RELEASE, THIRD_RELEASE } from "./release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
@@ -17,8 +16,7 @@ const CHANGES: Readonly<Record<string, SettingsChanges>> = {
   type: { contentType: "application/json" },
 };
 
-// In CI, `released-admin.test.ts` and `compacted-readers.test.ts` run the second release.
-describe.skipIf(!isReleaseThere()).each([...inLongRun(SECOND_RELEASE), THIRD_RELEASE])("the release %s", (commit) => {
+describe.skipIf(!isReleaseThere())("the floor release", () => {
   const cleanup = new AsyncDisposableStack();
   let directory: string;
   let checkout: string;
@@ -28,7 +26,7 @@ describe.skipIf(!isReleaseThere()).each([...inLongRun(SECOND_RELEASE), THIRD_REL
 
   beforeAll(async () => {
     directory = cleanup.use(await makeTemporaryFolder()).path;
-    checkout = cleanup.use(await extractRelease(commit)).checkout;
+    checkout = cleanup.use(await extractRelease(FLOOR_COMMIT)).checkout;
     server = cleanup.use(await startServer(THIS_CHECKOUT, ["--data-dir", join(directory, "data"), ...ANY_PORTS]));
     current = new PicoClient({ url: server.pico });
     released = new (await import(join(checkout, "src/client/index.ts"))).PicoClient({ url: server.pico });
@@ -54,7 +52,7 @@ describe.skipIf(!isReleaseThere()).each([...inLongRun(SECOND_RELEASE), THIRD_REL
       const handle = partitions === 1 ? released.stream(name) : topic;
       const { files = null, filesIntervalMs = null, filesStatus } = await handle.settings();
       const sentBack = { files, filesIntervalMs, filesStatus };
-      expect(await handle.updateSettings(sentBack)).toMatchObject({ files: commit === SECOND_RELEASE ? "parquet" : changed.files });
+      expect(await handle.updateSettings(sentBack)).toMatchObject({ files: changed.files });
       expect(await current.topic(name).settings()).toMatchObject({ ...changed, filesStatus: { error: null } });
     },
   );
@@ -69,8 +67,6 @@ describe.skipIf(!isReleaseThere()).each([...inLongRun(SECOND_RELEASE), THIRD_REL
     }
     expect(await current.stream("/clicks").settings()).toMatchObject({ files: "iceberg", filesIntervalMs: 60_000 });
   });
-
-  if (commit === SECOND_RELEASE) return;
 
   test("its client and commands work a queue, with a retry, a dead letter and a redrive", async () => {
     const queue = released.queue("jobs");

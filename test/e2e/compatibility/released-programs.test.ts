@@ -1,10 +1,10 @@
-/** The TypeScript programs in each release's manual and doc comments still compile with this client. */
+/** The TypeScript programs in the floor release's manual and doc comments still compile with this client. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { THIS_CHECKOUT } from "./checkout.ts";
-import { isReleaseThere, RELEASES } from "./release.ts";
+import { FLOOR_COMMIT, isReleaseThere } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
@@ -27,9 +27,9 @@ function usesOnlyClient(code: string): boolean {
   return imports.includes("picomq/client") && imports.every((name) => KNOWN_IMPORT.test(name));
 }
 
-/** Returns the compiler's errors for these files in `directory`, if they import the client of `checkout`. */
-async function compile(directory: string, files: readonly string[], checkout: string): Promise<string> {
-  const imports = { allowImportingTsExtensions: true, paths: { "picomq/*": [join(checkout, "src/*/index.ts")] } };
+/** Returns the compiler's errors for these files in `directory`, if they import this checkout's client. */
+async function compile(directory: string, files: readonly string[]): Promise<string> {
+  const imports = { allowImportingTsExtensions: true, paths: { "picomq/*": [join(THIS_CHECKOUT, "src/*/index.ts")] } };
   const types = { types: ["bun"], typeRoots: [join(THIS_CHECKOUT, "node_modules/@types")], skipLibCheck: true };
   const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
   writeFileSync(join(directory, "tsconfig.json"), JSON.stringify({ compilerOptions, files }));
@@ -38,16 +38,14 @@ async function compile(directory: string, files: readonly string[], checkout: st
   return `${stdout}${stderr}`;
 }
 
-test.skipIf(!isReleaseThere()).each([...RELEASES])("the programs of $name get no new error", async ({ commit }) => {
+test.skipIf(!isReleaseThere())("the programs of the floor release compile", async () => {
   await using folder = await makeTemporaryFolder();
-  await Bun.$`git -C ${THIS_CHECKOUT} archive ${commit} docs src | tar -x -C ${folder.path}`;
+  await Bun.$`git -C ${THIS_CHECKOUT} archive ${FLOOR_COMMIT} docs src | tar -x -C ${folder.path}`;
   const files = findPrograms(folder.path).map((code, index) => {
     const file = MODULE_NAME.exec(code)?.[1] ?? `program-${index}.ts`;
     writeFileSync(join(folder.path, file), code);
     return file;
   });
   expect(files).not.toBeEmpty();
-  const errors = await compile(folder.path, files, THIS_CHECKOUT);
-  // A few programs of an early manual did not compile with its own client either.
-  if (errors !== "") expect(errors).toBe(await compile(folder.path, files, folder.path));
+  expect(await compile(folder.path, files)).toBe("");
 });

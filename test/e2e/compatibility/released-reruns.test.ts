@@ -1,23 +1,16 @@
-/** Workers of 0.9.0 run the job that a rerun has made like any other. A node of 0.9.0 would also run one that is only half made. */
+/** Workers of the floor release run a workflow with every kind of step on this checkout's node, and follow its reruns. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { ServeProcess } from "../../client/serve-process.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
-import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { runBatch } from "../handlers/batch.ts";
 import { judge } from "../handlers/laws.ts";
 import { type Block, type Case, HOUR_MS } from "../handlers/program.ts";
 import { RUNTIMES } from "../handlers/workers.ts";
-import { LEASE_MS, receiveAtLeast, settle, waitForDeadLetters } from "./features/queues.ts";
-import { CHARGE, startJob } from "./features/steps.ts";
-import { call } from "./fixture/node.ts";
-import { extractRelease, isReleaseThere, NINTH_RELEASE } from "./release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
-const NEW_NODE_ID = 1;
-const OLD_NODE_ID = 2;
 /** This law has a deadline, which a slow machine can miss. */
 const LAW_WITH_DEADLINE = 6;
 
@@ -39,8 +32,8 @@ const CASES: Case[] = Array.from({ length: RESULT_COUNT + 1 }, (_, seed) => {
   return { seed, program: PROGRAM, reruns: [rerun] };
 });
 
-test.skipIf(!isReleaseThere())("workers of 0.9.0 follow a rerun from each step, in both languages", async () => {
-  using release = await extractRelease(NINTH_RELEASE);
+test.skipIf(!isReleaseThere())("workers of the floor release follow a rerun from each step, in both languages", async () => {
+  using release = await extractRelease(FLOOR_COMMIT);
   await using scratch = await makeTemporaryFolder();
   const node = await ServeProcess.start(CURRENT_PROGRAM);
   const runIn = async (runtime: string, cases: Case[]): Promise<void> => {
@@ -55,48 +48,4 @@ test.skipIf(!isReleaseThere())("workers of 0.9.0 follow a rerun from each step, 
     if (missed.length > 0) await runIn(runtime, missed);
   };
   await Promise.all(["node", "threads", "asyncio"].map((runtime) => runIn(runtime, CASES))).finally(() => node.remove());
-});
-
-describeOnPostgres("beside a node of 0.9.0", (server) => {
-  test.skipIf(!isReleaseThere())("a rerun is refused and leaves nothing behind, until that node has stopped", async () => {
-    using release = await extractRelease(NINTH_RELEASE);
-    await using folder = await makeTemporaryFolder();
-    await using cluster = await PostgresCluster.start({
-      metadata: server().url(await server().makeDatabase()),
-      storage: `1@file://${folder.path}`,
-      size: 2,
-      flagsOf: () => ["--wal", "meta?allowUnsafe=true"],
-      program: (nodeId) => (nodeId === OLD_NODE_ID ? release.program : CURRENT_PROGRAM),
-    });
-    const [newPico, oldPico] = cluster.portsFrom(NEW_NODE_ID).map((port) => `http://127.0.0.1:${port}`);
-    const jobs = [];
-    for (const [name, pico, nodeId] of [
-      ["at-new", newPico, NEW_NODE_ID],
-      ["at-old", oldPico, OLD_NODE_ID],
-    ]) {
-      expect(await call("PUT", `${pico}/_sys/queues/${name}`, { leaseMs: LEASE_MS })).toMatchObject({ nodeId });
-      const url = `${newPico}/_sys/queues/${name}`;
-      const { ref, receipt } = await startJob(url, "order", [CHARGE]);
-      await settle(url, { reject: [{ receipt, error: "hopeless" }] });
-      await waitForDeadLetters(url, 1);
-
-      // A single attempt, because the refusal is a 503.
-      const response = await fetch(`${url}/messages/${ref}/rerun`, { method: "POST", body: "{}" });
-      expect([response.status, await response.text()]).toEqual([503, expect.stringContaining(`node ${OLD_NODE_ID}`)]);
-      expect(await call("GET", url)).toMatchObject({ ready: 0, dead: 1 });
-
-      // A redrive with descendants needs only what the old node has.
-      expect(await call("POST", `${url}/messages/${ref}/redrive`)).toEqual({ redriven: 1, skipped: [] });
-      const [again] = await receiveAtLeast(url, 1);
-      await settle(url, { reject: [{ receipt: again.receipt, error: "hopeless" }] });
-      await waitForDeadLetters(url, 1);
-      jobs.push({ url, ref });
-    }
-
-    await cluster.node(OLD_NODE_ID).process.stop();
-    for (const { url, ref } of jobs) {
-      const rerun = await call("POST", `${url}/messages/${ref}/rerun`, {});
-      expect(await receiveAtLeast(url, 1)).toMatchObject([rerun]);
-    }
-  });
 });

@@ -1,4 +1,4 @@
-/** Workers of 0.6.0 and new ones take turns with the same workflow, before, during and after an upgrade of the nodes. */
+/** Workers of the floor release and new ones take turns with the same workflow, during and after an upgrade of the nodes. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { PicoClient } from "../../../src/client/index.ts";
@@ -6,7 +6,7 @@ import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { program } from "../cluster/test-node.ts";
-import { extractRelease, FLOOR_COMMIT, isReleaseThere, SIXTH_RELEASE } from "./release.ts";
+import { extractRelease, FLOOR_COMMIT, isReleaseThere } from "./release.ts";
 
 const DAY_MS = 86_400_000;
 const TEST_MS = 300_000;
@@ -42,19 +42,17 @@ async function runInTurns(queueOfTurn): Promise<void> {
 }
 
 describeOnPostgres("old and new workers take a workflow along one path", (server) => {
-  test.skipIf(!isReleaseThere()).each(["old", "old and new", "new"])(
+  test.skipIf(!isReleaseThere()).each(["old and new", "new"])(
     "on %s nodes",
     async (nodes) => {
       const ages = nodes.split(" and ");
-      using release = await extractRelease(SIXTH_RELEASE);
-      // Nodes of 0.6.0 cannot share a cluster with new ones.
-      using peerRelease = ages.length > 1 ? await extractRelease(FLOOR_COMMIT) : null;
+      using release = await extractRelease(FLOOR_COMMIT);
       await using folder = await makeTemporaryFolder();
       await using cluster = await PostgresCluster.start({
         metadata: server().url(await server().makeDatabase()),
         storage: `1@file://${folder.path}`,
         size: ages.length,
-        program: (nodeId) => (ages[nodeId - 1] === "old" ? (peerRelease ?? release).program : program),
+        program: (nodeId) => (ages[nodeId - 1] === "old" ? release.program : program),
         flagsOf: () => ["--wal", "meta?allowUnsafe=true"],
       });
       const clients = [PicoClient, (await import(join(release.checkout, "src/client/index.ts"))).PicoClient];
@@ -74,7 +72,7 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
         const job = queue.job(await queue.send("order"));
         await queue.work((message) => message.step("charge", () => Promise.reject("declined")), { untilEmpty: true, onError() {} });
         const { state, error, failedStep } = await job.describe();
-        expect([state, error, failedStep]).toEqual(["dead", "declined", nodes === "old" ? undefined : "charge"]);
+        expect([state, error, failedStep]).toEqual(["dead", "declined", "charge"]);
       }
     },
     TEST_MS,
