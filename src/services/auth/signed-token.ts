@@ -27,10 +27,7 @@ export interface RedirectClaims {
   readonly request: string | UserRequest;
 }
 
-/**
- * The request of a provider's user, whose scope is the signing token's with their subject filled in. It takes the place of the hash, so
- * that a node of 0.9.0 finds no match. Such a node would ignore further claims, and grant the stored token itself.
- */
+/** The request of a provider's user, whose scope is the signing token's with their subject filled in. */
 export interface UserRequest {
   readonly hash: string;
   readonly subject: string;

@@ -194,7 +194,9 @@ test("a viewer describes a queue and signs URLs, but cannot give away the right 
   const viewer = await issue(node, { ...scope, ops: ["view", "create", "issue_token"] });
   expect(await ok(viewer, queue)).toMatchObject({ ready: 0 });
   expect(await ok(viewer, `${queue}/dead`)).toEqual({ messages: [] });
-  const signed = await sign(node, viewer, { streams: ["/viewed"], ops: ["read", "create"] });
+  await expect(sign(node, viewer, { streams: ["/viewed"], ops: ["read", "create"] })).rejects.toThrow("403");
+  expect(await statusOf(await sign(node, viewer, { streams: ["/viewed"] }), `${node.pico}/viewed`)).toBe(200);
+  const signed = await sign(node, viewer, { streams: ["/viewed"], ops: ["view", "create"] });
   expect(await statusOf(signed, `${node.pico}/viewed`)).toBe(200);
   await expect(ok(signed, `${queue}/receive`, { method: "POST" })).rejects.toThrow(/403 .*may only view/);
   await expect(issue(node, { ...scope, ops: ["read"] }, "wider", viewer)).rejects.toThrow("ops has read");

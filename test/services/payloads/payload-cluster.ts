@@ -18,6 +18,7 @@ import { FaultyStore } from "../../support/faulty-store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { startCore } from "../../support/memory-core.ts";
 import { collectedLog } from "../../support/node-logs.ts";
+import { registerAsVersion } from "../../support/older-version.ts";
 import { digestOf } from "../../support/payload-bytes.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { testContext } from "../../support/test-listener.ts";
@@ -171,8 +172,7 @@ export class PayloadCluster {
       peers: { send: async ({ node }, message, signal) => this.#peer(node).peers.serve(message, signal) },
     });
     this.#cores.set(nodeId, core);
-    const register = core.metadata.register.bind(core.metadata);
-    if (commandVersion !== undefined) core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
+    if (commandVersion !== undefined) registerAsVersion(core.metadata, commandVersion);
     const { topics, payloads, queues, groups, files, subscriptions, router, holds, committed } = core;
     const context = {
       ...testContext(core.streams, this.#stopping.signal, { router, committed }),
