@@ -263,18 +263,15 @@ test.each(["key: anna", "mailbox full", 'key:"Anna Smith" SMTP', "outcome:dead S
   expect(adviceWithoutMatches(query)).toBe("");
 });
 
-test.each([
-  { isOlderNode: false, shown: ["fourth", "third"] },
-  { isOlderNode: true, shown: ["second", "first"] },
-])("a partial search of dead letters shows the newest first, and redrives the oldest first: %j", async ({ isOlderNode, shown }) => {
+test("a partial search of dead letters shows the newest first, and redrives the oldest first", async () => {
+  const shown = ["fourth", "third"];
   spyOn(globalThis, "fetch").mockImplementation((async (path) => {
-    const isNewestFirst = !isOlderNode && String(path).includes("order=newest");
-    const page = isNewestFirst ? { messages: ["fourth", "third"], order: "newest" } : { messages: ["first", "second"] };
+    const page = String(path).includes("order=newest") ? { messages: shown, order: "newest" } : { messages: ["first", "second"] };
     return Response.json({ ...page, filtered: true, next: "more" });
   }) as typeof fetch);
   const search = new JobSearch(new ListScan({ queue: "orders", state: "dead", filter: { text: "SMTP" }, total: 4 }), () => {});
   await search.run({ steps: 1 });
-  const view = openSearchView({ search, isFiltered: true, isNewestFirst: true, signal: new AbortController().signal });
+  const view = openSearchView({ search, isFiltered: true, signal: new AbortController().signal });
   expect(view.content()).toMatchObject({ jobs: shown, matches: shown.toReversed() });
 });
 

@@ -8,14 +8,13 @@ const { selectionOf } = await import(join(import.meta.dir, "../../public/app/que
 function select({ keys = ["a", "a"] as unknown[], chosen = [0], query = "", scan = {}, queue = {} }) {
   const jobs = keys.map((key) => ({ key }));
   const matches = chosen.map((at) => jobs[at]);
-  const search = { jobs, scan: { isDone: true, isNewestFirst: true, scanned: 2, ...scan } };
+  const search = { jobs, scan: { isDone: true, scanned: 2, ...scan } };
   return selectionOf({ jobs: matches, matches, search }, "dead", { search: query, error: "bad" }, { ordered: true, dead: 2, ...queue });
 }
 
 test.each([
   ["an older letter of the key is left", {}, /would run before/],
   ["a newer one is left", { chosen: [1] }, /^$/],
-  ["an older node lists the oldest first", { scan: { isNewestFirst: false, isDone: false } }, /^$/],
   ["the older letter has another key", { keys: ["a", "b"] }, /^$/],
   ["the letters have no keys", { keys: [undefined, undefined], scan: { isDone: false } }, /^$/],
   ["the queue is not ordered", { queue: { ordered: false } }, /^$/],

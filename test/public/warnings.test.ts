@@ -22,7 +22,6 @@ test.each([
   ["its worker is busy", { leased: 1 }, false],
   ["its worker is busy in another queue", { workerBusyUntilMs: NOW_MS + 1 }, false],
   ["its consumer is between two polls", { lastReceiveAtMs: RECENT_MS }, false],
-  ["its node does not report workers", { lastReceiveAtMs: undefined }, false],
 ])("whether a queue lacks a worker if %s", (_, facts, expected) => {
   expect(lacksWorker({ ready: 1, leased: 0, lastReceiveAtMs: 1, createdAtMs: 0, coordinatedSinceMs: 0, ...facts }, NOW_MS)).toBe(expected);
 });

@@ -74,7 +74,7 @@ class Permissions {
     return this.#refusals !== null;
   }
 
-  /** Takes the response from `/admin/identity`. A node of an earlier release lists no refusals, and refuses each request itself. */
+  /** Takes the response from `/admin/identity`. */
   learn({ scope, refusals = {} }) {
     this.#scope = scope;
     this.#refusals = refusals;

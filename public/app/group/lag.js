@@ -20,7 +20,6 @@ export function longestLagMs(units) {
   return units.reduce((longest, { lagMs }) => Math.max(longest, lagMs ?? 0), 0);
 }
 
-/** A coordinator of an older version reports no times. */
 export function formatTimeLag(units) {
   const longest = longestLagMs(units);
   const isKnown = units.every(({ lag, lagMs }) => lag === 0 || typeof lagMs === "number");

@@ -13,8 +13,7 @@ export function makeBusiestStreams() {
   const panel = tablePanel("Busiest streams", ["Stream", "Node", "Records/s", "Bytes/s"], body, "busiest-table");
   const show = ({ cluster }) => {
     if (cluster === null) return;
-    // The page may have been loaded from a newer node than the one that responds.
-    const streams = cluster.busiestStreams ?? [];
+    const streams = cluster.busiestStreams;
     renderWhenChanged(body, streams, () => streams.map(streamRow));
     panel.showEmpty(streams.length === 0 ? "No appends in the last 10 s." : null);
   };

@@ -21,7 +21,6 @@ export function makeMemoryNotice(signal) {
   let dueAtMs = 0;
 
   const show = async ({ activity, link }) => {
-    // The page may have been loaded from a newer node than the one that responds.
     const level = activity?.memory.level ?? "ok";
     alert.hidden = level === "ok";
     alert.dataset.level = level;
@@ -44,8 +43,7 @@ export function makeMemoryNotice(signal) {
 /** Leaves out the kinds of which the node has none. */
 function holdingLines(memory) {
   const { usedBytes, limitBytes, streams, queues, groups, subscriptions, producers, liveReads, kafkaConnections, cachedBytes } = memory;
-  // An older node does not report these.
-  const { wakes = { bytes: 0, waiting: 0 }, transactionalIds = 0 } = memory;
+  const { wakes, transactionalIds } = memory;
   const line = (count, ...content) => (count === 0 ? [] : [element("li", {}, ...content)]);
   const largest = element("ul", {}, queues.largest.map(queueLine));
   return [

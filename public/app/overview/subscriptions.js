@@ -6,7 +6,6 @@ import { subscriptionHref } from "../routes.js";
 export function makeSubscriptions() {
   const alert = element("ul", { class: "alert subscriptions-alert", role: "alert", hidden: true });
   const show = ({ activity }) => {
-    // The page may have been loaded from a newer node than the one that responds.
     const { failingCount = 0, failing = [] } = activity?.subscriptions ?? {};
     const total = `Failing on this node in all: ${formatNumberOf(failingCount, "subscription")}`;
     renderWhenChanged(alert, [failing, total], () => [

@@ -66,9 +66,9 @@ export const STORAGE = [
   ],
 ];
 
-/** Shows the disk with the least space left. A node of an older version reports no `disks`. */
+/** Shows the disk with the least space left. */
 function diskTile(disks) {
-  const [disk] = (disks ?? []).toSorted((left, right) => left.availableBytes - right.availableBytes);
+  const [disk] = disks.toSorted((left, right) => left.availableBytes - right.availableBytes);
   if (disk === undefined) return { value: NO_VALUE, note: "this node reports no local disk" };
   const { path, availableBytes, totalBytes, isRejectingAppends } = disk;
   if (availableBytes === 0)
@@ -101,8 +101,7 @@ export const STATS = [
   ["Kafka traffic", ({ activity }) => activity && kafkaTrafficTile(activity.kafka)],
 ];
 
-/** A node of an older version reports no limit. */
-function memoryTile({ residentBytes, limitBytes = null }) {
+function memoryTile({ residentBytes, limitBytes }) {
   return {
     value: formatBytes(residentBytes),
     note: limitBytes === null ? "resident" : `resident, of ${formatBytes(limitBytes)} available`,
@@ -118,8 +117,8 @@ function kafkaTrafficTile({ requests, receivedBytes, sentBytes }) {
   return { value: formatCompact(requests), note: `requests, ${formatBytes(receivedBytes)} in, ${formatBytes(sentBytes)} out` };
 }
 
-/** A topic counts once, and the output of jobs does not count. A node of an older version includes its hidden streams. */
-function streamsTile({ streamCount, segmentCount, topicCount, jobOutputCount = 0, plainStreamCount = streamCount - segmentCount }) {
+/** A topic counts once, and the output of jobs does not count. */
+function streamsTile({ plainStreamCount, jobOutputCount, topicCount }) {
   const note = topicCount === 0 ? "in the cluster" : `including ${formatNumberOf(topicCount, "topic")}`;
   return { value: formatCount(plainStreamCount - jobOutputCount + topicCount), note };
 }

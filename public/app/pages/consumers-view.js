@@ -3,7 +3,6 @@ import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatNumberOf } from "../format.js";
 import { describeGroup, listGroups } from "../group/api.js";
 import { GROUP_COLUMNS, summarizeGroup } from "../group/summary.js";
-import { parseUnit } from "../group/units.js";
 import { mapLimited } from "../map-limited.js";
 import { describeQueue, listQueues } from "../queue/api.js";
 import { COLUMNS as QUEUE_COLUMNS } from "../queue/list-page.js";
@@ -26,9 +25,7 @@ export function showConsumersView(container, { name, signal }) {
     list: listUsedGroupsFirst,
     describe: async (group, request) => {
       const found = await describeGroup(group, request, name);
-      // A coordinator of an older version describes all units.
-      const units = found?.units.filter(({ unit }) => parseUnit(unit, new Set([name])).name === name) ?? [];
-      return units.length === 0 ? null : summarizeGroup({ ...found, units });
+      return found === null || found.units.length === 0 ? null : summarizeGroup(found);
     },
   };
   const queues = {

@@ -17,11 +17,7 @@ const sources = new Map();
 
 /** Returns one page of names as `{ items, next? }`. */
 export async function listQueues({ prefix, search = "", cursor, limit, signal }) {
-  const { value } = await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, cursor, limit }), { signal });
-  // A node up to 0.9.0 ignores `search`. It can get this request from a load balancer during an upgrade.
-  const items = value.items.filter((name) => name.toLowerCase().includes(search.toLowerCase()));
-  if (items.length > 0 || value.next === undefined) return { ...value, items };
-  return listQueues({ prefix, search, cursor: value.next, limit, signal });
+  return (await sendForJson(QUEUES_PATH + encodeQuery({ prefix, search, cursor, limit }), { signal })).value;
 }
 
 /** Returns the settings and the counts, or null if the queue does not exist. */
@@ -49,11 +45,7 @@ export async function deleteQueue(name, { keepSource }) {
 export async function listJobs(name, { state, filter, order, brief, cursor, limit, signal }) {
   const path = `${queuePath(name)}/messages${encodeQuery({ state, ...filter, order, brief, cursor, limit })}`;
   if (filter === undefined) return (await sendForJson(path, { signal })).value;
-  const { value: page } = await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS });
-  // A node of 0.6.0 ignores the filter, so a bulk button would act on every job.
-  if (page.filtered !== true)
-    throw new Error("A node of an older release has ignored the search. Upgrade all nodes, or find the job by its reference.");
-  return page;
+  return (await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS })).value;
 }
 
 /** Returns its reference. */
@@ -109,16 +101,15 @@ export async function signalJob(name, ref, signalName, valueJson) {
  */
 export async function changeJob(name, job, action) {
   const path = jobPath(name, job.ref);
-  // A cancel takes no tag, and would remove a letter that has been redriven. Jobs have no tags while a node of 0.6.0 is live.
+  // A cancel takes no tag, and would remove a letter that has been redriven. A letter that is not stored yet has none.
   const needsLookup = action === "cancel" ? job.state === "dead" : job.retryTag === undefined;
   if (needsLookup) {
     const now = await findJob(name, job.ref);
     const hasMovedOn = now.state !== job.state || now.dueAt !== job.dueAt || now.deadAt !== job.deadAt;
     if (hasMovedOn) return { changed: false, previousState: now.state };
   }
-  // The job could still move on after that lookup. A tag shows that all nodes can check its state.
-  if (action === "cancel" && job.retryTag !== undefined) return sendJson("POST", `${path}/cancel?state=${job.state}`, {});
-  if (action === "cancel") return cancelJob(name, job.ref);
+  // The job could still move on after that lookup.
+  if (action === "cancel") return sendJson("POST", `${path}/cancel?state=${job.state}`, {});
   return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
 }
 
@@ -141,14 +132,12 @@ export async function rerunJob(name, ref, request) {
   return (await sendJson("POST", `${jobPath(name, ref)}/rerun`, request)).ref;
 }
 
-/** Retries up to 100 jobs, those of a key in order. Returns a `{ status }` for each, or none if the node is too old for this. */
+/** Retries up to 100 jobs, those of a key in order. Returns a `{ status }` for each, or none if a job has no tag yet. */
 export async function retryJobs(name, jobs) {
   if (jobs.some(({ retryTag }) => retryTag === undefined)) return [];
   // Keys that begin alike only lose their concurrency.
   const requests = jobs.map((job) => ({ ref: job.ref, tag: job.retryTag, key: (job.key ?? job.key_b64)?.slice(0, KEY_CHARACTERS_MAX) }));
-  const options = { method: "POST", headers: JSON_HEADERS, accepted: [404, 405], timeoutMs: WRITE_TIMEOUT_MS };
-  const { response, text } = await sendForText(`${queuePath(name)}/retries`, { ...options, body: JSON.stringify({ requests }) });
-  return response.ok ? JSON.parse(text).responses : [];
+  return (await sendJson("POST", `${queuePath(name)}/retries`, { requests })).responses;
 }
 
 /** Cancels the job in whichever state it is. Returns `{ changed, previousState }`. */
@@ -174,9 +163,9 @@ export async function whileLettersWithheld(name, letters, redriveAll) {
   await redriveAll();
 }
 
-/** A node of 0.7.0 cannot do this, and responds with 404 or 503. The jobs are then changed all the same. */
+/** If the queue's node is unavailable for this, the jobs are changed all the same. */
 async function withhold(name, jobs, members) {
-  const options = { method: "POST", headers: JSON_HEADERS, accepted: [404, 503], timeoutMs: WRITE_TIMEOUT_MS };
+  const options = { method: "POST", headers: JSON_HEADERS, accepted: [503], timeoutMs: WRITE_TIMEOUT_MS };
   for (let at = 0; at < jobs.length; at += WITHHELD_PER_REQUEST_MAX) {
     const refs = jobs.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
     await waitingOutLimits(() => sendForText(`${queuePath(name)}/withheld`, { ...options, body: JSON.stringify({ ...members, refs }) }));

@@ -36,7 +36,7 @@ export function makePause(name, refresh) {
   return { node, show };
 }
 
-/** Like `makePause`. Turning the protection off asks first. The button is also hidden if the node does not know the setting. */
+/** Like `makePause`. Turning the protection off asks first. */
 export function makeProtection(name, refresh) {
   let isProtected = false;
   const change = (value) => updateQueue(name, { protected: value }).then(refresh);
@@ -55,7 +55,7 @@ export function makeProtection(name, refresh) {
   node.hidden = true;
   const show = (queue) => {
     isProtected = queue?.protected === true;
-    node.hidden = queue?.protected === undefined;
+    node.hidden = queue === null;
     setText(node, isProtected ? "Unprotect" : "Protect");
     restrict(node, isProtected ? REQUESTS.unprotectQueue : REQUESTS.protectQueue);
   };
@@ -93,12 +93,10 @@ function openLimits(queue, change) {
   const rate = limitInput(queue.rateMax);
   const period = periodInput(queue.ratePeriodMs);
   const keyRate = limitInput(queue.keyRateMax);
-  const keyPeriod = periodInput(queue.keyRatePeriodMs ?? 1000);
-  // A node of 0.9.0 does not know these two settings, and would refuse the whole change.
-  const hasKeyRate = queue.keyRateMax !== undefined;
+  const keyPeriod = periodInput(queue.keyRatePeriodMs);
   const keyFields = queue.ordered ? [] : [field("Jobs of one key at a time", ofKey)];
   const rateFields = [field("Jobs in each period", rate), field("Period in seconds", period)];
-  const keyRateFields = hasKeyRate ? [field("Jobs of one key in its period", keyRate), field("A key's period in seconds", keyPeriod)] : [];
+  const keyRateFields = [field("Jobs of one key in its period", keyRate), field("A key's period in seconds", keyPeriod)];
   openDialog({
     title: "Limits across all workers",
     content: [field("Jobs at a time", all), ...keyFields, ...rateFields, ...keyRateFields],
@@ -109,7 +107,8 @@ function openLimits(queue, change) {
         keyConcurrencyMax: numberOf(ofKey),
         rateMax: numberOf(rate),
         ratePeriodMs: numberOf(period, 1000),
-        ...(hasKeyRate && { keyRateMax: numberOf(keyRate), keyRatePeriodMs: numberOf(keyPeriod, 1000) }),
+        keyRateMax: numberOf(keyRate),
+        keyRatePeriodMs: numberOf(keyPeriod, 1000),
       }),
   });
 }

@@ -1,6 +1,6 @@
 /** Reads JSON without rounding its numbers. */
 
-/** Results, and the steps that 0.6.0 has stored, may be deep enough to overflow the stack. */
+/** Stored results and steps may be deep enough to overflow the stack. */
 const DEPTH_MAX = 300;
 
 /** Returns a value that `JSON.stringify` prints with the digits of each number as they were written. Very deep parts become "…". */

@@ -18,9 +18,8 @@ export function makeFairness(name, refresh) {
   const buttons = element("div", { class: "acts panel-buttons", hidden: true }, toggle);
   const summary = element("p");
   const show = (queue) => {
-    isFair = queue.fair === true;
-    // A node of an earlier release does not know the setting.
-    buttons.hidden = queue.fair === undefined;
+    isFair = queue.fair;
+    buttons.hidden = false;
     setText(toggle, isFair ? "Turn off fair" : "Turn on fair");
     setText(summary, describeOrder(queue));
   };

@@ -20,9 +20,8 @@ export function makeHiddenErrors(name, refresh) {
   const buttons = element("div", { class: "acts panel-buttons", hidden: true }, toggle);
   const summary = element("p");
   const show = (queue) => {
-    hidesErrors = queue.hideErrors === true;
-    // A node of an earlier release does not know the setting.
-    buttons.hidden = queue.hideErrors === undefined;
+    hidesErrors = queue.hideErrors;
+    buttons.hidden = false;
     setText(toggle, hidesErrors ? "Show errors" : "Hide errors");
     setText(summary, hidesErrors ? WHEN_HIDDEN : WHEN_SHOWN);
   };

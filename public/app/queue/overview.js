@@ -152,7 +152,7 @@ function readerWarning({ kind, name, stream, messages, bytes, idleMs, unreachabl
   if (idleMs < 60_000 && bytes < 100 * 2 ** 20) return null;
   const reader = name === null ? `a ${kind}` : `the ${kind} ${name}`;
   const kept = `${stream} keeps ${formatNumberOf(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}`;
-  if (unreachable) return `${kept}, which cannot be asked how far it has read. Start or upgrade its node.`;
+  if (unreachable) return `${kept}, which cannot be asked how far it has read. Start its node.`;
   return `${kept}, which is behind. Let it catch up, or delete it if it is no longer used.`;
 }
 

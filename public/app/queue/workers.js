@@ -7,8 +7,7 @@ const FIRST_LOAD_MS = 2000;
 
 export function lacksWorker(queue, nowMs) {
   const { ready, leased, paused, lastReceiveAtMs, coordinatedSinceMs, createdAtMs, workerBusyUntilMs } = queue;
-  // An older node does not report its workers.
-  if (ready === 0 || paused || lastReceiveAtMs === undefined) return false;
+  if (ready === 0 || paused) return false;
   // All ready jobs wait for the rates or pauses of their keys, so an autoscaler has rightly stopped the workers.
   if (queue.runnable === 0 && (queue.keyRateMax || queue.pausedKeyCount)) return false;
   // A worker asks for nothing while it is busy, here or in another of its queues.

@@ -20,7 +20,7 @@ export async function keepMatches(records, { name, segment, terms, signal, onOmi
     const page = await searchPage(name, { ...terms, ...range, segment, cursor }, signal);
     for (const record of page.records) mismatches.delete(positionOf(record));
     // The records of a live tail are all before any open transaction.
-    for (const omission of page.omissions ?? []) if (omission.reason !== "open_transaction") onOmission(omission);
+    for (const omission of page.omissions) if (omission.reason !== "open_transaction") onOmission(omission);
     cursor = page.next;
   }
   return records.filter((record) => !mismatches.has(positionOf(record)));

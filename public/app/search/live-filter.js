@@ -11,10 +11,7 @@ const PAUSE_MS = 250;
 export function makeLiveFilter({ name, segment, filter, signal }, list, onMatches) {
   const problem = element("p", { class: "form-problem", role: "alert" });
   // The count in a message concerns only the last few records.
-  const onOmission = ({ reason, message }) => {
-    const outcome = reason === "older_node" ? "searched by older rules" : "not searched";
-    setText(problem, `Some records were ${outcome}${message.slice(message.indexOf(":"))}`);
-  };
+  const onOmission = ({ message }) => setText(problem, `Some records were not searched${message.slice(message.indexOf(":"))}`);
   const keep = async (records) => {
     const { terms } = filter;
     return terms === null ? records : keepMatches(records, { name, segment, terms, signal, onOmission });

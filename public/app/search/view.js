@@ -53,7 +53,7 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   container.append(element("div", { class: "view-bar" }, bar, toggle, status, modes), notes, problem, panel);
 
   const showProgress = () => {
-    const { searched, total, skipped, omissions = [], next } = page;
+    const { searched, total, skipped, omissions, next } = page;
     const state = next === null ? "Done" : running === null ? "Paused" : "Searching";
     const scope = `${next === null ? "" : `${formatCount(searched)} of `}${formatNumberOf(total, "record")}`;
     const note = skipped === 0 ? "" : `; ${formatCount(skipped)} could not be read`;

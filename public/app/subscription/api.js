@@ -28,14 +28,7 @@ export async function describeSubscription(name, limit, signal) {
     const [position, tail] = [Number(acked_offset), Number(tail_offset)];
     return { ...locate(name.root, path), type, position, tail, lag: tail - position };
   });
-  // An older node sends all links, and no totals.
-  return {
-    ...subscription,
-    links: links.toSorted((left, right) => right.lag - left.lag).slice(0, limit),
-    linkCount: totals?.streams ?? links.length,
-    pendingCount: totals?.pending_streams ?? links.filter(({ lag }) => lag > 0).length,
-    lag: totals?.lag ?? links.reduce((sum, { lag }) => sum + lag, 0),
-  };
+  return { ...subscription, links, linkCount: totals.streams, pendingCount: totals.pending_streams, lag: totals.lag };
 }
 
 /** Turns a relative, percent-encoded path into `{ name, segment, label }`. */

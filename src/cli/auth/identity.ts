@@ -1,7 +1,6 @@
 /** Asks the server what a token allows. */
 
 import { Value } from "@sinclair/typebox/value";
-import { isStreamError } from "../../client/core/errors/stream-error.ts";
 import { parseJson } from "../../client/core/values.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";
@@ -12,15 +11,11 @@ import { describeScope } from "../admin/scope-line.ts";
 import { type ClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 
-/** Returns the token's id, subject, scope and expiry as one line, or null if the server is too old to tell them, or has auth off. */
+/** Returns the token's id, subject, scope and expiry as one line, or null if the server has auth off. */
 export async function readIdentityLine(settings: ClientSettings): Promise<string | null> {
   const transport = new Transport(toClientOptions(settings), settings.protocol === "pico" ? picoError : durableStreamsError);
-  const response = await transport.request({ method: "GET", path: "/_sys/identity", isRepeatable: true }).catch((error: unknown) => {
-    // A server without the route responds with 403, or takes the path for a reserved stream name.
-    if (isStreamError(error) && error.status !== null && error.status < 500) return null;
-    throw error;
-  });
-  const identity = response === null ? null : parseJson(new TextDecoder().decode(response.body));
+  const response = await transport.request({ method: "GET", path: "/_sys/identity", isRepeatable: true });
+  const identity = parseJson(new TextDecoder().decode(response.body));
   if (!Value.Check(IdentityResponse, identity) || identity.auth === "off") return null;
   return toPlainLine(`id=${textOrDash(identity.id ?? "")} subject=${textOrDash(identity.subject ?? "")} ${describeScope(identity)}`);
 }

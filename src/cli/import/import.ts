@@ -89,7 +89,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
     const files = await checkTableFiles(found, { clock: self.clock, signal, note });
-    await run.run(await inExportOrder(files, scanner, note), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
+    await run.run(await inExportOrder(files, scanner, note), await readHistory(transport, topic, signal), self.clock.nowMs());
   } catch (error) {
     progress.clear();
     if (signal.aborted) {

@@ -94,7 +94,7 @@ export function formatReader({ kind, name, root }: ReaderName): string {
 function describeSlowestReader(slowest: NonNullable<QueueStatus["slowestReader"]>): string {
   const { kind, stream, messages, bytes, idleMs, unreachable } = slowest;
   const kept = `${stream} keeps ${formatCount(messages, "finished message")} (${formatBytes(bytes)}) for ${formatReader(slowest)}`;
-  if (unreachable) return `${kept}, which cannot be asked how far it has read; start or upgrade its node`;
+  if (unreachable) return `${kept}, which cannot be asked how far it has read; start its node`;
   const state = idleMs < 60_000 ? "is behind" : `has made no progress for ${formatDuration(idleMs - (idleMs % 60_000))}`;
   return `${kept}, which ${state}; let it catch up, or run pico ${kind} delete if it is no longer used`;
 }

@@ -1,7 +1,7 @@
 /** Parses JSON without rounding its numbers. */
 import { depthOf, toJsonLine } from "../../lib/encoding/json-text.ts";
 
-/** Results, and the steps that 0.6.0 has stored, may be deep enough to overflow the stack. */
+/** Stored results and steps may be deep enough to overflow the stack. */
 const PARSED_DEPTH_MAX = 1000;
 
 /** `JSON.rawJSON` is ES2026 and not yet in the type definitions. */

@@ -151,7 +151,7 @@ function cancelJobs(call: CommandCall): Promise<number> {
 async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue): Promise<void> {
   try {
     const onProgress = (report: unknown) => self.errors.write(`${report}\n`);
-    // A script gets every report, as it does from earlier releases.
+    // A script gets every report.
     const json = await job.result<string>({ parse: compactJson, onProgress, skipRepeats: self.isErrorsTerminal });
     await printLines(self, [json]);
   } catch (error) {

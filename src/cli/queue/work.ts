@@ -102,7 +102,7 @@ async function work(call: CommandCall): Promise<number> {
   return exitCode;
 }
 
-/** Returns what precedes the error in its line. Scripts may match it, so it stays as it was released. */
+/** Returns what precedes the error in its line. Scripts may match it. */
 function headingOf(error: unknown, { attempt, label }: QueueMessage): string {
   return error instanceof JobWarning ? `message ${label}` : `attempt ${attempt} of message ${label} failed`;
 }

@@ -7,7 +7,7 @@ import { readJsonRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { suggestCondition } from "../../services/search/condition-parser.ts";
-import { isSkipped, type Omission } from "../../services/search/omissions.ts";
+import type { Omission } from "../../services/search/omissions.ts";
 import { type ClientSettings, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
@@ -32,9 +32,7 @@ const AFTER_ALL_RECORDS = "9999-01-01T00:00:00Z";
 
 interface SearchPage {
   readonly next: string | null;
-  readonly skipped: number;
-  /** A node of 0.4.0 does not send it. */
-  readonly omissions?: readonly Omission[];
+  readonly omissions: readonly Omission[];
   readonly records: readonly { readonly segment?: number }[];
 }
 
@@ -62,7 +60,7 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
     for (const given of values.list(flag))
       path = withQuery(path, { [flag.slice(2)]: isTime ? parseTime(given, self.clock.nowMs()) : given.text });
   }
-  let page: SearchPage = { next: "", skipped: 0, records: [] };
+  let page: SearchPage = { next: "", omissions: [], records: [] };
   let hasMatch = false;
   while (page.next !== null) {
     page = await fetchSearchPage(transport, path, page.next);
@@ -73,7 +71,7 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
     await saver?.save({ records });
     await printPage(self, { records }, format);
   }
-  for (const note of notesOf(page)) self.errors.write(`pico: ${note}\n`);
+  for (const { message } of page.omissions) self.errors.write(`pico: ${message}\n`);
   if (!hasMatch) hintAtCondition(call);
   return 0;
 }
@@ -87,13 +85,6 @@ export async function fetchSearchPage(transport: Transport, path: string, cursor
   return JSON.parse(utf8Decoder.decode(body));
 }
 
-function notesOf({ skipped, omissions = [] }: SearchPage): string[] {
-  const explained = omissions.reduce((sum, { reason, count }) => (isSkipped(reason) ? sum + count : sum), 0);
-  const notes = omissions.map(({ message }) => message);
-  if (skipped > explained) notes.push(`skipped ${skipped - explained} of the records, as undecodable or too large for --where`);
-  return notes;
-}
-
 function hintAtCondition({ values, self }: CommandCall): void {
   const condition = suggestCondition(values.list("--text")[0]?.text ?? "");
   if (condition !== null) self.errors.write(`pico: no record matched the text; to compare a field, use --where '${condition}'\n`);
@@ -103,14 +94,14 @@ function hintAtCondition({ values, self }: CommandCall): void {
 async function reportOpenTransaction(call: CommandCall, settings: ClientSettings): Promise<void> {
   const transport = new Transport(toClientOptions(settings), picoError);
   const path = withQuery(searchPathOf(call), { since: AFTER_ALL_RECORDS });
-  let page: SearchPage = { next: "", skipped: 0, records: [] };
+  let page: SearchPage = { next: "", omissions: [], records: [] };
   try {
     while (page.next !== null) page = await fetchSearchPage(transport, path, page.next);
   } catch (error) {
-    // The records are printed, also by a node that is too old to search or has since gone down.
+    // The records are printed, also if the node has since gone down.
     if (isStreamError(error)) return;
     throw error;
   }
-  const held = page.omissions?.find(({ reason }) => reason === "open_transaction");
+  const held = page.omissions.find(({ reason }) => reason === "open_transaction");
   if (held !== undefined) call.self.errors.write(`pico: ${held.message}\n`);
 }

@@ -22,7 +22,6 @@ export interface Reply {
   readonly document: JsonObject;
 }
 
-/** An older server ignores it, and sends all links. */
 interface LinkPageQuery {
   readonly limit?: number;
   readonly cursor?: string | undefined;

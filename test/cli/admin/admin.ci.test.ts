@@ -1,4 +1,5 @@
 /** `pico admin`: its requests, output and error messages. */
+
 import { describe, expect, test } from "bun:test";
 import { describeProgress } from "../../../src/cli/admin/scrub.ts";
 import { runProgram } from "../../../src/cli/program.ts";
@@ -6,6 +7,8 @@ import { PicoError } from "../../../src/lib/errors.ts";
 import type { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
 import type { ScrubRunResponse } from "../../../src/node/admin/schemas/scrub.ts";
 import type { AdminService } from "../../../src/node/admin/service/admin-service.ts";
+import { byName } from "../../../src/wire/setting.ts";
+import { HEADER_SETTINGS } from "../../../src/wire/stream-settings.ts";
 import { openAdmin } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { UNHEARD_NODE } from "../../support/unheard-node.ts";
@@ -211,24 +214,6 @@ test("an invalid response or an error status fails with a one-line explanation",
       output: "",
       errors: expect.stringMatching(errors),
     });
-  }
-});
-
-test("the responses of an earlier version, which lack the newer fields, are accepted", async () => {
-  await using node = await MemoryNode.start();
-  await fetch(`${node.pico}/a`, { method: "PUT" });
-  const added = ["appendRecordsPerSec", "appendBytesPerSec", "busiestStreams", "retentionMs", "retentionBytes"];
-  added.push("kafkaAddress", "zone", "unreachableFrom", "topic", "topicCount", "segmentCount");
-  for (const [words, path, expected] of [
-    [["nodes"], "nodes", " recordsPerSec=- bytesPerSec=- (this node)\n"],
-    [["cluster"], "cluster", "streams=1 "],
-    [["stream", "/a"], "streams/a", "name=/a "],
-  ] as const) {
-    const current: unknown = await (await fetch(`${node.admin}/admin/${path}`)).json();
-    const earlier = JSON.stringify(current, (name, value) => (added.includes(name) ? undefined : value));
-    await using server = serveResponse(200, earlier);
-    const result = await run(["admin", ...words, "--admin-endpoint", server.url]);
-    expect(result).toEqual({ exitCode: 0, output: expect.stringContaining(expected), errors: "" });
   }
 });
 
@@ -567,8 +552,7 @@ const MOVED: Awaited<ReturnType<AdminService["stream"]>> & object = {
   kafkaTopic: null,
   ttlSeconds: null,
   expiresAtMs: null,
-  retentionMs: null,
-  retentionBytes: null,
+  ...byName(HEADER_SETTINGS, (setting) => setting.default),
   closed: false,
   state: "opened",
   epoch: 2,

@@ -7,7 +7,7 @@ import { inLongRun } from "../../support/long-run.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
-const { client, pathOf, pico, recordsOf, succeed, url, write } = useFileCommands();
+const { client, pathOf, recordsOf, succeed, url, write } = useFileCommands();
 
 const STREAM = ["stream", "--partitions 1"];
 const PARTITIONED = ["partitioned", "--partitions 3"];
@@ -19,7 +19,7 @@ const bodiesOf = async (name: string) => (await recordsOf(name)).map(({ body }) 
 const idsOf = async (name: string) => (await bodiesOf(name)).map((body): string => JSON.parse(body).id).sort();
 
 /** Forwards requests to the node, and replaces the producers that it lists. */
-function withImports(replace: (imports: readonly object[]) => readonly object[] | undefined) {
+function withImports(replace: (imports: readonly object[]) => readonly object[]) {
   const server = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
@@ -125,22 +125,5 @@ describe("an import that an earlier version began", () => {
     await begin("bare", "--partitions 3", FILES_ID);
     expect((await succeed("import /bare bare/*/*.jsonl -k id")).errors).toMatch(/without the columns in the path.*appended=2000\n$/s);
     expect((await bodiesOf("/bare")).sort()).toEqual(ALL_IDS.map((id) => `{"id":"${id}"}`));
-  });
-
-  test.each([STREAM, ...inLongRun(PARTITIONED, ELASTIC)])("is finished if the server cannot list producers: %s", async (kind, shape) => {
-    const name = `unlisted-${kind}`;
-    await using server = withImports(() => undefined);
-    await begin(name, shape, DIRECTORY_ID);
-    write(`${name}/skipped.jsonl.gz`, Bun.gzipSync(linesOf(["zipped"])));
-    expect((await succeed(`import /${name} ${name} -k id ${server.flag}`)).errors).toEndWith("appended=2001\n");
-    expect((await succeed(`import /${name} ${name} -k id`)).errors).toEndWith("appended=0\n");
-    expect(await idsOf(`/${name}`)).toEqual([...ALL_IDS, "zipped"]);
-  });
-
-  test("is not repeated if the server cannot tell", async () => {
-    await using server = withImports(() => undefined);
-    await begin("doubtful", "--segments 1..8", FILES_ID);
-    const { exitCode, errors } = await pico(`import /doubtful doubtful/*/*.jsonl -k id ${server.flag}`);
-    expect([exitCode, errors]).toEqual([1, expect.stringContaining("upgrade all nodes first; nothing was appended")]);
   });
 });

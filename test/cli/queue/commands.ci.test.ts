@@ -512,7 +512,7 @@ test.each([
     { kind: "subscription", root: "/app" },
     'subscription "audit" under /app, which is behind; let it catch up, or run pico subscription delete',
   ],
-  [{ unreachable: true }, 'group "audit", which cannot be asked how far it has read; start or upgrade its node'],
+  [{ unreachable: true }, 'group "audit", which cannot be asked how far it has read; start its node'],
 ])("describe explains a slowest reader with %j", async (fields, note) => {
   await start("create unread");
   const slowestReader = { kind: "group", name: "audit", stream: "/unread", messages: 3, bytes: 2048, idleMs: 0, ...fields };
@@ -533,11 +533,4 @@ test("purge names a group that has not read a job that has just finished", async
   await start("work behind --until-empty", shell("true"));
   expect((await start("purge behind --dead")).errors).toBe("purged=0\n");
   expect((await start("purge behind")).errors).toMatch(/^purged=0\n.*discards records that group "audit" has not read\n$/);
-});
-
-test("purge works with a server that refuses to list the readers", async () => {
-  const refusal = { error: "bad_request", message: 'this route has no parameter "readers"' };
-  const respond = ({ url }: Request) => (url.includes("?") ? Response.json(refusal, { status: 400 }) : Response.json({ purged: 2 }));
-  await using old = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: respond });
-  expect(await start(`purge old --endpoint ${old.url.origin}`)).toMatchObject({ exitCode: 0, errors: "purged=2\n" });
 });

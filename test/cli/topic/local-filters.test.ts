@@ -11,7 +11,7 @@ setDefaultTimeout(120_000);
 const registry = new FakeRegistry();
 const server = registry.listen();
 afterAll(() => server.stop(true));
-const { client, succeed, url } = useFileCommands(["--schema-registry", server.url.href]);
+const { client, succeed } = useFileCommands(["--schema-registry", server.url.href]);
 
 const events = ["bank.Deposit", "bank.Withdrawal"].map((name) => avroRecord(name, { amount: "long" }));
 const entry = registry.add(avroRecord("Entry", { event: ["null", ...events], data: "bytes" }));
@@ -92,20 +92,6 @@ test("a frame in a header is reported like one in the record, until the stream h
   await succeed("topic set /headers --value-format registry --key-format registry");
   expect(offsetsIn((await succeed("read /headers --json --where .n=7")).output)).toEqual([0]);
   expect((await succeed("read /headers --where .n=8")).errors).not.toContain("binary");
-});
-
-test("a node of 0.4.0 has no search's view of a record, which the command says once", async () => {
-  await using older = Bun.serve({
-    hostname: "127.0.0.1",
-    port: 0,
-    async fetch(request) {
-      const { pathname, search } = new URL(request.url);
-      const response = await fetch(url() + pathname + search.replace("decode=fields", "decode=text"), { decompress: false });
-      return new Response(await response.bytes(), response);
-    },
-  });
-  const { errors } = await succeed(`read /stream --from 0 --where .@type=Entry --endpoint ${older.url.origin}`);
-  expect(errors.match(/does not give the types of records/g)).toHaveLength(1);
 });
 
 test("a read that filters by itself says that it stopped at an open transaction", async () => {

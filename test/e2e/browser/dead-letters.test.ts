@@ -73,7 +73,6 @@ describeInBrowser("dead letters", () => {
       expect(await page.locator(".job-preview").allTextContents()).toEqual(["order 333", "order 22", "order 1"]);
       await addLetter("mail", `no mailbox 4 ${HOSTILE}`, { body: "late" });
       await page.getByRole("link", { name: "Dead (5)" }).waitFor();
-      const batch = page.waitForRequest("**/retries");
       await button(page, "Redrive 3 matching").click();
       await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
       await page.getByText("Redrove 3 dead letters.").waitFor();
@@ -118,26 +117,17 @@ describeInBrowser("dead letters", () => {
   );
 
   test(
-    "a count stops after ten pages, and a group is counted and redriven through an older node too",
+    "a count stops after ten pages, and goes on when asked",
     async () => {
       for (let at = 0; at < 12; at++) await addLetter("many", at % 2 ? "odd" : "even", { body: `job ${at}` });
       const context = await dashboard.newContext();
-      let isOlder = false;
-      await context.route(/brief=true/, (route) => {
-        const url = route.request().url().replace("limit=1000", "limit=1");
-        return route.continue({ url: isOlder ? url.replace("&order=newest&brief=true", "") : url });
-      });
+      await context.route(/brief=true/, (route) => route.continue({ url: route.request().url().replace("limit=1000", "limit=1") }));
       const page = await dashboard.open("#/queues/many?tab=dead&error=odd", context);
       await page.getByText("Looked at the newest 10 of 12 dead letters").waitFor();
-      isOlder = true;
-      await button(page, "Count again").click();
-      await page.getByText("Looked at the oldest 10 of 12 dead letters").waitFor();
       await button(page, "Redrive 5 matching").click();
       await page.getByText("Not every dead letter has been looked at").waitFor();
       await page.keyboard.press("Escape");
       await button(page, "Count more").click();
-      dashboard.expectFailures(/status of 404.*retries/);
-      await page.route("**/retries", (route) => route.fulfill({ status: 404 }));
       await button(page, "Redrive 6 matching").click();
       await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
       await page.getByText("Redrove 6 dead letters.").waitFor();

@@ -158,10 +158,11 @@ describeInBrowser("finding jobs", () => {
       expect(await button(page, "Cancel 1 matching").isDisabled()).toBe(true);
       await button(page, "Stop").click();
       await page.getByText("Stopped: 1 matching in 500").waitFor();
-      await page.route(/cursor=more/, (route) => route.fulfill({ json: { messages: [{ ...messages[0], ref: "other" }] } }));
+      const lastPage = { messages: [{ ...messages[0], ref: "other" }], filtered: true, scanned: 600 };
+      await page.route(/cursor=more/, (route) => route.fulfill({ json: lastPage }));
       await button(page, "Continue").click();
-      await page.getByText("A node of an older release has ignored the search").waitFor();
-      expect([await page.locator(".job").count(), await button(page, "Cancel 1 matching").isEnabled()]).toEqual([1, true]);
+      await button(page, "Cancel 2 matching").waitFor();
+      expect([await page.locator(".job").count(), await button(page, "Cancel 2 matching").isEnabled()]).toEqual([2, true]);
     },
     TEST_MS_MAX,
   );

@@ -78,18 +78,6 @@ describeInBrowser("the filter of queues", () => {
   );
 
   test(
-    "finds the matches on every page of a node of 0.9.0, which ignores the search",
-    async () => {
-      const page = await open("#/queues");
-      await page.route(/_sys\/queues\?.*search=/, (route) => route.continue({ url: route.request().url().replace("search=", "ignored=") }));
-      await filter(page, "ACME");
-      expect(await namesAt(page, "Queues: 1")).toEqual(["old-crm/acme"]);
-      await page.close();
-    },
-    TEST_MS_MAX,
-  );
-
-  test(
     "a token that is narrowed to a prefix finds only its own queues",
     async () => {
       const scope = { streams: [{ prefix: "/crm/" }], groups: { stream: { read: true } }, audiences: ["admin", "pico"] };

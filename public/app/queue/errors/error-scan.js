@@ -11,7 +11,6 @@ export class ErrorScan {
   scanned = 0;
   total;
   omissions = [];
-  /** False if a node of an older release has ignored the order. */
   isNewestFirst = true;
   /** A queue changes no more letters one by one. */
   matchesMax = 100_000;
@@ -26,14 +25,12 @@ export class ErrorScan {
 
   async next(signal) {
     const request = { state: "dead", order: "newest", brief: true, cursor: this.#cursor, limit: PAGE_LETTERS, signal };
-    const { messages, next, order } = await waitingOutLimits(() => listJobs(this.#queue, request));
-    if (this.pageCount === 0) this.isNewestFirst = order === "newest";
+    const { messages, next } = await waitingOutLimits(() => listJobs(this.#queue, request));
     this.#cursor = next;
     this.isDone = next === undefined;
     this.scanned += messages.length;
     this.pageCount += 1;
-    // An older node sends the bodies all the same.
-    return messages.map(({ body: _text, body_b64: _bytes, headers: _headers, error = "", ...letter }) => ({
+    return messages.map(({ error = "", ...letter }) => ({
       ...letter,
       // A part of a string would keep all of it in memory.
       error: structuredClone(summarizeError(error)),

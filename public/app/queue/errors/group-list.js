@@ -86,8 +86,8 @@ function groupItem({ line, count, latestAt, isUniform }, href, isChosen) {
 }
 
 function describeSurvey({ scan, error, startedAtMs }) {
-  const { isDone, isNewestFirst, scanned, total } = scan;
-  const part = `the ${isNewestFirst ? "newest" : "oldest"} ${formatCount(scanned)} of ${formatNumberOf(Math.max(total, scanned), "dead letter")}`;
+  const { isDone, scanned, total } = scan;
+  const part = `the newest ${formatCount(scanned)} of ${formatNumberOf(Math.max(total, scanned), "dead letter")}`;
   const scope = `Looked at ${isDone ? formatNumberOf(scanned, "dead letter") : part}, as of ${formatMoment(startedAtMs, Date.now())}`;
   return error === null ? scope : `${scope}. The count failed: ${errorMessage(error)}`;
 }

@@ -38,14 +38,13 @@ export function openGroupView({ name, search, pattern, isFiltered, render, signa
   const resume = () => void search.run();
   const content = () => {
     const found = search.jobs.filter((letter) => patternOf(letter) === pattern);
-    const newestFirst = search.scan.isNewestFirst ? found : found.toReversed();
     if (first >= found.length) first = 0;
-    const page = newestFirst.slice(first, first + PAGE_JOBS);
+    const page = found.slice(first, first + PAGE_JOBS);
     void load(page);
     return {
       jobs: page.map((letter) => lookups.get(letter) ?? letter),
       // The letters of a key must be redriven in the order in which they died.
-      matches: newestFirst.toReversed(),
+      matches: found.toReversed(),
       isNewestFirst: true,
       error: error ?? search.error,
       isLoading: search.isRunning,

@@ -167,7 +167,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     const isFiltered = route.search !== "";
     const search = searches.covers(state) ? searches.open(state, queue) : null;
     if (route.error !== "") return openGroupView({ ...common, search: search ?? survey, pattern: route.error, isFiltered });
-    if (search !== null) return openSearchView({ ...common, search, isFiltered, isNewestFirst: state === "dead" });
+    if (search !== null) return openSearchView({ ...common, search, isFiltered });
     return route.search === "" ? openListView({ ...common, state }) : NO_VIEW;
   };
   const openView = () => {

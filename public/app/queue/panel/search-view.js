@@ -13,7 +13,7 @@ const OMISSION_LABELS = {
 };
 
 /** Returns a view, as `jobs.js` describes it. A filter looks for all its matches. The plain list of finished jobs reads only what it shows. */
-export function openSearchView({ search, isFiltered, isNewestFirst, render, signal }) {
+export function openSearchView({ search, isFiltered, render, signal }) {
   let first = 0;
   const run = () => void search.run(isFiltered ? {} : { matches: first + PAGE_JOBS + 1 });
   const start = () => {
@@ -26,12 +26,12 @@ export function openSearchView({ search, isFiltered, isNewestFirst, render, sign
   };
   const content = () => {
     const { jobs, error } = search;
+    const { isNewestFirst } = search.scan;
     if (first >= jobs.length) first = 0;
-    const isReversed = isNewestFirst && !search.scan.isNewestFirst;
     return {
-      jobs: (isReversed ? jobs.toReversed() : jobs).slice(first, first + PAGE_JOBS),
+      jobs: jobs.slice(first, first + PAGE_JOBS),
       // The letters of a key must be redriven in the order in which they died.
-      matches: search.scan.isNewestFirst ? jobs.toReversed() : jobs,
+      matches: isNewestFirst ? jobs.toReversed() : jobs,
       isNewestFirst,
       error,
       isLoading: !search.scan.isDone,

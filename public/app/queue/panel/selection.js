@@ -28,11 +28,11 @@ function describeReordering(matches, { jobs, scan }, query) {
   const chosen = new Set(matches.filter((letter) => keyOf(letter) !== undefined));
   if (chosen.size === 0) return null;
   const keysLeftBehind = new Set();
-  for (const letter of scan.isNewestFirst ? jobs.toReversed() : jobs) {
+  for (const letter of jobs.toReversed()) {
     if (!chosen.has(letter)) keysLeftBehind.add(keyOf(letter));
     else if (keysLeftBehind.has(keyOf(letter))) return `Some of these jobs would run before older letters of their keys. ${ORDER_REMEDY}`;
   }
-  const hasUnreadOlder = scan.isNewestFirst && !scan.isDone;
+  const hasUnreadOlder = !scan.isDone;
   const findsWholeKeys = Object.keys(listFilterOf(query, "dead")).every((name) => name === "key");
   const hasSkippedSome = !findsWholeKeys && jobs.length < scan.scanned;
   return hasUnreadOlder || hasSkippedSome ? `These jobs may run before older letters of their keys. ${ORDER_REMEDY}` : null;

@@ -10,8 +10,7 @@ export class ListScan {
   scanned = 0;
   total;
   omissions = [];
-  /** A node of an older release ignores the order. */
-  isNewestFirst = false;
+  isNewestFirst;
   #queue;
   #request;
 
@@ -19,12 +18,12 @@ export class ListScan {
     this.total = total;
     this.#queue = queue;
     this.#request = { state, ...(Object.keys(filter).length > 0 && { filter }), limit: PAGE_MATCHES, cursor: "" };
-    if (state === "dead") this.#request.order = "newest";
+    this.isNewestFirst = state === "dead";
+    if (this.isNewestFirst) this.#request.order = "newest";
   }
 
   async next(signal) {
     const page = await waitingOutLimits(() => listJobs(this.#queue, { ...this.#request, signal }));
-    if (this.#request.cursor === "") this.isNewestFirst = page.order === "newest";
     this.#request.cursor = page.next;
     this.isDone = page.next === undefined;
     this.scanned = page.scanned ?? this.scanned + page.messages.length;

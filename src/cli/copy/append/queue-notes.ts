@@ -20,6 +20,9 @@ const COMPARED_SETTINGS = [
   "keyConcurrencyMax",
   "rateMax",
   "ratePeriodMs",
+  "fair",
+  "keyRateMax",
+  "keyRatePeriodMs",
 ] as const;
 
 /** For a target that is not the backup's own stream. `here` are its queues, and `there` those of the backup. */
@@ -35,12 +38,6 @@ export async function noteWhatStaysBehind(plan: CopyPlan, here: readonly Reading
     }
     const current = here.find((each) => each.queue === queue) ?? here[0] ?? old;
     const differing = COMPARED_SETTINGS.filter((name) => old[name] !== current[name]).map((name) => `${name}=${old[name]}`);
-    // A server up to 0.7.0 does not report this setting.
-    if ((old.fair ?? false) !== (current.fair ?? false)) differing.push(`fair=${old.fair ?? false}`);
-    // A server up to 0.9.0 does not report these two.
-    const { keyRateMax = null, keyRatePeriodMs = 1000 } = old;
-    if (keyRateMax !== (current.keyRateMax ?? null)) differing.push(`keyRateMax=${keyRateMax}`);
-    if (keyRatePeriodMs !== (current.keyRatePeriodMs ?? 1000)) differing.push(`keyRatePeriodMs=${keyRatePeriodMs}`);
     // A queue with another name usually has another stream, so only the lack of one is worth a note.
     if (old.finishedJobs && !current.finishedJobs) differing.push(`finishedJobs=${old.finishedJobs}`);
     if (differing.length > 0) report(`queue ${queue} had other settings in the backup: ${differing.join(", ")}; see pico queue set`);
