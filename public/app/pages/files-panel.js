@@ -73,7 +73,7 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
 
 /** Returns none if the files are in the node's memory, where no engine can reach them. */
 function queriesOf({ files, filesStatus: { location, table } }, { cluster, denials }) {
-  if (location.startsWith("mem://") || table === null) return [];
+  if (location.startsWith("mem://")) return [];
   if (table === undefined) return [["DuckDB", duckDbQuery(files, location)]];
   // A table's queries wait for the listener's address, unless the token may not read it.
   if (cluster === null && !denials.has("cluster")) return [];

@@ -14,10 +14,8 @@ export async function readLayout(name, signal) {
   return (await sendForJson(layoutPath(name), { signal })).value;
 }
 
-/** The server reports a table as Parquet files. Here it has the value of `files` that turns it on. */
 export async function readConfig(name, signal) {
-  const config = (await sendForJson(configPath(name), { signal })).value;
-  return config.filesStatus?.table === undefined ? config : { ...config, files: "iceberg" };
+  return (await sendForJson(configPath(name), { signal })).value;
 }
 
 /** `change` is `{ split: id }` or `{ merge: [id, id] }`. Returns the new layout. */

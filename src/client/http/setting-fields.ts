@@ -43,8 +43,6 @@ export function readFilesSettings(document: SettingsDocument): FilesSettings {
   return {
     ...columns,
     ...byName(FILES_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default),
-    // The server reports a table as Parquet files, for the clients that know no tables.
-    ...(status.table === undefined ? {} : { files: "iceberg" }),
     filesStatus: {
       location: status.location,
       fileCount: readInteger(status, "fileCount"),
@@ -53,7 +51,7 @@ export function readFilesSettings(document: SettingsDocument): FilesSettings {
       ...(isObject(status.misfits) ? { misfits: status.misfits as Record<string, number> } : {}),
       ...(Array.isArray(status.columnNotes) ? { columnNotes: status.columnNotes } : {}),
       ...(isObject(status.backfill) ? { backfill: status.backfill as NonNullable<FilesStatus["backfill"]> } : {}),
-      ...(status.table === undefined ? {} : { table: Array.isArray(status.table) ? status.table : null }),
+      ...(Array.isArray(status.table) ? { table: status.table } : {}),
       ...(typeof status.warning === "string" ? { warning: status.warning } : {}),
     },
   };

@@ -1,6 +1,5 @@
 /** The bodies of the requests and responses under `/_streams`, which follow from the table of settings. */
 import { Type as t } from "@sinclair/typebox";
-import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
 import { settingSchema, valueSchema } from "../../../wire/schemas/settings.ts";
 import { byName } from "../../../wire/setting.ts";
@@ -34,12 +33,7 @@ const FILES_MEMBERS = {
   ...byName(FILES_SETTINGS, ({ type, description }) =>
     t.Optional(valueSchema(type, { description: `${description}. Only while files are on` })),
   ),
-  files: t.Optional(
-    t.Union(
-      FILE_FORMATS.map((format) => t.Literal(format)),
-      { description: "Only while files are on: their format. That of a table is `parquet`, and its `filesStatus` has `table`" },
-    ),
-  ),
+  files: t.Optional(valueSchema(files.type, { description: "Only while files are on: their format" })),
   filesStatus: t.Optional(
     t.Object(
       {
@@ -68,9 +62,7 @@ const FILES_MEMBERS = {
           ),
         ),
         table: t.Optional(
-          t.Union([t.Array(t.String()), t.Null()], {
-            description: "Only for a table: its namespace and its name in the catalog, for this token. An older server may have null",
-          }),
+          t.Array(t.String(), { description: "Only for a table: its namespace and its name in the catalog, for this token" }),
         ),
         warning: t.Optional(
           t.String({ description: "Only while the content type is the default, with which the files hold binary bodies" }),
@@ -88,9 +80,7 @@ const FILES_PATCH_MEMBERS = {
     description: "Replaces the typed columns, given as a list or as in `page:string,user.id:long`; null drops them all",
   }),
   backfill: t.Boolean({ description: "Lets a column change its type, and fills the typed columns of a table's rows in the background" }),
-  filesStatus: t.Unknown({
-    description: "Lets a configuration be sent back as it is: with this member, `files: parquet` leaves a table on",
-  }),
+  filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
 };
 
 export const FlushedFiles = t.Object(FILES_MEMBERS, { $id: "FlushedFiles" });
@@ -108,10 +98,8 @@ export const CONFIG_EXAMPLE = {
   retentionMs: 86_400_000,
 };
 
-/** A table is reported with the format of its files, because released clients reject the settings of a stream with any other. */
 export function filesMembers(status: FilesStatus | null): object {
   if (status === null) return {};
   const state = Object.entries(status).filter(([field]) => !FILES_SETTINGS.some(({ key }) => key === field));
-  const files = status.format === "iceberg" ? "parquet" : status.format;
-  return { files, filesIntervalMs: status.intervalMs, filesStatus: Object.fromEntries(state) };
+  return { files: status.format, filesIntervalMs: status.intervalMs, filesStatus: Object.fromEntries(state) };
 }

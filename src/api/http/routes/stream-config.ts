@@ -246,9 +246,6 @@ async function readPatch(
     if (setting === undefined) throw unknownField(field);
     values[field] = readValue(setting, value);
   }
-  // A table is reported as Parquet files, so a configuration that is sent back must not end it. Only that has read-only fields.
-  const isSentBack = "filesStatus" in fields || "kafkaTopic" in fields;
-  if (values.files === "parquet" && isSentBack && (await context.files.formatOf(name)) === "iceberg") delete values.files;
   return { values, isBackfill, columns: columns === undefined ? null : readColumns(columns) };
 }
 

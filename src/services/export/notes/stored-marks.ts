@@ -1,5 +1,5 @@
 /**
- * Stores the marks of typed columns in the options of their stream or topic, where every node finds them, and older releases ignore them.
+ * Stores the marks of typed columns in the options of their stream or topic, where every node finds them.
  *
  * Each mark is an option of its own, `column:{column id}:{mark}`, with the value true. So the owners of several partitions can add theirs
  * at the same time. A column gets a new id with its new type, and so starts without marks.

@@ -90,14 +90,14 @@ test("the command line proposes, adds and drops columns, and the catalog has the
   expect(metadata.snapshots.at(-1).summary["total-records"]).toBe("2");
 });
 
-test("a table is reported as Parquet files, and ends only if they are asked for without its status", async () => {
+test("a table is reported as iceberg, and stays on if its settings are sent back", async () => {
   const stream = new PicoClient({ url: node.picoUrl, token: ROOT_TOKEN }).stream("/reported");
   await stream.create({ files: "iceberg" });
   const patch = async (body: object) => {
     const init = { method: "PATCH", headers: { authorization: `Bearer ${ROOT_TOKEN}` }, body: JSON.stringify(body) };
     return (await fetch(`${node.picoUrl}/_streams/reported`, init)).json();
   };
-  expect(await patch(await patch({}))).toMatchObject({ files: "parquet", filesStatus: { table: ["default", "reported"] } });
+  expect(await patch(await patch({}))).toMatchObject({ files: "iceberg", filesStatus: { table: ["default", "reported"] } });
   await expect(stream.create({ files: "jsonl" })).rejects.toMatchObject({ code: "conflict" });
   const settings = await stream.updateSettings(await stream.settings());
   expect(settings.files).toBe("iceberg");

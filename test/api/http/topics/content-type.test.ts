@@ -105,11 +105,12 @@ test("a fork keeps its type, and a later fork inherits the new one", async () =>
   expect(await Promise.all(texts)).toEqual(["12", "[1,2]"]);
 });
 
-test("a table's configuration can be sent back without its status, and only a request for Parquet files ends the table", async () => {
+test("a table's configuration can be sent back, and ends the table if it asks for Parquet files", async () => {
   await untyped("/table", "a");
   const patch = async (body: object) =>
     (await fetch(`${node.pico}/_streams/table`, { method: "PATCH", body: JSON.stringify(body) })).json();
-  const { filesStatus: _status, ...config } = await patch({ files: "iceberg" });
+  const config = await patch({ files: "iceberg" });
+  expect(config.files).toBe("iceberg");
   expect(await patch({ ...config, contentType: JSON_TYPE })).toHaveProperty("filesStatus.table");
-  expect(await patch({ files: "parquet" })).not.toHaveProperty("filesStatus.table");
+  expect(await patch({ ...config, contentType: JSON_TYPE, files: "parquet" })).not.toHaveProperty("filesStatus.table");
 });
