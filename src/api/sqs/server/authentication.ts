@@ -1,11 +1,13 @@
 /** Turns the signature of a request into the grant of the token whose keys made it. */
+
 import type { Clock } from "../../../lib/clock.ts";
+import { deriveSigningKey } from "../../../lib/encoding/sigv4.ts";
 import type { Authenticator } from "../../../services/auth/authenticator.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { SQS_AUDIENCE, sqsKeysOf, tokenIdOf } from "../../../services/auth/sqs-keys.ts";
 import type { Exchange } from "../../http/server/exchange.ts";
 import { SqsError } from "../wire/errors.ts";
-import { deriveSigningKey, isSignedWith, readSignature } from "../wire/signature.ts";
+import { isSignedWith, readSignature } from "../wire/signature.ts";
 
 const KEYS_REMEDY = "Get the keys of a token with pico auth sqs-keys.";
 

@@ -1,11 +1,12 @@
 /** AWS Signature Version 4, in the `Authorization` header or in the query of a presigned URL. */
-import { createHmac, hash, timingSafeEqual } from "node:crypto";
+
+import { hash, timingSafeEqual } from "node:crypto";
+import { canonicalQuery, SIGV4_ALGORITHM, signatureOf, uriEncode } from "../../../lib/encoding/sigv4.ts";
 import type { Exchange } from "../../http/server/exchange.ts";
 import { SqsError, shown } from "./errors.ts";
 import { TARGET_HEADER } from "./json-protocol.ts";
 import { parseForm } from "./query-protocol.ts";
 
-const ALGORITHM = "AWS4-HMAC-SHA256";
 const SIGNATURE_PARAMETER = "X-Amz-Signature";
 /** How far the client's clock may differ, as in AWS. */
 const CLOCK_SKEW_MS_MAX = 15 * 60_000;
@@ -39,7 +40,7 @@ export function readSignature({ headers, rawQuery }: SignedRequest, nowMs: numbe
     return checkFields({ credential, signedHeaders, value, time: headers["x-amz-date"], validMs: CLOCK_SKEW_MS_MAX }, headers, nowMs);
   }
   const query = new Map(parseForm(rawQuery));
-  if (query.get("X-Amz-Algorithm") !== ALGORITHM) return null;
+  if (query.get("X-Amz-Algorithm") !== SIGV4_ALGORITHM) return null;
   const fields = {
     credential: query.get("X-Amz-Credential"),
     signedHeaders: query.get("X-Amz-SignedHeaders"),
@@ -57,7 +58,10 @@ function checkFields(fields: Fields, headers: SignedRequest["headers"], nowMs: n
   const [, accessKeyId, scope] = CREDENTIAL.exec(credential) ?? [];
   const signedAtMs = TIME.test(time) ? Date.parse(time.replace(TIME, "$1-$2-$3T$4:$5:$6Z")) : Number.NaN;
   if (accessKeyId === undefined || !scope?.startsWith(time.slice(0, 8)) || Number.isNaN(signedAtMs) || !/^[0-9a-f]{64}$/.test(value)) {
-    throw new SqsError("IncompleteSignature", `The request must be signed with ${ALGORITHM} for the service sqs, and have X-Amz-Date.`);
+    throw new SqsError(
+      "IncompleteSignature",
+      `The request must be signed with ${SIGV4_ALGORITHM} for the service sqs, and have X-Amz-Date.`,
+    );
   }
   // With an unsigned target, a captured request could be repeated as another action.
   const names = signedHeaders.split(";");
@@ -74,35 +78,23 @@ function checkFields(fields: Fields, headers: SignedRequest["headers"], nowMs: n
   return { accessKeyId, scope, time, signedHeaders, value: Uint8Array.fromHex(value) };
 }
 
-export function deriveSigningKey(secretAccessKey: string, scope: string): Uint8Array {
-  return scope.split("/").reduce<Uint8Array>(hmac, Buffer.from(`AWS4${secretAccessKey}`));
-}
-
 /** The hash of the body is always computed here, whatever `X-Amz-Content-Sha256` claims. */
 export function isSignedWith(signingKey: Uint8Array, signature: Signature, request: SignedRequest, body: Uint8Array): boolean {
   const { scope, time, signedHeaders, value } = signature;
-  const path = request.rawPath.split("/").map(encodeStrictly).join("/");
-  const headers = signedHeaders.split(";").map((name) => `${name}:${canonicalHeader(request, name)}\n`);
-  const canonical = [request.method, path, canonicalQuery(request.rawQuery), headers.join(""), signedHeaders, hash("sha256", body)];
-  return timingSafeEqual(value, hmac(signingKey, [ALGORITHM, time, scope, hash("sha256", canonical.join("\n"))].join("\n")));
+  const expected = signatureOf(signingKey, {
+    method: request.method,
+    path: request.rawPath.split("/").map(uriEncode).join("/"),
+    query: canonicalQuery(parseForm(request.rawQuery).filter(([name]) => name !== SIGNATURE_PARAMETER)),
+    headers: signedHeaders.split(";").map((name) => [name, headerOf(request, name)]),
+    bodySha256: hash("sha256", body),
+    time,
+    scope,
+  });
+  return timingSafeEqual(value, expected);
 }
 
 /** HTTP/2 has the host only as its authority. */
-function canonicalHeader({ headers, authority }: SignedRequest, name: string): string {
+function headerOf({ headers, authority }: SignedRequest, name: string): string {
   const value = Object.hasOwn(headers, name) ? headers[name] : name === "host" ? authority : null;
-  return String(value ?? "").replace(/\s+/g, " ");
-}
-
-function canonicalQuery(rawQuery: string): string {
-  // The separator sorts before every character of an encoded name.
-  const pairs = parseForm(rawQuery).flatMap((pair) => (pair[0] === SIGNATURE_PARAMETER ? [] : [pair.map(encodeStrictly).join("\0")]));
-  return pairs.sort().join("&").replaceAll("\0", "=");
-}
-
-function encodeStrictly(text: string): string {
-  return encodeURIComponent(text.toWellFormed()).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
-}
-
-function hmac(key: Uint8Array, text: string): Uint8Array {
-  return createHmac("sha256", key).update(text).digest();
+  return String(value ?? "");
 }

@@ -1,11 +1,9 @@
 /** Parses the XML of Blob Storage's responses. A success that lacks a required field is an error. */
 import type { ListedObject } from "../../object-store.ts";
 import type { RawPage } from "../transport/dialect.ts";
-import { readErrorDocument } from "../transport/error-xml.ts";
 import { asRetryable, type BucketError, badResponse, errorResponse } from "../transport/errors.ts";
 import type { ObjectResponse } from "../transport/http.ts";
-
-type Content = Bun.XML.Value | Bun.XML.Value[] | undefined;
+import { childOf, parseXml, readErrorDocument, textOf, type XmlContent } from "../transport/xml.ts";
 
 export interface BlobPage extends RawPage {
   /** Whether an entry says that it is a file or a directory, which it does only in a hierarchical namespace. */
@@ -13,7 +11,7 @@ export interface BlobPage extends RawPage {
 }
 
 export function parsePage(response: ObjectResponse): BlobPage {
-  const listing = childOf(documentOf(response), "EnumerationResults");
+  const listing = childOf(parseXml(response.body), "EnumerationResults");
   const blobs = childOf(listing, "Blobs");
   if (blobs === undefined) throw badResponse(response.status, "the response is not an object listing");
   const entries = [childOf(blobs, "Blob") ?? []].flat();
@@ -25,7 +23,7 @@ export function parsePage(response: ObjectResponse): BlobPage {
   };
 }
 
-function parseEntry(entry: Content): ListedObject {
+function parseEntry(entry: XmlContent): ListedObject {
   // A name with characters that XML forbids is percent-encoded, and has an attribute that says so. It is never one of our keys.
   const encodedName = textOf(childOf(entry, "Name"), "#text");
   const key = encodedName === null ? textOf(entry, "Name") : decodeURIComponent(encodedName);
@@ -38,35 +36,16 @@ function parseEntry(entry: Content): ListedObject {
 
 /** Reads the properties of the Blob service. Returns 0 if soft delete is off. */
 export function parseSoftDeleteDays(response: ObjectResponse): number {
-  const policy = childOf(childOf(documentOf(response), "StorageServiceProperties"), "DeleteRetentionPolicy");
+  const policy = childOf(childOf(parseXml(response.body), "StorageServiceProperties"), "DeleteRetentionPolicy");
   return textOf(policy, "Enabled") === "true" ? Number(textOf(policy, "Days")) : 0;
 }
 
 /** Builds the error for a response with an unexpected status. The code is also in a header, so the response to a HEAD has one too. */
 export function parseRejection({ status, headers, body }: ObjectResponse): BucketError {
   if (status < 300) return badResponse(status, `unexpected status ${status} for this request`);
-  const document = readErrorDocument(new TextDecoder().decode(body));
+  const document = readErrorDocument(body);
   const code = headers.get("x-ms-error-code") ?? document.code ?? `Status${status}`;
   // The other lines have the request's id and time.
   const error = errorResponse(status, code, document.message?.split("\n")[0] ?? `status ${status}`);
   return code === "Md5Mismatch" ? asRetryable(error) : error;
-}
-
-/** Returns undefined if the body is not XML. */
-function documentOf({ body }: ObjectResponse): Content {
-  try {
-    return Bun.XML.parse(new TextDecoder().decode(body));
-  } catch {
-    return undefined;
-  }
-}
-
-function childOf(element: Content, name: string): Content {
-  return typeof element === "object" && !Array.isArray(element) ? element[name] : undefined;
-}
-
-/** Returns null if the child is absent or empty. */
-function textOf(element: Content, name: string): string | null {
-  const child = childOf(element, name);
-  return typeof child === "string" && child !== "" ? child : null;
 }

@@ -14,10 +14,10 @@ import type { Logger } from "../../../../lib/telemetry/log.ts";
 import type { PresignOptions } from "../../object-store.ts";
 import type { S3Config } from "../transport/config.ts";
 import { CredentialCache } from "../transport/credentials.ts";
-import { readErrorDocument } from "../transport/error-xml.ts";
 import { BucketError, badResponse, badSettings, connectionFailure, errorResponse } from "../transport/errors.ts";
 import { type Download, type ObjectResponse, readSkewMs, send } from "../transport/http.ts";
 import { CREDENTIALS_RENEW_AHEAD_MS } from "../transport/limits.ts";
+import { readErrorDocument } from "../transport/xml.ts";
 import { loadCredentials } from "./credential-chain.ts";
 import { type BucketEndpoint, type ObjectEndpoint, openClient, resolveEndpoint, withProfileSettings } from "./endpoint.ts";
 import { CHECKSUM_HEADER, checksumOf, PutChecksum } from "./put-checksum.ts";
@@ -213,7 +213,7 @@ interface Rejection {
 
 /** Builds the error for a response with an unexpected status. */
 function parseRejection({ status, headers, body }: ObjectResponse): Rejection {
-  const { code, message, region } = readErrorDocument(new TextDecoder().decode(body));
+  const { code, message, region } = readErrorDocument(body);
   const bucketRegion = region ?? headers.get("x-amz-bucket-region");
   const serverTimeMs = Date.parse(headers.get("date") ?? "");
   return {

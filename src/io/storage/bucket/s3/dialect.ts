@@ -7,11 +7,11 @@ import type { Logger } from "../../../../lib/telemetry/log.ts";
 import type { DeleteOutcome, ListedObject, Presigner, StoredDigest } from "../../object-store.ts";
 import type { S3Config } from "../transport/config.ts";
 import type { Dialect, PageRequest, PutAttempt, PutOutcome, RawPage, StreamedPut } from "../transport/dialect.ts";
-import { readErrorDocument } from "../transport/error-xml.ts";
 import { BucketError, badResponse, errorResponse, hasErrorCode } from "../transport/errors.ts";
 import type { Download, ObjectResponse } from "../transport/http.ts";
 import { type ByteRange, rangeBody, rangeHeaders, readStatuses, totalOf, wholeBody } from "../transport/object-body.ts";
 import type { BucketSettings, SettingsReader } from "../transport/settings.ts";
+import { readErrorDocument } from "../transport/xml.ts";
 import { encryptionHeaders, type S3Connection } from "./connection.ts";
 import { S3Presigner } from "./presigner.ts";
 import { ARCHIVES, readS3Settings } from "./settings.ts";
@@ -176,7 +176,7 @@ function putStatuses(isConditional: boolean): number[] {
 /** Throws `BucketError` for a success that a healthy store never sends. */
 function outcomeOfPut({ status, headers, body }: ObjectResponse): PutOutcome {
   if (status === 412) {
-    const { code, message } = readErrorDocument(new TextDecoder().decode(body));
+    const { code, message } = readErrorDocument(body);
     return { rejection: errorResponse(status, code ?? "Status412", message ?? "status 412") };
   }
   if (body.length > 0 && new TextDecoder().decode(body).includes("<Error")) {

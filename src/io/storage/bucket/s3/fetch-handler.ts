@@ -2,11 +2,12 @@
  * Sends the AWS SDK's requests with `fetch`, so that they follow `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` exactly as object
  * requests do. The SDK's own handler ignores those variables.
  */
+
 import { Readable } from "node:stream";
 import { assert } from "../../../../lib/assert.ts";
 import { Semaphore } from "../../../../lib/async/semaphore.ts";
+import { uriEncode } from "../../../../lib/encoding/sigv4.ts";
 import { S3_CONTROL_SOCKETS_MAX } from "../transport/limits.ts";
-import { escapeParameter } from "./sigv4.ts";
 
 export interface SdkRequest {
   readonly method: string;
@@ -44,7 +45,7 @@ export class FetchHandler {
 
 function urlOf({ protocol, hostname, port, path, query = {} }: SdkRequest): string {
   const parameters = Object.entries(query).flatMap(([name, values]) =>
-    [values ?? ""].flat().map((value) => `${escapeParameter(name)}=${escapeParameter(value)}`),
+    [values ?? ""].flat().map((value) => `${uriEncode(name)}=${uriEncode(value)}`),
   );
   return `${protocol}//${hostname}${port === undefined ? "" : `:${port}`}${path}${parameters.length === 0 ? "" : `?${parameters.join("&")}`}`;
 }

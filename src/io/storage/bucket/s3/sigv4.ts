@@ -7,7 +7,7 @@
  * PUT (`docs/internals/dependencies.md`). Tests check that both signers produce the same signatures.
  */
 
-const ALGORITHM = "AWS4-HMAC-SHA256";
+import { canonicalQuery, deriveSigningKey, SIGV4_ALGORITHM, signatureOf, signedHeadersOf } from "../../../../lib/encoding/sigv4.ts";
 
 export interface Credentials {
   readonly accessKeyId: string;
@@ -31,7 +31,7 @@ export interface SignableRequest {
 /** The signing key derived for one day and one secret. */
 interface SigningKey {
   readonly credentials: Credentials;
-  readonly day: string;
+  readonly scope: string;
   readonly key: Uint8Array;
 }
 
@@ -46,18 +46,14 @@ export class S3Signer {
   /** Returns all headers to send except `host`, which the HTTP client adds. `atMs` is the store's wall-clock time. */
   sign({ method, host, path, headers, bodySha256 }: SignableRequest, credentials: Credentials, atMs: number): Record<string, string> {
     const time = timeOf(atMs);
-    const day = time.slice(0, 8);
+    const scope = this.#scopeOf(time);
     const sent: Record<string, string> = { ...headers, "x-amz-content-sha256": bodySha256, "x-amz-date": time };
     if (credentials.sessionToken !== undefined) sent["x-amz-security-token"] = credentials.sessionToken;
 
-    const names = [...Object.keys(sent), "host"].sort();
-    let canonicalHeaders = "";
-    for (const name of names) canonicalHeaders += `${name}:${name === "host" ? host : canonicalValue(sent[name] ?? "")}\n`;
-    const signedNames = names.join(";");
-    const canonicalRequest = `${method}\n${path}\n\n${canonicalHeaders}\n${signedNames}\n${bodySha256}`;
-    const scope = `${day}/${this.region}/${this.service}/aws4_request`;
-    const signature = hmac(this.#keyOf(credentials, day), `${ALGORITHM}\n${time}\n${scope}\n${sha256Hex(canonicalRequest)}`).toHex();
-    sent.authorization = `${ALGORITHM} Credential=${credentials.accessKeyId}/${scope}, SignedHeaders=${signedNames}, Signature=${signature}`;
+    const signed = sortedEntries({ ...sent, host });
+    const signature = signatureOf(this.#keyOf(credentials, scope), { method, path, query: "", headers: signed, bodySha256, time, scope });
+    const credential = `${credentials.accessKeyId}/${scope}`;
+    sent.authorization = `${SIGV4_ALGORITHM} Credential=${credential}, SignedHeaders=${signedHeadersOf(signed)}, Signature=${signature.toHex()}`;
     return sent;
   }
 
@@ -69,33 +65,32 @@ export class S3Signer {
     { atMs, validSeconds }: { readonly atMs: number; readonly validSeconds: number },
   ): string {
     const time = timeOf(atMs);
-    const day = time.slice(0, 8);
-    const scope = `${day}/${this.region}/${this.service}/aws4_request`;
+    const scope = this.#scopeOf(time);
     const signed = sortedEntries({ ...headers, host });
-    const signedNames = signed.map(([name]) => name).join(";");
-    const query = sortedEntries({
-      ...parameters,
-      "X-Amz-Algorithm": ALGORITHM,
-      "X-Amz-Credential": `${credentials.accessKeyId}/${scope}`,
-      "X-Amz-Date": time,
-      "X-Amz-Expires": String(validSeconds),
-      "X-Amz-SignedHeaders": signedNames,
-      ...(credentials.sessionToken === undefined ? {} : { "X-Amz-Security-Token": credentials.sessionToken }),
-    })
-      .map(([name, value]) => `${name}=${escapeParameter(value)}`)
-      .join("&");
-    const canonicalHeaders = signed.map(([name, value]) => `${name}:${canonicalValue(value)}\n`).join("");
-    const canonicalRequest = `${method}\n${path}\n${query}\n${canonicalHeaders}\n${signedNames}\nUNSIGNED-PAYLOAD`;
-    const signature = hmac(this.#keyOf(credentials, day), `${ALGORITHM}\n${time}\n${scope}\n${sha256Hex(canonicalRequest)}`).toHex();
-    return `${query}&X-Amz-Signature=${signature}`;
+    const query = canonicalQuery(
+      Object.entries({
+        ...parameters,
+        "X-Amz-Algorithm": SIGV4_ALGORITHM,
+        "X-Amz-Credential": `${credentials.accessKeyId}/${scope}`,
+        "X-Amz-Date": time,
+        "X-Amz-Expires": String(validSeconds),
+        "X-Amz-SignedHeaders": signedHeadersOf(signed),
+        ...(credentials.sessionToken === undefined ? {} : { "X-Amz-Security-Token": credentials.sessionToken }),
+      }),
+    );
+    const parts = { method, path, query, headers: signed, bodySha256: "UNSIGNED-PAYLOAD", time, scope };
+    return `${query}&X-Amz-Signature=${signatureOf(this.#keyOf(credentials, scope), parts).toHex()}`;
   }
 
-  #keyOf(credentials: Credentials, day: string): Uint8Array {
-    if (this.#signingKey?.credentials === credentials && this.#signingKey.day === day) return this.#signingKey.key;
-    const parts = [day, this.region, this.service, "aws4_request"];
-    const key = parts.reduce<Uint8Array | string>(hmac, `AWS4${credentials.secretAccessKey}`) as Uint8Array;
-    this.#signingKey = { credentials, day, key };
-    return key;
+  #scopeOf(time: string): string {
+    return `${time.slice(0, 8)}/${this.region}/${this.service}/aws4_request`;
+  }
+
+  #keyOf(credentials: Credentials, scope: string): Uint8Array {
+    if (this.#signingKey?.credentials !== credentials || this.#signingKey.scope !== scope) {
+      this.#signingKey = { credentials, scope, key: deriveSigningKey(credentials.secretAccessKey, scope) };
+    }
+    return this.#signingKey.key;
   }
 }
 
@@ -105,22 +100,4 @@ function timeOf(atMs: number): string {
 
 function sortedEntries(values: Readonly<Record<string, string>>): [string, string][] {
   return Object.entries(values).sort(([left], [right]) => (left < right ? -1 : 1));
-}
-
-/** SigV4 escapes five characters that `encodeURIComponent` leaves. */
-export function escapeParameter(value: string): string {
-  return encodeURIComponent(value).replace(/[!'()*]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`);
-}
-
-/** Trims a header value and collapses runs of whitespace, as SigV4 requires. */
-function canonicalValue(value: string): string {
-  return value.trim().replace(/\s+/g, " ");
-}
-
-function hmac(key: Uint8Array | string, text: string): Uint8Array {
-  return new Bun.CryptoHasher("sha256", key).update(text).digest();
-}
-
-function sha256Hex(text: string): string {
-  return new Bun.CryptoHasher("sha256").update(text).digest("hex");
 }
