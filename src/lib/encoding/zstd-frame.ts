@@ -1,7 +1,11 @@
-/** Reads the structure of a zstd frame (RFC 8878) without decompressing it. */
+/** Reads the structure of zstd frames (RFC 8878, section 3.1) without decompressing them. */
 
 const MAGIC = 0xfd2fb528;
-const DESCRIPTOR_AT = 4;
+/** The lowest four bits are free. */
+const SKIPPABLE_MAGIC = 0x184d2a50;
+const MAGIC_BYTES = 4;
+const SKIPPABLE_SIZE_BYTES = 4;
+const DESCRIPTOR_AT = MAGIC_BYTES;
 const SINGLE_SEGMENT_FLAG = 0x20;
 const CHECKSUM_FLAG = 0x04;
 const DICTIONARY_MASK = 0x03;
@@ -11,40 +15,62 @@ const TWO_BYTE_SIZE_MIN = 256;
 const BLOCK_HEADER_BYTES = 3;
 const RUN_BLOCK = 1;
 
+/** Bytes in memory or in a file. */
+export interface ZstdInput {
+  readonly sizeBytes: number;
+  /** Returns fewer bytes at the end of the input. */
+  read(position: number, length: number): Uint8Array;
+}
+
 /**
- * Whether the input is exactly one frame, which needs no dictionary. Walks the blocks, because the decoder reports neither a frame that
- * lacks its end nor bytes that follow it.
+ * Returns the position after the frame at `start`, which is beyond the input if that is cut off, or null if no frame starts there. The
+ * decoder reports neither a frame that lacks its end nor bytes that follow it.
  */
-export function isOneZstdFrame(input: Uint8Array): boolean {
-  const descriptor = input[DESCRIPTOR_AT] ?? 0;
-  if (readLittleEndian(input, 0, DESCRIPTOR_AT) !== MAGIC || descriptor & DICTIONARY_MASK) return false;
-  const sizeField = sizeFieldOf(descriptor);
-  let at = sizeField.at + sizeField.length;
-  while (at + BLOCK_HEADER_BYTES <= input.length) {
-    const header = readLittleEndian(input, at, BLOCK_HEADER_BYTES);
-    at += BLOCK_HEADER_BYTES + (((header >> 1) & 3) === RUN_BLOCK ? 1 : header >> 3);
-    if (header & 1) return at + (descriptor & CHECKSUM_FLAG ? CHECKSUM_BYTES : 0) === input.length;
+export function endOfZstdFrame(input: ZstdInput, start: number): number | null {
+  const numberAt = (position: number, length: number): number => littleEndian(input.read(position, length));
+  if (start + MAGIC_BYTES >= input.sizeBytes) return Number.POSITIVE_INFINITY;
+  const magic = numberAt(start, MAGIC_BYTES);
+  if ((magic & ~0xf) === SKIPPABLE_MAGIC) {
+    return start + MAGIC_BYTES + SKIPPABLE_SIZE_BYTES + numberAt(start + MAGIC_BYTES, SKIPPABLE_SIZE_BYTES);
   }
-  return false;
+  if (magic !== MAGIC) return null;
+  const descriptor = numberAt(start + DESCRIPTOR_AT, 1);
+  const sizeField = sizeFieldOf(descriptor);
+  let at = start + sizeField.at + sizeField.length;
+  while (at + BLOCK_HEADER_BYTES <= input.sizeBytes) {
+    const header = numberAt(at, BLOCK_HEADER_BYTES);
+    at += BLOCK_HEADER_BYTES + (((header >> 1) & 3) === RUN_BLOCK ? 1 : header >> 3);
+    if (header & 1) return at + (descriptor & CHECKSUM_FLAG ? CHECKSUM_BYTES : 0);
+  }
+  return Number.POSITIVE_INFINITY;
 }
 
-/** The size of the content that the input declares. Returns null if it declares none, or fails `isOneZstdFrame`. */
-export function zstdContentBytes(input: Uint8Array): number | null {
-  const { at, length } = sizeFieldOf(input[DESCRIPTOR_AT] ?? 0);
-  if (length === 0 || !isOneZstdFrame(input)) return null;
-  return readLittleEndian(input, at, length) + (length === 2 ? TWO_BYTE_SIZE_MIN : 0);
+/** Whether the bytes are exactly one frame, which needs no dictionary. */
+export function isOneZstdFrame(bytes: Uint8Array): boolean {
+  const input: ZstdInput = { sizeBytes: bytes.length, read: (position, length) => bytes.subarray(position, position + length) };
+  if (littleEndian(input.read(0, MAGIC_BYTES)) !== MAGIC || (bytes[DESCRIPTOR_AT] ?? 0) & DICTIONARY_MASK) return false;
+  return endOfZstdFrame(input, 0) === bytes.length;
 }
 
-/** Locates the content size, which ends the header of a frame without a dictionary. */
+/** The size of the content that the bytes declare. Returns null if they declare none, or fail `isOneZstdFrame`. */
+export function zstdContentBytes(bytes: Uint8Array): number | null {
+  const { at, length } = sizeFieldOf(bytes[DESCRIPTOR_AT] ?? 0);
+  if (length === 0 || !isOneZstdFrame(bytes)) return null;
+  return littleEndian(bytes.subarray(at, at + length)) + (length === 2 ? TWO_BYTE_SIZE_MIN : 0);
+}
+
+/** Locates the content size, which ends the header of a frame. */
 function sizeFieldOf(descriptor: number): { readonly at: number; readonly length: number } {
   const isSingleSegment = (descriptor & SINGLE_SEGMENT_FLAG) !== 0;
   const windowFieldBytes = isSingleSegment ? 0 : 1;
+  const dictionaryFieldBytes = (1 << (descriptor & DICTIONARY_MASK)) >> 1;
   const sizeFlag = descriptor >> 6;
-  return { at: DESCRIPTOR_AT + 1 + windowFieldBytes, length: sizeFlag === 0 ? Number(isSingleSegment) : 1 << sizeFlag };
+  return {
+    at: DESCRIPTOR_AT + 1 + windowFieldBytes + dictionaryFieldBytes,
+    length: sizeFlag === 0 ? Number(isSingleSegment) : 1 << sizeFlag,
+  };
 }
 
-function readLittleEndian(input: Uint8Array, at: number, length: number): number {
-  let value = 0;
-  for (let index = length - 1; index >= 0; index--) value = value * 256 + (input[at + index] ?? 0);
-  return value;
+function littleEndian(bytes: Uint8Array): number {
+  return bytes.reduceRight((value, byte) => value * 256 + byte, 0);
 }

@@ -1,6 +1,8 @@
 /** Opens a file for reading, and decompresses it first if it is gzip or zstd. The readers need to go back, so it becomes a temporary file. */
+
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
+import { endOfZstdFrame } from "../../../lib/encoding/zstd-frame.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import { compressionOf, MAGIC_BYTES } from "../../append/compression.ts";
@@ -8,10 +10,6 @@ import { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 
 const CHUNK_BYTES = 256 * KIB;
-const ZSTD_MAGIC = 0xfd2fb528;
-/** The lowest four bits are free. */
-const ZSTD_SKIPPABLE_MAGIC = 0x184d2a50;
-const ZSTD_RUN_BLOCK = 1;
 
 /** Throws `InvalidFile`. */
 export async function openDecompressed(path: string, signal?: AbortSignal): Promise<InputFile> {
@@ -42,36 +40,12 @@ export async function openDecompressed(path: string, signal?: AbortSignal): Prom
   }
 }
 
-/** The runtime's decoder ignores other data after a frame, even the first bytes of another. So this walks the frames (RFC 8878, 3.1). */
+/** The runtime's decoder ignores other data after a frame, even the first bytes of another. */
 function checkZstdFrames(file: InputFile): void {
-  let at = 0;
-  const take = (count: number): number => {
-    const bytes = Buffer.from(file.read(at, count));
-    if (bytes.length < count) throw new Error("unexpected end of file");
-    at += count;
-    return bytes.readUIntLE(0, count);
-  };
-  while (at < file.sizeBytes) {
-    const magic = take(4);
-    if ((magic & ~0xf) === ZSTD_SKIPPABLE_MAGIC) {
-      const length = take(4);
-      at += length;
-      continue;
-    }
-    if (magic !== ZSTD_MAGIC) throw new Error("other data follows a frame");
-    const flags = take(1);
-    const isSingleSegment = (flags & 0x20) !== 0;
-    const windowBytes = isSingleSegment ? 0 : 1;
-    const dictionaryBytes = (1 << (flags & 3)) >> 1;
-    const contentSizeBytes = flags >> 6 === 0 ? Number(isSingleSegment) : 1 << (flags >> 6);
-    at += windowBytes + dictionaryBytes + contentSizeBytes;
-    for (let isLast = false; !isLast; ) {
-      const header = take(3);
-      isLast = (header & 1) === 1;
-      at += ((header >> 1) & 3) === ZSTD_RUN_BLOCK ? 1 : header >> 3;
-    }
-    const hasChecksum = (flags & 4) !== 0;
-    if (hasChecksum) at += 4;
+  for (let at = 0; at < file.sizeBytes; ) {
+    const end = endOfZstdFrame(file, at);
+    if (end === null) throw new Error("other data follows a frame");
+    if (end > file.sizeBytes) throw new Error("unexpected end of file");
+    at = end;
   }
-  if (at > file.sizeBytes) throw new Error("unexpected end of file");
 }
