@@ -3,11 +3,9 @@
 import type { Exchange, ResponseHeaders } from "../../../api/http/server/exchange.ts";
 import { type Body, buildResponse } from "../../../api/http/server/response.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import { stringifyWithBigInts } from "../../../lib/encoding/exact-json.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
-
-/** `JSON.rawJSON` is ES2026 and not yet in the type definitions. */
-const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
 
 const EXPOSED_HEADERS = "etag, content-type, location, retry-after, allow";
 /** A longer list is streamed, and so has no `Content-Length`. */
@@ -18,13 +16,8 @@ export function adminResponse(exchange: Exchange, status: number, body: Body, he
   return buildResponse(exchange, status, body, { "cache-control": "no-store", ...headers }, EXPOSED_HEADERS);
 }
 
-/** Writes bigints as JSON numbers with all their digits. */
-function toJson(body: unknown): string {
-  return JSON.stringify(body, (_, value: unknown) => (typeof value === "bigint" ? rawJSON(String(value)) : value));
-}
-
 export function jsonResponse(exchange: Exchange, status: number, body: unknown, headers: ResponseHeaders = {}): Response {
-  return adminResponse(exchange, status, toJson(body), { "content-type": "application/json", ...headers });
+  return adminResponse(exchange, status, stringifyWithBigInts(body), { "content-type": "application/json", ...headers });
 }
 
 /**
@@ -37,7 +30,7 @@ export function listResponse<Item>(exchange: Exchange, name: string, items: read
   const body = new ReadableStream<Uint8Array>({
     start: (controller) => controller.enqueue(utf8Encoder.encode(`{"count":${items.length},${JSON.stringify(name)}:[`)),
     pull(controller) {
-      const texts = items.slice(sentCount, sentCount + ITEMS_PER_CHUNK).map((item) => toJson(describe(item)));
+      const texts = items.slice(sentCount, sentCount + ITEMS_PER_CHUNK).map((item) => stringifyWithBigInts(describe(item)));
       const separator = sentCount === 0 ? "" : ",";
       sentCount += texts.length;
       const isLast = sentCount === items.length;
