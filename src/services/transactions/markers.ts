@@ -1,5 +1,7 @@
 /** Carries a transaction's decision to its participants, on whichever nodes they are. */
+
 import { assert } from "../../lib/assert.ts";
+import { exponentialDelayMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
@@ -73,7 +75,7 @@ export class Markers {
         const fields = { transactionalId: id, participants: remaining.length, error: errors.find((error) => error !== null) };
         log.warn("a decided transaction has not reached all its partitions and groups; retrying", fields);
       }
-      await sleep(clock, Math.min(RETRY_MS_MIN * 2 ** (attempt - 1), RETRY_MS_MAX), signal);
+      await sleep(clock, exponentialDelayMs(attempt, RETRY_MS_MIN, RETRY_MS_MAX), signal);
     }
   }
 

@@ -5,8 +5,10 @@
  * *weighs* the stream: it estimates the best case (`engine/cleaning/thinning-estimate.ts`), and reads all records only if that would pay.
  * Weighing is repeated only after a change in proportion to the stream's size, so that its total cost stays linear.
  */
+
 import type { CleaningLimits } from "../../../engine/cleaning/base-writer.ts";
 import type { Weights } from "../../../engine/cleaning/thinning-pass.ts";
+import { exponentialDelayMs } from "../../../lib/async/backoff.ts";
 import { MIB } from "../../../lib/units.ts";
 
 /** This is worth a pass however few records it takes. */
@@ -47,5 +49,5 @@ export function isWorthWeighing(last: Weighing, sizeBytes: number, stillKeptCoun
 
 /** The pause after `count` passes in a row have failed or been discarded. A small stream is cheap to try again, so its pause stays short. */
 export function retryPauseMsOf(sizeBytes: number, count: number): number {
-  return Math.min((sizeBytes / MIB) * WAIT_MS_PER_MIB, RETRY_PAUSE_MS.first * 2 ** (count - 1), RETRY_PAUSE_MS.max);
+  return Math.min((sizeBytes / MIB) * WAIT_MS_PER_MIB, exponentialDelayMs(count, RETRY_PAUSE_MS.first, RETRY_PAUSE_MS.max));
 }

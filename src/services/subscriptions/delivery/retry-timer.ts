@@ -1,4 +1,5 @@
 /** Keeps one subscription from its next attempt for a while, after a failure or an announcement. */
+import { exponentialDelayMs } from "../../../lib/async/backoff.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { DeliveryFailure } from "../subscription-service.ts";
@@ -28,7 +29,7 @@ export class RetryTimer {
     const { clock, random } = this.deps;
     const requestedDelayMs = Math.min(retryAfterMs, RETRY_AFTER_MS_MAX);
     const jitter = 1 + RETRY_JITTER * (2 * random.fraction() - 1);
-    const delayMs = Math.max(requestedDelayMs, Math.round(Math.min(RETRY_MS_MIN * 2 ** (count - 1), RETRY_MS_MAX) * jitter));
+    const delayMs = Math.max(requestedDelayMs, Math.round(exponentialDelayMs(count, RETRY_MS_MIN, RETRY_MS_MAX) * jitter));
     this.#wait(delayMs);
     return { count, message, retryAtMs: clock.nowMs() + delayMs, ...(requestedDelayMs > 0 ? { requestedDelayMs } : {}) };
   }
@@ -45,7 +46,8 @@ export class RetryTimer {
    * the time until then.
    */
   awaitClaim(leaseTtlMs: number): number {
-    const delayMs = Math.min(leaseTtlMs * 2 ** this.#unclaimedCount++, ANNOUNCE_INTERVAL_MS_MAX);
+    this.#unclaimedCount += 1;
+    const delayMs = exponentialDelayMs(this.#unclaimedCount, leaseTtlMs, ANNOUNCE_INTERVAL_MS_MAX);
     this.#wait(delayMs);
     return delayMs;
   }

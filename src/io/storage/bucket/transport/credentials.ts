@@ -6,6 +6,7 @@
  *   used if it arrives first.
  * - Credentials that do not expire are used until `renew`.
  */
+import { exponentialDelayMs } from "../../../../lib/async/backoff.ts";
 import { withTimeout } from "../../../../lib/async/with-timeout.ts";
 import { type Clock, sleep } from "../../../../lib/clock.ts";
 import { messageOf } from "../../../../lib/errors.ts";
@@ -123,7 +124,7 @@ export class CredentialCache<Credentials extends Expiring> {
 
   async #load(): Promise<Credentials> {
     const { clock } = this.#options;
-    const pauseMs = Math.min(PAUSE_MS_MIN * 2 ** (this.#failures?.count ?? 0), PAUSE_MS_MAX);
+    const pauseMs = exponentialDelayMs((this.#failures?.count ?? 0) + 1, PAUSE_MS_MIN, PAUSE_MS_MAX);
     const remainingMs = this.#endedAtMs + pauseMs - clock.monotonicMs();
     if (remainingMs > 0) await sleep(clock, remainingMs, this.#closed.signal);
     try {
