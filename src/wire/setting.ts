@@ -43,7 +43,7 @@ export interface Declaration {
   readonly isFixed?: true;
   /**
    * The command version that introduced an option of a stream or a setting of a queue. A value other than the default is refused while an
-   * older node is live, and keeps such nodes out once it is set. A queue does not store its default.
+   * older node is live, and keeps such nodes out once it is set.
    */
   readonly since?: number;
   /** One sentence without a full stop, for OpenAPI. */

@@ -1,9 +1,10 @@
 /** The version gate that follows from the `since` of a setting. An older node would keep such a setting, but not obey it. */
 
 import type { Clock } from "../../lib/clock.ts";
-import type { FeatureDefinition } from "../../metadata/commands/features.ts";
+import { type FeatureDefinition, requireFeature } from "../../metadata/commands/features.ts";
 import { FLOOR_VERSION } from "../../metadata/commands/floor.ts";
 import { enableFeature, type FeatureSource } from "../../metadata/log/enable-feature.ts";
+import type { View } from "../../metadata/state/view.ts";
 import type { Setting } from "../../wire/setting.ts";
 
 /** Returns the feature that a node needs to obey all these settings, or null if every node does. */
@@ -20,4 +21,11 @@ export function enableSettings(metadata: FeatureSource, settings: readonly Setti
   const used = settings.filter((setting) => ![undefined, null, setting.default].includes(Reflect.get(values, setting.name)));
   const feature = featureOfSettings(used);
   return feature === null ? null : enableFeature(metadata, feature, clock);
+}
+
+/** Call it before storing `values`, which are given by name. It is `requireFeature` for those that are neither null nor the default. */
+export function requireSettings(view: View, settings: readonly Setting[], values: object): void {
+  const used = settings.filter((setting) => ![undefined, null, setting.default].includes(Reflect.get(values, setting.name)));
+  const feature = featureOfSettings(used);
+  if (feature !== null) requireFeature(view, feature);
 }

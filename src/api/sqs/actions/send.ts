@@ -157,7 +157,7 @@ function readMessage({ requestId }: Call, { isFifo, settings }: Queue, input: In
     delaySeconds: isFifo ? null : delaySeconds,
     deduplicationId: isFifo ? (deduplicationId ?? hash("sha256", body)) : null,
     // In any other queue, an attribute of that name is the application's own, and may have any value.
-    priority: settings.fair === true ? readPriority(attributes) : 0,
+    priority: settings.fair ? readPriority(attributes) : 0,
     systemAttributes: readSystemAttributes(input),
   };
 }

@@ -7,7 +7,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { priorityInHeaders } from "../../../wire/jobs.ts";
 import type { QueueSettings } from "../../../wire/queue-settings.ts";
-import { noteOrigin, type QueueContext } from "../core/context.ts";
+import type { QueueContext } from "../core/context.ts";
 import { keyHashOf } from "../state/entries/key-slots.ts";
 import { needsPriorities, needsSlotKeys } from "../state/entries/needed-fields.ts";
 import { withPriority } from "../state/entries/shared-traits.ts";
@@ -36,9 +36,7 @@ export async function completeEntries(context: QueueContext, before: QueueSettin
       else if (record !== "missing" && entry.state !== "settled" && !state.isFair) {
         if (lacksKeys) state.entries.assignSlotKey(entry, keyHashOf(record.key));
         const priority = lacksPriorities ? priorityInHeaders(record.headers) : 0;
-        if (priority === 0) continue;
-        noteOrigin(context, entry, record);
-        state.entries.setTraits(entry, withPriority(entry.traits, priority));
+        if (priority !== 0) state.entries.setTraits(entry, withPriority(entry.traits, priority));
       }
     }
     await store();

@@ -53,8 +53,8 @@ export async function learnResults(context: QueueContext, entries: Iterable<Entr
 }
 
 /**
- * Whether the job may have a result that `learnResults` can find. An entry that an older release has stored may lack the time of its send,
- * which is part of its output stream's name, so its result cannot be looked up.
+ * Whether the job may have a result that `learnResults` can find. That needs the job's origin, which is part of the name of
+ * its output stream.
  */
 export function hasUnknownResult({ state }: QueueContext, entry: Entry | null | undefined): entry is Entry & { result: "unknown" } {
   return entry?.result === "unknown" && originOfEntry(state, entry) !== null;

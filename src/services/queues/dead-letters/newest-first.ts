@@ -18,8 +18,8 @@ const RANGE_RECORDS_MAX = 512;
 /** A range is not widened beyond about this size, because a read that ends before its range does is wasted. */
 const RANGE_BYTES = MIB / 2;
 /**
- * A page cursor is `-STREAM-END`, and the next page has the offsets below `END`. The first hyphen makes an older node, which lists only
- * oldest first, reject the cursor.
+ * A page cursor is `-STREAM-END`, and the next page has the offsets below `END`. The first hyphen tells it from a cursor of the list
+ * that has the oldest first.
  */
 const CURSOR = /^-(\d{1,15})-(\d{1,15})$/;
 

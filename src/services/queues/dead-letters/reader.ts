@@ -12,7 +12,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import { QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { type OtherQueues, parsePageCursor, type QueueContext } from "../core/context.ts";
+import { invalidPageCursor, type OtherQueues, type QueueContext } from "../core/context.ts";
 import type { DeadLetter, DeadLetterOrder, DeadLetterPage } from "../definitions/queue-service.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../definitions/record-headers.ts";
 import type { Position } from "../state/entries/entry.ts";
@@ -267,9 +267,10 @@ export class DeadLetterReader {
   }
 }
 
-/** A cursor is `STREAM-OFFSET-END`. A client may still have one from 0.6.0, which has only the first two parts. */
+/** A cursor is `STREAM-OFFSET-END`. */
 function parseListCursor(cursor: string | null): Readonly<Record<"resumeStreamId" | "resumeOffset" | "resumeEnd", number>> {
-  const parts = /^(?<position>\d+-\d+)-(?<end>\d{1,15})$/.exec(cursor ?? "")?.groups;
-  const [resumeStreamId, resumeOffset] = parsePageCursor(parts?.position ?? cursor);
-  return { resumeStreamId, resumeOffset, resumeEnd: parts === undefined ? Number.POSITIVE_INFINITY : Number(parts.end) };
+  if (cursor === null) return { resumeStreamId: 0, resumeOffset: 0, resumeEnd: Number.POSITIVE_INFINITY };
+  const [, streamId, offset, end] = /^(\d{1,15})-(\d{1,15})-(\d{1,15})$/.exec(cursor) ?? [];
+  if (streamId === undefined) throw invalidPageCursor(cursor);
+  return { resumeStreamId: Number(streamId), resumeOffset: Number(offset), resumeEnd: Number(end) };
 }

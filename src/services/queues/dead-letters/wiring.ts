@@ -2,7 +2,7 @@
  * Constructs the objects that handle one queue's dead letters, and defines their background tasks (`core/task.ts`) and calls.
  *
  * A call is a request that any node sends to the node that runs the queue (`core/calls.ts`). The string in its definition is its name
- * between nodes. Older releases use that name too, so it may differ from the name in the code.
+ * between nodes. That name is permanent, so it may differ from the name in the code.
  */
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

@@ -55,7 +55,7 @@ export interface OutputStream {
  * necessary to outlast the deduplication window: a duplicate gets the result of its original, so even the last possible duplicate must have
  * time to ask for it. It is never raised beyond the default TTL.
  */
-export function outputTtlSecondsOf({ outputTtlMs = OUTPUT_TTL_MS_DEFAULT, deduplicationMs }: QueueSettings): number {
+export function outputTtlSecondsOf({ outputTtlMs, deduplicationMs }: QueueSettings): number {
   const forDuplicatesMs = Math.min(deduplicationMs + OUTPUT_TTL_MS_MIN, OUTPUT_TTL_MS_DEFAULT);
   return Math.ceil(Math.max(outputTtlMs, forDuplicatesMs) / 1000);
 }

@@ -1,14 +1,7 @@
-/**
- * The reply to the call `settle`, as it travels between nodes. Releases up to 0.9.0 send and expect only the list of stale receipts. So the
- * reply is an object only if the settlement had results, which those releases never send.
- */
+/** The reply to the call `settle`, as it travels between nodes. A node of 0.10.0 sends only the stale receipts, unless there were results. */
 import type { Settled } from "./queue-service.ts";
 
 export type SettleReply = readonly string[] | Settled;
-
-export function toSettleReply(settled: Settled): SettleReply {
-  return settled.finished === undefined ? settled.stale : settled;
-}
 
 export function fromSettleReply(reply: SettleReply): Settled {
   return "stale" in reply ? reply : { stale: reply };

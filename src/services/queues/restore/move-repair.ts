@@ -25,6 +25,7 @@ import { queueOfStream } from "../definitions/queue-service.ts";
 import { firstOriginOf, toRedriven } from "../definitions/record-headers.ts";
 import { Entry } from "../state/entries/entry.ts";
 import type { MoveBatch, QueueRecord } from "../state/format/record.ts";
+import { UNKNOWN_SEND_TIME } from "../state/format/record.ts";
 import type { QueueState } from "../state/state.ts";
 import { type LoadedState, RECENT_MS } from "./lost-dead-letters.ts";
 
@@ -63,7 +64,7 @@ export async function repairMoves(deps: RestoreCheckDeps, loaded: LoadedState, r
   const counts = { appended: 0, lost: 0 };
   for (const batch of doubtfulBatches) {
     const isBehind = (streamId: number): boolean => lacksBatch(deps, epochs.get(streamId), batch);
-    const letters = await readLetters(deps, batch.streamId, survivingOffsets(batch));
+    const letters = await readSurvivingRecords(deps, batch.streamId, survivingOffsets(batch));
     // Count the jobs whose dead letters are gone. Without a dead letter, its key is unknown, and so is the stream that got its copy. So the
     // copy is certainly lost only if every stream lacks the batch.
     if (activeStreamsOf(view, source).every(({ streamId }) => isBehind(streamId))) counts.lost += batch.offsets.length - letters.length;
@@ -105,7 +106,7 @@ function lostCopiesIn(state: QueueState, rewinds: Rewinds): Set<Entry> {
   for (const { streamId, offset, firstOrigin } of [...state.deferred.copies()]) {
     if (offset < (rewinds.get(streamId) ?? Number.POSITIVE_INFINITY) || !state.isSource(streamId)) continue;
     const entry = new Entry(streamId, offset, 0, 0);
-    entry.noteSend(0, { firstOrigin });
+    entry.noteSend(UNKNOWN_SEND_TIME, { firstOrigin });
     state.entries.add(entry, "waiting", 0);
   }
   const copies = new Set<Entry>();
@@ -117,8 +118,8 @@ function lostCopiesIn(state: QueueState, rewinds: Rewinds): Set<Entry> {
   return copies;
 }
 
-/** Leaves out the dead letters that have been trimmed, or whose stream cannot be read and may never recover. */
-export async function readLetters(
+/** Leaves out the records that have been trimmed, or whose stream cannot be read and may never recover. */
+export async function readSurvivingRecords(
   { metadata, cluster }: RestoreCheckDeps,
   streamId: number,
   offsets: readonly number[],

@@ -25,7 +25,7 @@ import type { Position } from "../state/entries/entry.ts";
 import type { RerunRow } from "../state/format/record.ts";
 import type { QueueState } from "../state/state.ts";
 import type { LoadedState } from "./lost-dead-letters.ts";
-import { type Rewinds, readLetters } from "./move-repair.ts";
+import { type Rewinds, readSurvivingRecords } from "./move-repair.ts";
 
 const BODY_LOST = "a restore has lost the new body of this job's rerun; rerun it again with that body";
 const STEPS_LOST = "a restore has separated this job's rerun from its steps, so a redrive would run them all again";
@@ -79,7 +79,7 @@ function lacksKeptSteps({ metadata }: RestoreCheckDeps, { log, state }: LoadedSt
 
 /** Returns null if the dead letter is lost too, or if the source rejects the record for good. A temporary failure throws. */
 async function appendAgain(deps: RestoreCheckDeps, { log, state }: LoadedState, row: RerunRow, nowMs: number): Promise<JobOrigin | null> {
-  const [letter] = await readLetters(deps, row.letter.streamId, [row.letter.offset]);
+  const [letter] = await readSurvivingRecords(deps, row.letter.streamId, [row.letter.offset]);
   const dead = letter === undefined ? null : fromDeadLetter(letter);
   if (dead === null || !state.reruns.predecessorsOf(row.replacement).some((job) => isSameOrigin(job, originOf(dead)))) return null;
   const { source, deadLetters } = state.config.settings;

@@ -57,7 +57,7 @@ export async function checkCall({ access, findQueue }: Rights, jobRef: string, s
   });
   const source = sourceOfQueue(entry);
   const prefix = refPrefixOf(queue);
-  // Refusals up to 0.9.0 named this prefix as if it were a stream. So a token may have it as one, and then needs each child's output too.
+  // A token may have this prefix as a single stream, so each child's output is checked too.
   access.checkOutputs(source, outputPrefix(source, entry.streamId), rights);
   for (const ref of refs) {
     const origin = parseRef(ref);
@@ -65,7 +65,7 @@ export async function checkCall({ access, findQueue }: Rights, jobRef: string, s
       throw invalid(`${quoteInput(ref)} is not a reference of the queue ${quoteInput(queue)}; use those that its send returned`);
     }
     // If a send's response was lost, the send may return a placeholder in place of a reference. There are two, with special timestamps:
-    // - `UNKNOWN_ORIGIN` (0): the sender could not ask the server where the job is. The parent would wait in vain, so this is rejected.
+    // - `UNKNOWN_ORIGIN` (0): the sender could not find out where the job is. The parent would wait in vain, so this is rejected.
     // - `TRIMMED_ORIGIN` (1): the job had already been trimmed from the source. This is accepted.
     if (origin.timestampMs < TRIMMED_ORIGIN.timestampMs) {
       throw invalid(`${quoteInput(ref)} only stands in for a reference; send the child again with the same id, and use that reference`);

@@ -1,7 +1,9 @@
 import { expect, test } from "bun:test";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
+import { UNKNOWN_SEND_TIME } from "../../../../src/services/queues/state/format/record.ts";
 import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
+import { ADDED_DEFAULTS } from "../../../../src/wire/queue-settings.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { append, entryOf, NodeGroup } from "../../ownership/node-group.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
@@ -113,12 +115,16 @@ test("the stored form of version 1 is read, and a snapshot keeps its rows", () =
   for (const record of JSON.parse(JSON.stringify([...snapshot, ...settledLater]))) state.apply(QUEUE_RECORD.decode(record));
   state.finishLoad(2000);
   expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
+  const completed = [
+    { ...head, config: { settings: ADDED_DEFAULTS } },
+    { atMs: 2000, entries: entries.map((row) => [...row, UNKNOWN_SEND_TIME]) },
+  ];
   expect<unknown>(
     Array.from(
       state.snapshot(() => 2000),
       QUEUE_RECORD.encode,
     ),
-  ).toEqual(snapshot.with(1, { atMs: 2000, entries }));
+  ).toEqual([...completed, ...snapshot.slice(2)]);
 });
 
 test("after a restore, the cancel of a lost job does not skip the job that reuses its offset", async () => {

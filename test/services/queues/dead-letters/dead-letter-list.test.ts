@@ -25,10 +25,10 @@ test.each(["deadLetters", "jobs"])("a loop over %s that retries each letter ends
   expect(seen).toEqual(refs);
 });
 
-test("a cursor in the form of 0.6.0, which has no end, is accepted", async () => {
+test("a cursor that lacks its end is refused", async () => {
   await using cluster = new PayloadCluster();
   const queue = await createWithLetters(cluster);
   const { next } = await queue.call("GET", "/dead?limit=1");
   const [streamId, offset] = next.split("-");
-  expect(await queue.call("GET", `/dead?cursor=${streamId}-${offset}`)).toMatchObject({ messages: [{ body: "2" }, { body: "3" }] });
+  expect(await queue.errorOf("GET", `/dead?cursor=${streamId}-${offset}`)).toMatch(/^400 .*cursor/);
 });

@@ -1,6 +1,5 @@
 /** The list of dead letters with `order=newest` and `brief=true`. */
-import { expect, spyOn, test } from "bun:test";
-import { DeadLetterReader } from "../../../../src/services/queues/dead-letters/reader.ts";
+import { expect, test } from "bun:test";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 
@@ -59,18 +58,4 @@ test("a brief letter has what a redrive needs, but no body and no headers", asyn
     messages: [{ ...letter, body: null }],
     order: "newest",
   });
-});
-
-test("a list that an older coordinator has begun does not claim the order, and stays oldest first", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster);
-  const refs = await addLetters(queue, [{}, {}, {}]);
-  const { list } = DeadLetterReader.prototype;
-  using _older = spyOn(DeadLetterReader.prototype, "list").mockImplementationOnce(function (this: DeadLetterReader, cursor, limit) {
-    return list.call(this, cursor, limit);
-  });
-  const first = await queue.call("GET", "/messages?state=dead&order=newest&limit=1");
-  const second = await queue.call("GET", `/messages?state=dead&order=newest&cursor=${first.next}`);
-  expect([first.order, second.order]).toEqual([undefined, undefined]);
-  expect([...first.messages, ...second.messages].map(({ ref }) => ref)).toEqual(refs);
 });

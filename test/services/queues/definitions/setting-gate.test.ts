@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
-import { newSettings } from "../../../../src/services/queues/definitions/settings.ts";
 import { QUEUE_SETTING_LIST } from "../../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 
@@ -30,11 +29,4 @@ test.each([
   const response = await configure(node, method, path, 600_000);
   expect(response.status).toBe(503);
   expect(await response.text()).toContain("the setting outputTtlMs cannot be used yet: node 2 runs an older version");
-});
-
-test("each setting with a version has a section and a default, which is not stored", () => {
-  const stored = newSettings("/jobs", true, {});
-  for (const { name, section, default: fallback } of QUEUE_SETTING_LIST.filter((setting) => setting.since !== undefined)) {
-    expect([name, section !== "", fallback !== undefined, name in stored]).toEqual([name, true, true, false]);
-  }
 });

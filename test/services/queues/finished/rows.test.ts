@@ -6,20 +6,20 @@ import { endEntry, endJobs, endUnread } from "../../../../src/services/queues/co
 import { newSettings } from "../../../../src/services/queues/definitions/settings.ts";
 import { Entry } from "../../../../src/services/queues/state/entries/entry.ts";
 import type { QueueRecord } from "../../../../src/services/queues/state/format/record.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../../src/services/queues/state/format/record-format.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
 import { takeChangesOf } from "../table-changes.ts";
 
 const STREAM = 7;
 const GOLDEN =
-  '{"version":5,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy","bill"],[2,3,900],null],' +
+  '{"version":8,"finished":[[2000000,"taken",[7,3,3,3,2,0],["succeeded",2000,1000,1,"busy","bill"],[2,3,900],null],' +
   '[2000003,"taken",[7,6,1,1,0,0],["duplicate",2001,0,0,null,null],[2,6,901],[2,3,900]],' +
   '[2000004,"counted",[7,0,1,0,0,4],["lost",2002,0,0,null,null],null,null],' +
   '[2000005,"unread",[7,11,9,9,0,0],["purged",2003,0,0,null,null],null,null]],' +
   '"finishedProgress":[2000001,2000004,3],"finishedStops":[2000010]}';
 
-const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
+const textOf = (record: QueueRecord) => Buffer.from(encodeStateRecord(QUEUE_RECORD_VERSION, QUEUE_RECORD.encode(record))).toString();
 
 function load(texts: Iterable<string> = [], finishedJobs: string | null = "/finished"): QueueState {
   const state = new QueueState(lookupsOfSegment(2));
@@ -57,16 +57,16 @@ test("each kind of row is written as the golden text, and survives a load and a 
   expect([finished.nextBatchBoundary, finished.nextSequence, finished.firstNeededOffset(STREAM)]).toEqual([2_000_010, 2_000_014, 4]);
 });
 
-test("summaries and the first origin of a moved job need version 6, survive a snapshot, and go with their endings", () => {
-  const moved = '{"version":6,"finished":[[5,"taken",[7,3,1,0,0,0],["lost",2000,0,0,null,null],[2,3,900],null,[2,1,800]]]}';
-  const summaries = '{"version":6,"summaries":[["steps 1-2-1-800",6,"{}"],["steps 1-2-2-800",6,null]]}';
+test("summaries and the first origin of a moved job survive a snapshot, and go with their endings", () => {
+  const moved = '{"version":8,"finished":[[5,"taken",[7,3,1,0,0,0],["lost",2000,0,0,null,null],[2,3,900],null,[2,1,800]]]}';
+  const summaries = '{"version":8,"summaries":[["steps 1-2-1-800",6,"{}"],["steps 1-2-2-800",6,null]]}';
   const snapshotOf = (state: QueueState) =>
     Array.from(
       state.snapshot(() => 0),
       textOf,
     ).slice(1);
   expect(snapshotOf(load([moved, summaries]))).toEqual([moved, summaries]);
-  expect(snapshotOf(load([moved, summaries, '{"version":5,"finishedProgress":[6,6,1]}']))).toEqual([]);
+  expect(snapshotOf(load([moved, summaries, '{"version":8,"finishedProgress":[6,6,1]}']))).toEqual([]);
 });
 
 test("a snapshot keeps the progress of a queue that a restore has taken back to before its first batch", () => {
@@ -85,7 +85,7 @@ test("a snapshot keeps the progress of a queue that a restore has taken back to 
 test("only a queue with the setting stores anything about it", () => {
   const state = load([], null);
   succeed(state, 3, "busy");
-  expect([state.takeChange(0), ...state.snapshot(() => 0)].map(textOf).join()).not.toContain("finished");
+  expect([state.takeChange(0), ...state.snapshot(() => 0)].map(textOf).join()).not.toMatch(/"finished(Progress)?":/);
 });
 
 test("a purge of scattered delayed jobs makes no more rows than they had blocks", () => {

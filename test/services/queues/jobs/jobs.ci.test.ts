@@ -4,7 +4,7 @@ import { PermanentError, PicoClient, type PicoQueue } from "../../../../src/clie
 import { AttemptDetails } from "../../../../src/services/queues/state/entries/attempt-details.ts";
 import { Entry } from "../../../../src/services/queues/state/entries/entry.ts";
 import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
-import type { ListedState } from "../../../../src/wire/jobs.ts";
+import { formatRef, type ListedState, refPrefixOf, UNKNOWN_ORIGIN } from "../../../../src/wire/jobs.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
@@ -16,11 +16,9 @@ const LATER = { delayMs: HOUR_MS };
 /** Starts the node, which kills it first if it runs. */
 async function start(cluster: PayloadCluster, nodeId = 1) {
   const node = await cluster.start(nodeId);
-  const network = { losesNext: null as RegExp | null, meanwhile: async (): Promise<unknown> => null, locates: 0, isServerOld: false };
+  const network = { losesNext: null as RegExp | null, meanwhile: async (): Promise<unknown> => null };
   const send = async (url: string, init: RequestInit) => {
-    // Without the name of the queue, a node does not remember where a send was stored, like one of 0.6.0.
-    const response = await fetch(network.isServerOld ? url.replace(/(?<=[?&])queue=jobs&?/, "") : url, init);
-    if (url.endsWith("/locate")) network.locates += 1;
+    const response = await fetch(url, init);
     if (init.method !== "POST" || !network.losesNext?.test(url)) return response;
     network.losesNext = null;
     await network.meanwhile();
@@ -151,49 +149,12 @@ test("a job's own attempts survive a restart before its first delivery, and do n
   expect(await client.queue("failed").describe()).toMatchObject({ delayed: 1, dead: 0 });
 });
 
-test.each([[{}], [{ "pico-partitions": "5" }]])("with a server of 0.6.0, a retried send finds its references, with %j", async (headers) => {
+test("the placeholder for a reference that a sender could not learn says that the job was stored", async () => {
   await using cluster = new PayloadCluster();
-  const { queue, http, network } = await start(cluster);
-  network.isServerOld = true;
-  await http.node.create("/jobs", headers);
-  await queue.create();
-  network.meanwhile = () => cluster.clock.advance(5).then(() => http.send("0"));
-  for (const isLost of [false, true, false]) {
-    network.losesNext = isLost ? /\/jobs\?/ : null;
-    const values = [0, 0, 1, 2, 3, 4, 5];
-    const refs = await Promise.all(values.map((value) => queue.send(value, value === 0 ? {} : { key: `k${value}` })));
-    const messages = (await queue.receive({ max: 99 })).filter(({ timestampMs }) => !isLost || timestampMs < cluster.clock.nowMs());
-    expect(new Map(messages.map((each) => [each.ref, each.json()]))).toEqual(new Map(refs.map((ref, at) => [ref, values[at]])));
-  }
-  expect(network.locates).toBeLessThan(3);
-});
-
-test("with a server of 0.6.0, a job that is trimmed before its sender learns its reference says so, and its id gets its result", async () => {
-  await using cluster = new PayloadCluster();
-  const { queue, client, network } = await create(cluster);
-  network.isServerOld = true;
-  const send = () => queue.send("a", { id: "a", output: true });
-  network.losesNext = /\/jobs\?/;
-  network.meanwhile = async () => {
-    await workOnce(queue, () => 42);
-    await client.stream("/jobs").trim(1);
-  };
-
-  const job = queue.job(await send());
-
-  await expect(job.result()).rejects.toMatchObject({
-    reason: "removed",
-    message: expect.stringMatching(/response to its send was lost.*same id/),
-  });
-  expect(await queue.job(await send()).result()).toBe(42);
-});
-
-test("the reference of a job whose producer id was taken before it could be found says that the job was stored", async () => {
-  await using cluster = new PayloadCluster();
-  const { queue, http } = await create(cluster);
-  const { refs } = await http.call<{ refs: string[] }>("POST", "/locate", { id: "taken", epoch: 1, seq: 0, digests: [7] });
+  const { queue } = await create(cluster);
+  const ref = formatRef(refPrefixOf("jobs"), UNKNOWN_ORIGIN);
   for (const call of ["describe", "cancel", "result"] as const) {
-    await expect(queue.job(refs[0] ?? "")[call]()).rejects.toThrow(/the job was stored, but the response to its send was lost.*same id/);
+    await expect(queue.job(ref)[call]()).rejects.toThrow(/the job was stored, but the response to its send was lost.*same id/);
   }
 });
 

@@ -1,12 +1,10 @@
 import { expect, spyOn, test } from "bun:test";
-import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { Records } from "../../../../src/services/queues/core/records.ts";
 import { Highest } from "../../../../src/services/queues/keys/highest.ts";
 import { textOfKey } from "../../../../src/services/queues/keys/key-text.ts";
 import { EntryTable } from "../../../../src/services/queues/state/entries/entries.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { NodeGroup } from "../../ownership/node-group.ts";
-import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { ack, offsetsOf, receive, restart, send, start, work } from "../core/keys/stage.ts";
 
 const WITH_KEYS = [{ fair: true }, { keyConcurrencyMax: 5 }, { keyRateMax: 5 }, { ordered: true }];
@@ -95,18 +93,6 @@ test("a jump of the clock neither ends a pause nor reopens a key early", () => {
     [1, 0],
     [1, 1],
   ]);
-});
-
-test("neither a pause nor a key's rate is stored while an older node is live", async () => {
-  await using cluster = new PayloadCluster();
-  await cluster.start(2, COMMAND_VERSION - 1);
-  const node = await cluster.start(1);
-  const request = (method, path, body) => fetch(`${node.url}/_sys/queues/jobs${path}`, { method, body: JSON.stringify(body) });
-  expect((await request("PUT", "", { fair: true })).status).toBe(201);
-  for (const response of [await request("POST", "/pause-key", { key: "a", forMs: 1000 }), await request("PATCH", "", { keyRateMax: 1 })]) {
-    expect(response.status).toBe(503);
-    expect(await response.text()).toContain("node 2 runs an older version");
-  }
 });
 
 test.each([{ keyConcurrencyMax: 1 }, { ordered: true }])("the list has the largest backlogs first, with %j", async (settings) => {

@@ -205,16 +205,6 @@ test("a closed source leaves the job dead", async () => {
   expect(await queue.fates(ref)).toEqual(["dead"]);
 });
 
-test("a rerun waits until every node supports it", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, SETTINGS);
-  const { ref } = await deadJob(queue);
-  await cluster.start(2, 15);
-  for (const [method, body] of [["POST", {}], ["GET"]] as const) {
-    expect(await queue.errorOf(method, `/messages/${ref}/rerun`, body)).toMatch(/^503 .*node 2 runs an older version/);
-  }
-});
-
 test("a purged replacement runs if pico copy brings it back", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, SETTINGS);

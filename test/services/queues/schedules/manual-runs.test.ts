@@ -55,14 +55,6 @@ test("a repeat gets the same job, also after another run, the job's end and a cr
   expect(await queue.refsReceived()).toEqual([]);
 });
 
-test("a run waits until every node supports it", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await scheduledQueue(cluster, {}, DAILY);
-  await cluster.start(2, 15);
-  expect(await queue.errorOf("POST", `${SCHEDULE}/run`)).toMatch(/^503 .*node 2 runs an older version/);
-  expect(await queue.refsReceived()).toEqual([]);
-});
-
 test("in a paused queue the job waits, and a unique name keeps it from piling up with others", async () => {
   await using cluster = new PayloadCluster();
   const queue = await scheduledQueue(cluster, { paused: true }, { headers: [{ name: "pico-unique", value: "nightly" }] });

@@ -25,7 +25,6 @@ class Fixture {
   /** For the next appends, in order. */
   readonly faults: Fault[] = [];
   producerId = "";
-  locateCount = 0;
   /** The client would take an error in a fault for one of the network, and retry. */
   readonly #faultErrors: unknown[] = [];
 
@@ -36,7 +35,6 @@ class Fixture {
     const firstUrl = node.url;
     const send = (url: string, init: RequestInit): Promise<Response> => {
       const deliver = () => fetch(url.replace(firstUrl, this.node.url), { ...init, redirect: "follow" });
-      if (url.endsWith("/locate")) this.locateCount += 1;
       if (!url.includes("?queue=")) return deliver();
       this.producerId = new Headers(init.headers).get("pico-producer-id") ?? "";
       return (this.faults.shift()?.(deliver) ?? deliver()).catch((error: unknown) => {
@@ -141,7 +139,7 @@ describe.each([
     const sent = await fixture.send("x".repeat(8000));
 
     expect(sent).toEqual(finished);
-    expect([sent.size, (await fixture.finish()).size, fixture.locateCount]).toEqual([VALUES.length, 0, 0]);
+    expect([sent.size, (await fixture.finish()).size]).toEqual([VALUES.length, 0]);
   });
 
   test("is stored once if its retry goes through another node", async () => {
@@ -152,7 +150,6 @@ describe.each([
       fixture.node = await cluster.start(2);
     });
     expect(await fixture.send()).toEqual(await fixture.finish());
-    expect(fixture.locateCount).toBe(0);
   });
 
   test("is stored once if a higher epoch already has its id", async () => {
@@ -242,7 +239,7 @@ test("a displaced sender's retry after splits and merges gets references into th
   });
   const sent = await fixture.send();
   expect(sent).toEqual(await fixture.finish());
-  expect([segmentsOf(sent), fixture.locateCount]).toEqual([[0, 1], 0]);
+  expect(segmentsOf(sent)).toEqual([0, 1]);
 });
 
 test("a topic remembers a sender for long if the higher epoch of its id has not appended since", async () => {
@@ -302,7 +299,7 @@ test("if only one of two segments has stored its part before they merge, the ret
   fixture.loseResponse(() => fixture.reshape(4));
   const sent = await fixture.send();
   expect(sent).toEqual(await fixture.finish());
-  expect([segmentsOf(sent), fixture.locateCount]).toEqual([[1, 2, 4], 0]);
+  expect(segmentsOf(sent)).toEqual([1, 2, 4]);
 });
 
 test.each([

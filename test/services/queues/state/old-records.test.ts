@@ -2,11 +2,12 @@
 import { expect, test } from "bun:test";
 import { formatReceipt } from "../../../../src/services/queues/definitions/receipt.ts";
 import { digestOf } from "../../../../src/services/queues/state/deduplication/job-ids.ts";
+import { QUEUE_RECORD_VERSION } from "../../../../src/services/queues/state/format/record-format.ts";
 import { append, bodies } from "../../ownership/node-group.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 
-test("the leases and ids of version 1, which lack their jobs' origins, stay valid, and later records have version 5", async () => {
+test("the leases and ids of version 1, which lack their jobs' origins, stay valid, and the load finds those origins", async () => {
   await using cluster = new PayloadCluster();
   const before = await JobRequests.create(cluster);
   const refs = [await before.post({ id: "a" }), await before.post()];
@@ -28,9 +29,8 @@ test("the leases and ids of version 1, which lack their jobs' origins, stay vali
   refs.push(await queue.post({ id: "a" }));
   await queue.ackAll();
 
-  // Only a job whose record was read again has an origin under which its outcome can be remembered.
-  expect(await queue.fates(...refs)).toEqual(["done", "succeeded", "duplicate"]);
+  expect(await queue.fates(...refs)).toEqual(["succeeded", "succeeded", "duplicate"]);
   expect(await queue.job(refs[2])).not.toHaveProperty("duplicateOf");
   const versions = (await bodies(queue.node.core, "queue jobs")).map((body) => JSON.parse(body).version);
-  expect(new Set(versions.slice(versions.indexOf(1) + 1))).toEqual(new Set([5]));
+  expect(new Set(versions.slice(versions.indexOf(1) + 1))).toEqual(new Set([QUEUE_RECORD_VERSION]));
 });

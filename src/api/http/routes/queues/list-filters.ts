@@ -26,7 +26,7 @@ export const JOB_FILTERS = {
 };
 
 export const FILTER_FIELDS = {
-  filtered: t.Optional(t.Boolean({ description: "The filters were applied. A server up to 0.6.0 ignores them, and lists every job" })),
+  filtered: t.Optional(t.Boolean({ description: "The filters were applied" })),
   scanned: t.Optional(Count("With a filter: the jobs looked at since the first page")),
   skipped: t.Optional(Count("With a filter: those of them that could not be read")),
   omissions: t.Optional(t.Array(Omission, { description: "With a filter: why they were skipped" })),

@@ -1,6 +1,6 @@
 /**
  * Applies the settings that limit deliveries: `paused`, `concurrencyMax`, and `rateMax` per `ratePeriodMs`. One coordinator grants every
- * lease, so the limits apply across all workers and protocols. Settings that an older release has stored may lack some of these limits.
+ * lease, so the limits apply across all workers and protocols.
  *
  * The rate is a sliding window, in which deliveries are counted in buckets of time. With a period of 1 s, for example, a bucket has the
  * deliveries of up to 40 ms, from `firstMs` to `lastMs`. They all count until 1040 ms after `lastMs`: the period, plus a margin.
@@ -45,7 +45,7 @@ export class Limiter {
 
   /** How much later than its stored time a job may be delivered. It is infinite without a rate limit. */
   get slackMs(): number {
-    const { rateMax = null, ratePeriodMs } = this.context.state.config.settings;
+    const { rateMax, ratePeriodMs } = this.context.state.config.settings;
     return rateMax === null ? Number.POSITIVE_INFINITY : slackMsOf(ratePeriodMs);
   }
 
@@ -55,7 +55,7 @@ export class Limiter {
    */
   noteLeased(count: number, nowMs: number, expectedAtMs: number): RateBucket | null {
     const { state } = this.context;
-    const { rateMax = null, ratePeriodMs } = state.config.settings;
+    const { rateMax, ratePeriodMs } = state.config.settings;
     if (rateMax === null) return null;
     const rate = this.#window();
     let bucket = rate.at(-1);
@@ -112,7 +112,7 @@ export class Limiter {
   }
 
   #rateLeft(): number {
-    const { rateMax = null } = this.context.state.config.settings;
+    const { rateMax } = this.context.state.config.settings;
     return rateMax === null ? Number.POSITIVE_INFINITY : this.#window().reduce((left, { count }) => left - count, rateMax);
   }
 

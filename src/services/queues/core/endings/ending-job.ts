@@ -16,6 +16,7 @@ import { digestOf, type PartialOrigin } from "../../state/deduplication/job-ids.
 import { offsetsOf } from "../../state/entries/delayed-blocks.ts";
 import { SLEEPERS_PER_RECORD_MAX } from "../../state/entries/entries.ts";
 import type { Entry, Position } from "../../state/entries/entry.ts";
+import { UNKNOWN_SEND_TIME } from "../../state/format/record.ts";
 import type { QueueState } from "../../state/state.ts";
 
 export interface EndingJob {
@@ -26,8 +27,8 @@ export interface EndingJob {
   /** Where the record of a duplicate is, since a duplicate has no `position`. The stream of finished jobs needs its body. */
   readonly recordAt?: Position;
   /**
-   * Where and when the job was sent. The segment and the timestamp are null if unknown. The whole is null for a redriven job whose entry an
-   * older release has stored.
+   * Where and when the job was sent. The segment and the timestamp are null if unknown. The whole is null for a redriven job whose dead
+   * letter has not been read.
    */
   readonly origin: PartialOrigin | null;
   readonly attempts: number;
@@ -66,13 +67,11 @@ interface RecordIds {
 }
 
 export function jobOfEntry(state: QueueState, entry: Entry): EndingJob {
-  // An entry that an older release has stored has 0 for its time, and does not say whether its job has output.
-  const knowsTraits = entry.sentAtMs !== 0;
   return {
     position: entry,
     origin: partialOriginOf(state, entry),
     attempts: entry.attempts,
-    hasOutput: knowsTraits ? entry.traits?.hasOutput === true : null,
+    hasOutput: entry.traits?.hasOutput === true,
     ids: null,
   };
 }
@@ -167,8 +166,7 @@ export function isComplete(origin: PartialOrigin | null): origin is JobOrigin {
 function partialOriginOf(state: QueueState, { streamId, offset, sentAtMs, traits }: Entry): PartialOrigin | null {
   // `sentTo` is set if the entry's position does not tell where the job was sent, as for a redriven job.
   if (traits?.sentTo !== undefined) return { ...traits.sentTo, timestampMs: sentAtMs };
-  // A `sentAtMs` of 0 means that an older release has stored the entry, without `sentTo`. If the job is redriven, its position is then only
-  // that of its dead letter.
-  if (sentAtMs === 0 && !state.isSource(streamId)) return null;
-  return { segmentId: state.segmentIdOf(streamId), offset, timestampMs: sentAtMs === 0 ? null : sentAtMs };
+  if (sentAtMs !== UNKNOWN_SEND_TIME) return { segmentId: state.segmentIdOf(streamId), offset, timestampMs: sentAtMs };
+  // The position of a redriven job is only that of its dead letter.
+  return state.isSource(streamId) ? { segmentId: state.segmentIdOf(streamId), offset, timestampMs: null } : null;
 }

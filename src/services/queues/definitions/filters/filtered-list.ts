@@ -106,7 +106,7 @@ function bytesOf(jobs: readonly SentJob[]): number {
 
 /**
  * Appends the counts to the cursor of the unfiltered list, with dots between them. An unfiltered list rejects the result. So a client that
- * forgets its filters, or reaches an older node without filters, gets an error instead of jobs that do not match.
+ * forgets its filters gets an error instead of jobs that do not match.
  */
 function formatCursor(position: string, { scanned, omissions }: Progress): string {
   return [position, scanned, ...OMISSION_REASONS.map((reason) => omissions[reason] ?? 0)].join(".");

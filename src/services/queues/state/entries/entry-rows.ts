@@ -27,8 +27,6 @@ export function toEntryRows(entries: Iterable<Entry>): EntriesRow[] {
 }
 
 function toRow(entry: Entry): EntriesRow {
-  // An entry that was stored before version 3 of the format lacks its time of sending and its traits, until its job is read again.
-  const hasSendTime = entry.sentAtMs !== 0;
   return {
     streamId: entry.streamId,
     offset: entry.offset,
@@ -45,8 +43,8 @@ function toRow(entry: Entry): EntriesRow {
     error: entry.error,
     isCrashSuspect: entry.isCrashSuspect,
     isSnoozed: entry.isSnoozed,
-    sentAtMs: hasSendTime ? entry.sentAtMs : null,
-    traits: hasSendTime ? entry.traits : null,
+    sentAtMs: entry.sentAtMs,
+    traits: entry.traits,
   };
 }
 
@@ -89,11 +87,10 @@ export function fromEntryRow(row: EntriesRow, offset: number): LoadedEntry {
   entry.isCrashSuspect = row.isCrashSuspect;
   entry.isSnoozed = row.isSnoozed;
   entry.traits = row.traits === null ? null : toShared(row.traits);
-  entry.sentAtMs = row.sentAtMs ?? 0;
+  entry.sentAtMs = row.sentAtMs;
   // The row does not say whether its job has stored a result. The job may have, if it has an output and has been delivered, which a lease
-  // id other than 0 shows. A row from before version 3 has no `sentAtMs` and no traits, so any of its jobs may have an output.
-  const mayHaveOutput = row.sentAtMs === null || row.traits?.hasOutput === true;
-  if (row.leaseId !== 0 && mayHaveOutput) entry.result = "unknown";
+  // id other than 0 shows.
+  if (row.leaseId !== 0 && row.traits?.hasOutput === true) entry.result = "unknown";
   return { entry, kind: row.kind };
 }
 

@@ -2,7 +2,7 @@
  * An entry is what a queue keeps in memory about one job that it has read from its source, and that has not ended yet. It has the job's
  * position, state, attempts and lease, but not its body, which stays in the source. `EntryTable` has all entries of a queue.
  */
-import type { JobTraits } from "../format/record.ts";
+import { type JobTraits, UNKNOWN_SEND_TIME } from "../format/record.ts";
 
 /**
  * A plain job goes from `ready` through `reserved` and `leased` to `settled`. Below, a job is due if it has no delay left.
@@ -60,11 +60,8 @@ export class Entry {
   readonly batchNumber: number = 0;
   /** The time of the job's first delivery, or 0 if it has had none. */
   readonly firstReceivedAtMs: number = 0;
-  /**
-   * When the job was sent, which is the timestamp of its record. Older releases stored neither this nor `traits`. In an entry of theirs it
-   * is 0 until the record is read again (`noteSend`).
-   */
-  readonly sentAtMs: number = 0;
+  /** When the job was sent, which is the timestamp of its record. */
+  readonly sentAtMs: number = UNKNOWN_SEND_TIME;
   /** The rarely used fields, such as the job's priority. Null if it has none of them. */
   readonly traits: JobTraits | null = null;
   readonly result: ResultStatus = "none";

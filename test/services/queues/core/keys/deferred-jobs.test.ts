@@ -1,9 +1,7 @@
 /** The backlog of one key hides no other key, although the queue has room for only a part of it. */
 import { expect, spyOn, test } from "bun:test";
-import { COMMAND_VERSION } from "../../../../../src/metadata/commands/features.ts";
 import { Deferral } from "../../../../../src/services/queues/core/intake/deferral.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../../../src/wire/queue-settings.ts";
-import { advanceUntil } from "../../../../support/manual-clock.ts";
 import { HOUR_MS, PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
 import { receiptsOf } from "../../queue-requests.ts";
@@ -124,21 +122,6 @@ test("the backlogs of many keys share the room", async () => {
   const keys = [];
   for (let jobs = await queue.receive(); jobs.length > 0; jobs = await queue.receive()) keys.push(...jobs.map(({ key }) => key));
   expect(keys).toEqual(Array.from({ length: 30 }, (_, at) => `tenant-${at}`));
-});
-
-test("nothing is deferred while an older node is live, and the stalled queue recovers after the upgrade", async () => {
-  await using cluster = smallCluster();
-  await cluster.start(2, COMMAND_VERSION - 1);
-  const queue = await JobRequests.create(cluster, { keyConcurrencyMax: 1, leaseMs: HOUR_MS });
-  await flood(queue);
-  await queue.receiveOne();
-  const ref = await queue.post({ key: "small" });
-  expect(await queue.receive()).toEqual([]);
-  expect((await queue.describe()).stalled).toContain("wait for a worker or for their key");
-  expect(queue.node.core.metadata.view.commandVersion).toBeLessThan(COMMAND_VERSION);
-  await cluster.start(2);
-  await advanceUntil(cluster.clock, () => entryCountOf(queue) < ENTRIES_MAX, { stepMs: 500, limitMs: 30_000, what: "the recovery" });
-  expect(await queue.refsReceived()).toEqual([ref]);
 });
 
 test("a deferred job can be listed, looked up, cancelled and purged, and keeps its id and its unique name", async () => {

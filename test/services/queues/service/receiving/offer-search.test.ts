@@ -1,6 +1,5 @@
 /** How many of a thousand queues a receive counts, and for how long it waits for them. */
 import { expect, mock, test } from "bun:test";
-import { olderNodeError } from "../../../../../src/metadata/commands/features.ts";
 import { EmptyQueues } from "../../../../../src/services/queues/service/receiving/empty-queues.ts";
 import type { Interrupts } from "../../../../../src/services/queues/service/receiving/interrupts.ts";
 import { SharedReceive } from "../../../../../src/services/queues/service/receiving/shared-receive.ts";
@@ -14,11 +13,9 @@ interface Owners {
   readonly jobCountOf: (queueId: number) => number;
   /** The owner of this queue responds to no call before the promise resolves. */
   readonly delayOf?: (queueId: number) => Promise<void> | null;
-  /** Whether the owners run a version that cannot say if a queue is loading. */
-  readonly areOld?: boolean;
 }
 
-function startNode({ jobCountOf, delayOf = () => null, areOld = false }: Owners) {
+function startNode({ jobCountOf, delayOf = () => null }: Owners) {
   const clock = new ManualClock();
   const { signal } = new AbortController();
   const countedIds = new Set<number>();
@@ -29,7 +26,6 @@ function startNode({ jobCountOf, delayOf = () => null, areOld = false }: Owners)
     return count === 0 && waitMs > 0 ? NEVER : { result: { count } };
   };
   const isLoading = async (queueId: number) => {
-    if (areOld) throw olderNodeError({ since: 16, label: "the call" }, 2);
     await delayOf(queueId);
     return { result: false };
   };
@@ -80,13 +76,6 @@ test("the queues of an owner that was only slow are served once it responds, and
   const [queueAt] = await receive({ max: 2 });
   expect(queueAt).toBeGreaterThanOrEqual(5);
   expect(countedIds.size).toBeLessThan(10);
-});
-
-test("an owner of an older version that does not respond also delays a receive by half a second", async () => {
-  const { clock, receive } = startNode({ jobCountOf: () => 10, delayOf: (queueId) => (queueId < 999 ? NEVER : null), areOld: true });
-  const startedMs = clock.monotonicMs();
-  expect(await receive({ max: 2 })).toEqual([999, 999]);
-  expect(clock.monotonicMs() - startedMs).toBeLessThan(600);
 });
 
 test.each([

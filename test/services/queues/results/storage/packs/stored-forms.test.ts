@@ -12,11 +12,11 @@ import {
   encodeParkedPack,
   parkedStreamName,
 } from "../../../../../../src/services/queues/results/storage/packs/parked-format.ts";
-import { QUEUE_RECORD, versionOfRecord } from "../../../../../../src/services/queues/state/format/record-format.ts";
+import { QUEUE_RECORD, QUEUE_RECORD_VERSION } from "../../../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../../../stream-lookups.ts";
 
-const textOf = (record) => Buffer.from(encodeStateRecord(versionOfRecord(record), QUEUE_RECORD.encode(record))).toString();
+const textOf = (record) => Buffer.from(encodeStateRecord(QUEUE_RECORD_VERSION, QUEUE_RECORD.encode(record))).toString();
 
 const RECORDS = {
   kind: "records",
@@ -37,7 +37,7 @@ function load(records) {
   return state;
 }
 
-test("the members of version 6 are pinned", () => {
+test("the members for inline records and packs are pinned", () => {
   const record = {
     inline: [
       RECORDS,
@@ -52,15 +52,11 @@ test("the members of version 6 are pinned", () => {
     isRepairOfJobStreams: true,
   };
   const golden =
-    '{"version":6,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],[12],7,300,"2-3",1,0],' +
+    '{"version":8,"inline":[[0,"/a/output/c-0-1-5",1,["{\\"type\\":\\"result\\",\\"value\\":9007199254740993}"],[12],7,300,"2-3",1,0],' +
     '[1,"/a/output/c-0-2-5",17],[2,"/a/output/c-0-3-5",1,900,4],[3,"steps c-0-4-5"]],' +
     '"packs":[[300,2,3,17],[300,2,4,null]],"isRepairOfJobStreams":true}';
   expect(textOf(record)).toBe(golden);
-  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 6, ...record });
-});
-
-test("a record without those members is written in the version that 0.7.0 reads", () => {
-  expect(textOf({ dropped: [3] })).toBe('{"version":5,"dropped":[3]}');
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 8, ...record });
 });
 
 test("a snapshot replaces a stream whose first rows have been trimmed", () => {
@@ -101,7 +97,7 @@ test("a pack of a later version is refused", () => {
   expect(() => decodePack(record, "results c-300")).toThrow("record 18 of results c-300 has version 3");
 });
 
-test("the members of version 7 are pinned", () => {
+test("the members for parked records are pinned", () => {
   const { parkedIndex } = load([]);
   const park = (kind, offset, timestampMs, packOffset) =>
     parkedIndex.set({ kind, origin: { segmentId: 2, offset, timestampMs } }, packOffset);
@@ -115,12 +111,11 @@ test("the members of version 7 are pinned", () => {
   const record = { inline: [{ kind: "parked", name: "steps c-2-640-1000" }] };
   parkedIndex.takeChanges(record);
   const golden =
-    '{"version":7,"inline":[[4,"steps c-2-640-1000"]],"parked":[["output",2,10,"640,1000,17,63,-10,-1"],["output",2,11,"704,1035,18"],' +
+    '{"version":8,"inline":[[4,"steps c-2-640-1000"]],"parked":[["output",2,10,"640,1000,17,63,-10,-1"],["output",2,11,"704,1035,18"],' +
     '["steps",2,10,"640,1000,17"],["steps",2,0,""]],"parkingProgress":[19,2000,41]}';
   expect(textOf(record)).toBe(golden);
-  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 7, ...record });
+  expect(QUEUE_RECORD.decode(JSON.parse(golden))).toEqual({ version: 8, ...record });
   expect(load([record]).parkedIndex.of("output").packOf({ segmentId: 2, offset: 703, timestampMs: 990 })).toBe(16);
-  expect([{ parked: record.parked }, { parkingProgress: record.parkingProgress }].map(versionOfRecord)).toEqual([7, 7]);
 });
 
 test("a pack with a directory is pinned", () => {
