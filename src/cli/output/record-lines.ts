@@ -1,15 +1,16 @@
 /** Prints records in the formats of `pico read` and `pico tail`. */
+
 import { isUtf8 } from "node:buffer";
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { DecodedRecord, PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { visitElements } from "../../lib/encoding/json-text.ts";
 import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
 import { unsupported } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { toOutputLines, toPlainLine } from "../framework/terminal-text.ts";
 import { escapeBinary, escapeField } from "./escaped-bytes.ts";
-import { splitJsonArray } from "./json-elements.ts";
 
 export const DELIMITER_NAMES = ["newline", "nul", "none"] as const;
 type DelimiterName = (typeof DELIMITER_NAMES)[number];
@@ -80,6 +81,12 @@ function formatChunk({ next, bytes, isJson }: DataChunk, format: RecordFormat): 
   if (isJson) return splitJsonArray(bytes).flatMap((value) => [value, DELIMITERS[delimiter ?? "newline"]]);
   if (delimiter === null || delimiter === "none") return [bytes];
   throw unsupported(`--delimiter ${delimiter}: Durable Streams shows where records end only in JSON streams; use --protocol pico`);
+}
+
+/** Splits a page of a JSON stream. Parsing and printing its values again would round large numbers. */
+function splitJsonArray(bytes: Uint8Array): Uint8Array[] {
+  const values: Uint8Array[] = [];
+  return visitElements(bytes, (start, end) => values.push(bytes.subarray(start, end))) ? values : [bytes];
 }
 
 function plainLine(position: number | string, body: Uint8Array): readonly Uint8Array[] {

@@ -1,5 +1,6 @@
 /** Decides whether a JSON body meets conditions. It finds fields as typed columns do. See docs/reference/conditions.md. */
-import { isBlank, unquote } from "../values/column-values.ts";
+import { unquote } from "../../lib/encoding/json-text.ts";
+import { isBlank } from "../values/column-values.ts";
 import { FieldFinder, type FieldValues, type PathStep } from "../values/field-finder.ts";
 import { compileComparison, type Misfit } from "./condition-order.ts";
 import type { Condition, Operator } from "./condition-parser.ts";

@@ -1,5 +1,6 @@
 /** Orders a field against a condition's value, which stands in for the type of a column: a time, a number, a boolean, or text. */
-import { parseEpoch, parseTime, toBoolean, unquote } from "../values/column-values.ts";
+import { unquote } from "../../lib/encoding/json-text.ts";
+import { parseEpoch, parseTime, toBoolean } from "../values/column-values.ts";
 import { commonTime } from "../values/common-values.ts";
 import { parseLooseTime } from "../values/loose-time.ts";
 import { compareDigits, compareNumbers, compareTexts, compareWithinMicrosecond, numberOf } from "../values/value-order.ts";

@@ -4,7 +4,7 @@
  */
 
 import { type ColumnKind, type ColumnType, DECIMAL_PRECISION_MAX, decimalDigitsOf, kindOf } from "../../domain/typed-column.ts";
-import { hasHalfSurrogate } from "../../lib/encoding/json-text.ts";
+import { hasHalfSurrogate, unquote } from "../../lib/encoding/json-text.ts";
 import { quoteNotFinite } from "./json-body.ts";
 
 /** A timestamp is a bigint of microseconds since 1970, a date a number of days, a decimal a bigint without its point, and JSON is text. */
@@ -96,12 +96,6 @@ export function digitsOf(text: string): Digits | null {
 /** Whether the value is a reason to widen a column of numbers. A string is not, because "1.000" may mean a thousand. */
 export function isBareNumber(json: string): boolean {
   return DECIMAL.test(json);
-}
-
-/** Returns the content of a string, and any other value as it is written. */
-export function unquote(json: string): string {
-  if (json[0] !== '"') return json;
-  return json.includes("\\") ? JSON.parse(json) : json.slice(1, -1);
 }
 
 function toLong(json: string): bigint | null {

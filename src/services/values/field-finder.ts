@@ -1,6 +1,6 @@
 /**
  * Finds given fields in JSON and validates it, in one pass that allocates nothing. It runs for every exported or searched record, where
- * `JSON.parse` and `visitFields` together would take several times as long.
+ * `JSON.parse` and `visitMembers` together would take several times as long.
  */
 import { DEPTH_MAX } from "../../lib/encoding/json-text.ts";
 

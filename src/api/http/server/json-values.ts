@@ -1,16 +1,11 @@
 /** Counts the values of a JSON body without parsing it, to estimate the memory that its request takes. */
 
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import { COMMA, QUOTE } from "../../../lib/encoding/ascii.ts";
+import { END, JsonTokens } from "../../../lib/encoding/json-tokens.ts";
 
 /** The fields that hold a job's own JSON, with the colon that follows a field's name. */
 const JOB_FIELDS = ["result", "progress", "value"].map((name) => utf8Encoder.encode(`"${name}":`));
-const COMMA = 0x2c;
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
-const OPEN_BRACKET = 0x5b;
-const CLOSE_BRACKET = 0x5d;
-const OPEN_BRACE = 0x7b;
-const CLOSE_BRACE = 0x7d;
 
 export interface ValueCounts {
   /** Each of these may name a stream, a partition, a queue or a job. */
@@ -23,18 +18,13 @@ export interface ValueCounts {
 export function countValues(json: Uint8Array): ValueCounts {
   let requestValues = 0;
   let jobValues = 0;
-  let depth = 0;
+  const tokens = new JsonTokens(json);
   /** The depth of the object whose field with a job's JSON is being read. */
   let jobDepth = Number.POSITIVE_INFINITY;
-  for (let at = 0; at < json.length; at++) {
-    const byte = json[at];
-    if (byte === OPEN_BRACKET || byte === OPEN_BRACE) depth += 1;
-    else if (byte === CLOSE_BRACKET || byte === CLOSE_BRACE) depth -= 1;
-    else if (byte === QUOTE) {
-      if (depth < jobDepth && isJobField(json, at)) jobDepth = depth;
-      at = endOfString(json, at);
-    } else if (byte === COMMA && depth > jobDepth) jobValues += 1;
-    else if (byte === COMMA) {
+  for (let first = tokens.next(); first !== END; first = tokens.next()) {
+    if (first === QUOTE && tokens.depth < jobDepth && isJobField(json, tokens.start)) jobDepth = tokens.depth;
+    else if (first === COMMA && tokens.depth > jobDepth) jobValues += 1;
+    else if (first === COMMA) {
       requestValues += 1;
       jobDepth = Number.POSITIVE_INFINITY;
     }
@@ -44,11 +34,4 @@ export function countValues(json: Uint8Array): ValueCounts {
 
 function isJobField(json: Uint8Array, start: number): boolean {
   return JOB_FIELDS.some((field) => field.every((byte, at) => json[start + at] === byte));
-}
-
-/** Returns the position of the quote that ends the string which begins at `start`, or else the end of `json`. */
-function endOfString(json: Uint8Array, start: number): number {
-  let at = start + 1;
-  while (at < json.length && json[at] !== QUOTE) at += json[at] === BACKSLASH ? 2 : 1;
-  return at;
 }

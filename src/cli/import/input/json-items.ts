@@ -1,16 +1,16 @@
 /** Walks the elements of a JSON array, or the members of an object, in a file of any size. It checks only quotes and nesting. */
 
 import {
-  BACKSLASH,
+  CARRIAGE_RETURN,
   CLOSE_BRACE,
   CLOSE_BRACKET,
   COLON,
   COMMA,
   isJsonWhiteSpace,
+  LINE_FEED,
   OPEN_BRACE,
-  OPEN_BRACKET,
-  QUOTE,
 } from "../../../lib/encoding/ascii.ts";
+import { END, JsonTokens } from "../../../lib/encoding/json-tokens.ts";
 import { KIB } from "../../../lib/units.ts";
 import type { InputFile } from "./input-file.ts";
 
@@ -35,7 +35,7 @@ export class JsonItems {
   readonly #isObject: boolean;
   #chunk: Uint8Array;
   #chunkStart: number;
-  #at = 1;
+  readonly #tokens: JsonTokens;
   #isEnded = false;
   #isFirst = true;
 
@@ -44,45 +44,38 @@ export class JsonItems {
     this.#file = file;
     this.#chunk = file.read(position, CHUNK_BYTES);
     this.#chunkStart = position;
-    this.#isObject = this.#chunk[0] === OPEN_BRACE;
+    this.#tokens = new JsonTokens(this.#chunk);
+    this.#isObject = this.#tokens.next() === OPEN_BRACE;
   }
 
   /** The position of the first byte that has not been looked at. */
   get position(): number {
-    return this.#chunkStart + this.#at;
+    return this.#chunkStart + this.#tokens.end;
   }
 
   /** Returns null after the last item, and if the file ends before the item does. */
   next(): JsonItem | null {
     if (this.#isEnded) return null;
-    let [start, valueStart, end, firstByte, depth] = [-1, -1, -1, 0, 0];
+    const tokens = this.#tokens;
+    const item = { start: -1, valueStart: -1, end: -1, firstByte: 0 };
     let isInName = this.#isObject;
-    let isInString = false;
-    let isEscaped = false;
-    for (; this.#at < this.#chunk.length || this.#load(); this.#at++) {
-      const byte = this.#chunk[this.#at] ?? 0;
-      if (isInString) {
-        isInString = isEscaped || byte !== QUOTE;
-        isEscaped = !isEscaped && byte === BACKSLASH;
-      } else if (isJsonWhiteSpace(byte)) {
-        this.hasLineBreak ||= byte === 0x0a || byte === 0x0d;
-        continue;
-      } else if (depth === 0 && (byte === COMMA || byte === CLOSE_BRACKET || byte === CLOSE_BRACE)) {
-        this.#at++;
-        this.#isEnded = byte !== COMMA;
-        this.isClosed = byte === (this.#isObject ? CLOSE_BRACE : CLOSE_BRACKET);
-        const isEmpty = this.#isFirst && this.#isEnded && start < 0;
+    for (let first = this.#nextToken(); first !== END; first = this.#nextToken()) {
+      if (tokens.depth === 0 || (tokens.depth === 1 && first === COMMA)) {
+        this.#isEnded = first !== COMMA;
+        this.isClosed = first === (this.#isObject ? CLOSE_BRACE : CLOSE_BRACKET);
+        const isEmpty = this.#isFirst && this.#isEnded && item.start < 0;
         this.#isFirst = false;
-        return isEmpty ? null : { start, valueStart, end, firstByte };
-      } else {
-        if (start < 0) start = this.position;
-        if (isInName) isInName = byte !== COLON;
-        else if (valueStart < 0) [valueStart, firstByte] = [this.position, byte];
-        isInString = byte === QUOTE;
-        if (byte === OPEN_BRACKET || byte === OPEN_BRACE) depth++;
-        else if (byte === CLOSE_BRACKET || byte === CLOSE_BRACE) depth--;
+        return isEmpty ? null : item;
       }
-      end = this.#chunkStart + this.#at + 1;
+      const tokenStart = this.#chunkStart + tokens.start;
+      if (item.start < 0) item.start = tokenStart;
+      if (isInName) isInName = first !== COLON;
+      else if (item.valueStart < 0) {
+        item.valueStart = tokenStart;
+        item.firstByte = first;
+      }
+      while (tokens.isUnterminated) if (!this.#load()) break;
+      item.end = this.position;
     }
     this.#isEnded = true;
     return null;
@@ -94,10 +87,23 @@ export class JsonItems {
     return from >= 0 ? this.#chunk.subarray(from, from + end - start) : this.#file.read(start, end - start);
   }
 
+  /** A literal that spans two chunks becomes two tokens, which makes no difference to an item. */
+  #nextToken(): number {
+    const tokens = this.#tokens;
+    for (;;) {
+      const spaceStart = tokens.end;
+      const first = tokens.next();
+      for (let at = spaceStart; at < tokens.start; at++)
+        this.hasLineBreak ||= this.#chunk[at] === LINE_FEED || this.#chunk[at] === CARRIAGE_RETURN;
+      if (first !== END || !this.#load()) return first;
+    }
+  }
+
+  /** Returns false at the end of the file. */
   #load(): boolean {
     this.#chunkStart += this.#chunk.length;
     this.#chunk = this.#file.read(this.#chunkStart, CHUNK_BYTES);
-    this.#at = 0;
+    this.#tokens.continueWith(this.#chunk);
     return this.#chunk.length > 0;
   }
 }

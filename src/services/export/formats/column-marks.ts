@@ -12,8 +12,10 @@
  * | `body` | a body that could not be read as a JSON object |
  * | `unit-s`, `unit-ms`, `unit-us`, `unit-ns` | a number that it has read as a time in this unit |
  */
+
 import { type ColumnType, DECIMAL_PRECISION_MAX, isNumberType } from "../../../domain/typed-column.ts";
-import { digitsOf, EPOCH_UNITS, isBareNumber, unquote } from "../../values/column-values.ts";
+import { unquote } from "../../../lib/encoding/json-text.ts";
+import { digitsOf, EPOCH_UNITS, isBareNumber } from "../../values/column-values.ts";
 
 export type TimeUnit = (typeof EPOCH_UNITS)[number]["name"];
 export type DigitKind = "whole" | "scale";

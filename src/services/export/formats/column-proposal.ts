@@ -1,4 +1,5 @@
 /** Proposes typed columns from a sample of bodies. A field gets the most specific type that changes none of its values. */
+
 import {
   type ColumnType,
   commonNumberType,
@@ -9,11 +10,11 @@ import {
   TYPED_COLUMNS_MAX,
   type TypedColumn,
 } from "../../../domain/typed-column.ts";
+import { unquote, visitMembers } from "../../../lib/encoding/json-text.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
-import { digitsOf, holdsExactly, isBlank, parseEpoch, unquote } from "../../values/column-values.ts";
+import { digitsOf, holdsExactly, isBlank, parseEpoch } from "../../values/column-values.ts";
 import { jsonOf } from "../../values/json-body.ts";
-import { visitFields } from "../../values/json-fields.ts";
 import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
 
 /** A deeper object becomes one JSON column. */
@@ -144,11 +145,10 @@ function isEnvelope(prefix: string, paths: readonly string[]): boolean {
 function fieldsOf(objects: readonly string[], prefix: string, depth: number, declared: Declared): Field[] {
   const fields = new Map<string, string[]>();
   for (const text of objects) {
-    visitFields(text, (name, start, end) => {
+    visitMembers(text, (name, start, end) => {
       const values = fields.get(prefix + name) ?? [];
       if (!text.startsWith("null", start)) values.push(text.slice(start, end));
       fields.set(prefix + name, values);
-      return false;
     });
   }
   // A row of a change event can have any number of fields.

@@ -2,6 +2,7 @@
  * Finds the typed columns that no longer suit a sample of bodies or their schemas. The column's earlier values may not be in the
  * sample, so a finding says if the type that it suggests could change them.
  */
+
 import {
   type ColumnType,
   commonNumberType,
@@ -14,7 +15,8 @@ import {
   kindOf,
   type TypedColumn,
 } from "../../../domain/typed-column.ts";
-import { converterOf, digitsOf, holdsExactly, isBareNumber, isBlank, unquote } from "../../values/column-values.ts";
+import { unquote } from "../../../lib/encoding/json-text.ts";
+import { converterOf, digitsOf, holdsExactly, isBareNumber, isBlank } from "../../values/column-values.ts";
 import { FieldFinder } from "../../values/field-finder.ts";
 import { type DeclaredField, isNotFinite, objectsOf, scaleOf } from "./column-proposal.ts";
 

@@ -2,10 +2,10 @@
 
 import { expect, test } from "bun:test";
 import { COLUMN_KINDS, parseColumnType } from "../../../../src/domain/typed-column.ts";
+import { visitMembers } from "../../../../src/lib/encoding/json-text.ts";
 import { ColumnExtractor } from "../../../../src/services/export/formats/column-extractor.ts";
 import { converterOf } from "../../../../src/services/values/column-values.ts";
 import { jsonOf } from "../../../../src/services/values/json-body.ts";
-import { visitFields } from "../../../../src/services/values/json-fields.ts";
 import { extractColumns } from "../../../support/extracted-columns.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
@@ -31,10 +31,18 @@ function jsonFrom(random: SeededRandom, depth: number): string {
   return kind === 1 ? `[${some(() => jsonFrom(random, depth + 1))}]` : random.pick(VALUES);
 }
 
+/** Adds the fields of an object, and those of the objects in it. Returns false for any other value. */
+function addFields(fields: Map<string, string>, text: string, prefix: string): boolean {
+  return visitMembers(text, (name, start, end) => {
+    fields.set(prefix + name, text.slice(start, end));
+    addFields(fields, text.slice(start, end), `${prefix}${name}.`);
+  });
+}
+
 /** Returns the values, and then the ids of the columns that the body does not fit. */
 function expectedOf(body: Uint8Array): unknown[] {
   const [text, fields] = [jsonOf(body), new Map<string, string>()];
-  const isObject = text !== null && visitFields(text, (path, start, end) => Boolean(fields.set(path, text.slice(start, end))));
+  const isObject = text !== null && addFields(fields, text, "");
   const jsons = COLUMNS.map(({ path }) => fields.get(path) ?? "null");
   const values = COLUMNS.map(({ id, type }) => (jsons[id] === "null" ? null : converterOf(type)(jsons[id] ?? "")));
   const hasContent = (json = "null"): boolean => !/^(?:null|" *")$/.test(json);
