@@ -15,7 +15,7 @@ import { AppendAcks } from "./acks.ts";
 import { appendFile } from "./append-file.ts";
 import { appendTombstone } from "./append-tombstone.ts";
 import { AppendHints } from "./hints.ts";
-import { INPUT_ENCODINGS } from "./input-encoding.ts";
+import { ENCODING_FLAG, INPUT_ENCODINGS } from "./input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
 import { AppendRun, AppendStopped } from "./run.ts";
 
@@ -26,11 +26,11 @@ export const CLI_TOPIC_PRODUCER_IDS = 256;
 
 export const APPEND_COMMAND: CommandDetails = {
   description: [
-    "Reads UTF-8 lines from stdin and appends each as a record, in order and exactly once. A single line is sent immediately; lines " +
+    "Reads lines of text from stdin and appends each as a record, in order and exactly once. A single line is sent immediately; lines " +
       "that arrive faster than the server responds are batched. The line ending is not part of the record, and is optional on the last " +
       "line. Memory use is bounded for any input size.",
-    "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines and a byte order " +
-      "mark are skipped, and anything else stops the command with its line number.",
+    "On a JSON stream each JSON value is a record. A value starts on a new line and may span several; blank lines are skipped, " +
+      "and anything else stops the command with its line number.",
     "With --key-field, the input is read as JSON on a stream of any type, and a value without that field stops the command.",
     'Acknowledgements go to stderr, for example "start=0 next=1": the position of the first record, and the position after the last. ' +
       "There is one per record, or with --batch N one per request of up to N records. If stderr is a terminal and stdin is not, a " +
@@ -56,12 +56,7 @@ export const APPEND_COMMAND: CommandDetails = {
     ),
     defineCallFlag("--batch", "NUMBER", `maximum records per acknowledgement, 1 to ${BATCH_RECORDS_MAX}; only 1 over Durable Streams`, 1),
     defineCallFlag("--from-line", "NUMBER", "first line of the input to append, counted from 1", 1),
-    defineCallFlag(
-      "--encoding",
-      INPUT_ENCODINGS.join("|"),
-      `encoding of the input: ${INPUT_ENCODINGS.join(", ")}; records are stored as UTF-8`,
-      "utf-8",
-    ),
+    ENCODING_FLAG,
     RETRY_FLAG,
   ],
   isClient: true,

@@ -44,10 +44,12 @@ export class AppendHints {
         return `to read it in that encoding: ${this.resume(remedy.line, remedy.encoding)}`;
       case "decompress":
         return `to decompress it: ${remedy.compression} -dc FILE | ${this.#append(this.#repeat("--from-line", "--encoding"))}`;
-      case "convert": {
-        const iconv = `iconv -f ${remedy.encoding.toUpperCase()} -t UTF-8`;
-        const source = remedy.line === 1 ? `${iconv} FILE` : `tail -n +${remedy.line} FILE | ${iconv}`;
-        return `to convert it: ${source} | ${this.#append("")}`;
+      case "convert":
+        return `convert it to UTF-8, then resume with: ${this.resume(remedy.line, "utf-8")}`;
+      case "nul": {
+        // `--encoding` applies to the whole input, also to the lines that are skipped.
+        const ifUtf16 = remedy.line === 1 ? "add --encoding utf-16le or utf-16be" : "convert it to UTF-8 and resume there";
+        return `if so, ${ifUtf16}; to keep NUL bytes: ${this.resume(remedy.line, "utf-8")}`;
       }
     }
   }

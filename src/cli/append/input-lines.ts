@@ -1,28 +1,18 @@
 /** Turns the input of `pico append` into numbered lines of valid UTF-8. Holds at most one unfinished line. */
-import { isUtf8 } from "node:buffer";
 import { REQUEST_BYTES_DEFAULT } from "../../domain/limits.ts";
-import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { LINE_FEED } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { compressionOf } from "./compression.ts";
-import {
-  couldBeWindows1252,
-  decodeWindows1252,
-  detectWideEncoding,
-  ENCODING_SAMPLE_BYTES,
-  type InputEncoding,
-  Utf16Converter,
-} from "./input-encoding.ts";
+import { compressionOf, MAGIC_BYTES } from "./compression.ts";
+import { InputDecoder, type InputEncoding } from "./input-encoding.ts";
 import { InvalidInput } from "./invalid-input.ts";
 import { LineSplitter, LineTooLong } from "./line-splitter.ts";
 
 /** The longest accepted line: the largest record that a server with default settings accepts. */
 export const CLI_LINE_BYTES_MAX = REQUEST_BYTES_DEFAULT;
-/** Bytes shown on each side of the first one that is not ASCII. */
-const EXCERPT_BYTES = 20;
 
 export interface InputOptions {
-  /** Null means UTF-8, with a check that the input is not UTF-16 or UTF-32. */
+  /** That of `--encoding`, if it is given. */
   readonly encoding: InputEncoding | null;
   /** The lines before this one are skipped unchecked. Lines count from 1. */
   readonly fromLine: number;
@@ -31,15 +21,13 @@ export interface InputOptions {
 export class InputLines {
   readonly #options: InputOptions;
   readonly #splitter = new LineSplitter(CLI_LINE_BYTES_MAX);
-  readonly #converter: Utf16Converter | null;
-  /** The start of the input, held until it is long enough to show its encoding; null after that. */
-  #start: Uint8Array | null = EMPTY_BYTES;
+  /** The start of the input, held until it is long enough to show a byte order mark or a compression. */
+  #start: Uint8Array = EMPTY_BYTES;
+  #decoder: InputDecoder | null = null;
   #number = 0;
 
   constructor(options: InputOptions) {
-    const { encoding } = options;
     this.#options = options;
-    this.#converter = encoding === "utf-16le" || encoding === "utf-16be" ? new Utf16Converter(encoding) : null;
   }
 
   /** The number of the line that was yielded last. */
@@ -51,18 +39,22 @@ export class InputLines {
   *split(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
     const isEnd = chunk.length === 0;
     let bytes = chunk;
-    if (this.#start !== null) {
-      bytes = Buffer.concat([this.#start, chunk]);
-      this.#start = isEnd || bytes.length >= ENCODING_SAMPLE_BYTES || bytes.includes(LINE_FEED) ? null : bytes;
-      if (this.#start !== null) return;
-      this.#checkStart(bytes);
+    if (this.#decoder === null) {
+      const start = Buffer.concat([this.#start, chunk]);
+      if (!isEnd && start.length < MAGIC_BYTES && !start.includes(LINE_FEED)) {
+        this.#start = start;
+        return;
+      }
+      this.#decoder = this.#openDecoder(start);
+      bytes = start.subarray(this.#decoder.markBytes);
     }
-    if (this.#converter !== null) bytes = this.#converter.convert(bytes);
-    if (this.#converter !== null && isEnd) bytes = concatBytes([bytes, this.#converter.end()]);
+    const decoder = this.#decoder;
     try {
-      for (const line of this.#splitter.split(this.#skipLines(bytes))) yield this.#check(line);
+      for (const part of decoder.isUtf16 ? this.#convertUtf16(decoder, bytes, isEnd) : [bytes]) {
+        for (const line of this.#splitter.split(this.#skipLines(part))) yield this.#check(decoder, line);
+      }
       const rest = isEnd ? this.#splitter.rest() : null;
-      if (rest !== null) yield this.#check(rest);
+      if (rest !== null) yield this.#check(decoder, rest);
       if (isEnd) this.#checkFromLineReached();
     } catch (error) {
       if (!(error instanceof LineTooLong)) throw error;
@@ -71,15 +63,29 @@ export class InputLines {
     }
   }
 
-  #checkStart(bytes: Uint8Array): void {
-    const { encoding: given, fromLine: line } = this.#options;
-    const compression = compressionOf(bytes);
+  #openDecoder(start: Uint8Array): InputDecoder {
+    const { encoding, fromLine } = this.#options;
+    const compression = compressionOf(start);
     if (compression !== null) throw new InvalidInput(`the input is compressed with ${compression}`, { kind: "decompress", compression });
-    const encoding = given === "utf-8" ? null : detectWideEncoding(bytes);
-    if (encoding === null || encoding === given) return;
-    const message = `the input is ${encoding.toUpperCase()}, not ${(given ?? "utf-8").toUpperCase()}`;
-    const isSupported = encoding === "utf-16le" || encoding === "utf-16be";
-    throw new InvalidInput(message, isSupported ? { kind: "decode", line, encoding } : { kind: "convert", line, encoding });
+    const decoder = new InputDecoder(start, encoding);
+    // In UTF-16LE, the only NUL byte of the first line may be that of its line feed, which is split off with the second line.
+    if (!decoder.isUtf16 && fromLine === 1) decoder.refuseNul(start.subarray(0, start.indexOf(LINE_FEED) + 2), "line 1", 1);
+    return decoder;
+  }
+
+  /** Converts at most one line at a time, so that the lines before a broken character are still yielded, and the error names its line. */
+  *#convertUtf16(decoder: InputDecoder, bytes: Uint8Array, isEnd: boolean): Generator<Uint8Array, void, undefined> {
+    let from = 0;
+    do {
+      const lineFeedAt = bytes.indexOf(LINE_FEED, from);
+      const end = lineFeedAt < 0 ? bytes.length : lineFeedAt + (decoder.encoding === "utf-16le" ? 2 : 1);
+      const part = decoder.convertUtf16(bytes.subarray(from, end), { isEnd: isEnd && end >= bytes.length });
+      const line = this.#number + 1;
+      if (part === null)
+        throw new InvalidInput(`line ${line} is not valid UTF-16`, { kind: "correct", line: Math.max(line, this.#options.fromLine) });
+      yield part;
+      from = end;
+    } while (from < bytes.length);
   }
 
   /** Resuming just after the last line is allowed, whether or not that line ends with a line feed. */
@@ -100,28 +106,8 @@ export class InputLines {
     return bytes.subarray(from);
   }
 
-  #check(bytes: Uint8Array): Uint8Array {
+  #check(decoder: InputDecoder, bytes: Uint8Array): Uint8Array {
     const line = ++this.#number;
-    const { encoding: given } = this.#options;
-    const isValid = isUtf8(bytes);
-    if (this.#converter !== null) {
-      if (isValid) return bytes;
-      throw new InvalidInput(`line ${line} is not valid UTF-16`, { kind: "skip", lastLine: line });
-    }
-    // Files change their encoding midway if another program appends to them, as `>>` does in Windows PowerShell.
-    const encoding = given !== "utf-8" && (!isValid || bytes.includes(0)) ? detectWideEncoding(bytes) : null;
-    if (encoding !== null) {
-      throw new InvalidInput(`line ${line} is ${encoding.toUpperCase()}, not UTF-8`, { kind: "convert", line, encoding });
-    }
-    // Also with Windows-1252: its accented letters almost never form valid UTF-8, and a file may mix the two.
-    if (isValid) return bytes;
-    if (given === "windows-1252") return utf8Encoder.encode(decodeWindows1252(bytes));
-    if (!couldBeWindows1252(bytes)) {
-      throw new InvalidInput(`line ${line} is not UTF-8: it holds binary data or a broken character`, { kind: "skip", lastLine: line });
-    }
-    const at = bytes.findIndex((byte) => byte >= 0x80);
-    const excerpt = JSON.stringify(decodeWindows1252(bytes.subarray(Math.max(0, at - EXCERPT_BYTES), at + EXCERPT_BYTES)));
-    const message = `line ${line} is not UTF-8: in Windows-1252 (Latin-1) it reads ${excerpt}`;
-    throw new InvalidInput(message, { kind: "decode", line, encoding: "windows-1252" });
+    return decoder.toUtf8(bytes, `line ${line}`, line);
   }
 }

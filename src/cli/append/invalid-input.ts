@@ -1,5 +1,5 @@
 import type { Compression } from "./compression.ts";
-import type { InputEncoding, WideEncoding } from "./input-encoding.ts";
+import type { InputEncoding } from "./input-encoding.ts";
 
 /** How a second run gets past invalid input. */
 export type InputRemedy =
@@ -9,8 +9,10 @@ export type InputRemedy =
   | { readonly kind: "correct"; readonly line: number }
   /** The input is in `encoding`, at least from `line` on. */
   | { readonly kind: "decode"; readonly line: number; readonly encoding: InputEncoding }
-  /** The same, but `pico append` cannot convert it itself. */
-  | { readonly kind: "convert"; readonly line: number; readonly encoding: WideEncoding }
+  /** From `line` on, the input is not in any encoding that `--encoding` could name. */
+  | { readonly kind: "convert"; readonly line: number }
+  /** `line` has a NUL byte. Either the encoding is wrong, or the byte is meant. */
+  | { readonly kind: "nul"; readonly line: number }
   | { readonly kind: "decompress"; readonly compression: Compression };
 
 /** Part of the input of `pico append` cannot become a record. The message names the line. */

@@ -1,13 +1,13 @@
-/** Small text files that people write by hand, in whatever encoding their editor or shell chose. */
+/** Small text files that people write by hand. */
 
-import { decodeSavedText } from "../../io/storage/file/named-file.ts";
 import { concatBytes } from "../../lib/bytes.ts";
+import { decodeSavedText } from "../../lib/encoding/saved-text.ts";
 import { KIB, MIB } from "../../lib/units.ts";
 import type { DataInput } from "./program-process.ts";
 
 const INPUT_BYTES_MAX = 1 * MIB;
 
-/** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes, without a byte order mark. Returns null for anything else. */
+/** Decodes UTF-8, or UTF-16 with a byte order mark. Returns null for anything else. */
 export function decodeText(bytes: Uint8Array): string | null {
   const text = decodeSavedText(bytes);
   return text.includes("\0") || text.includes("\ufffd") ? null : text;

@@ -7,7 +7,7 @@ import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { sleep } from "../../lib/clock.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
+import { ENCODING_FLAG, INPUT_ENCODINGS } from "../append/input-encoding.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
@@ -42,7 +42,7 @@ export const IMPORT_COMMAND: CommandDetails = {
   flags: [
     { ...defineCallFlag("--key-column", "COLUMN", "take each record's key from this column, such as id or user.id", null), short: "-k" },
     defineCallFlag("--format", IMPORT_FORMATS.join("|"), "format of the files", "by their names"),
-    defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), `encoding of text files: ${INPUT_ENCODINGS.join(", ")}`, "UTF-8 or UTF-16"),
+    ENCODING_FLAG,
     defineCallFlag("--label", "TEXT", "makes this a separate import, to append the same records again", null),
     RETRY_FLAG,
     ...flagGroup("CSV:", [

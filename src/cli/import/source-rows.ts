@@ -86,7 +86,10 @@ function inFile({ name }: Source, error: unknown): unknown {
 }
 
 function remedyOf({ remedy }: InvalidInput): string {
+  if (remedy.kind === "decode" && remedy.encoding === "utf-8")
+    return "import the file without --encoding, and save all of it as UTF-8 if that fails";
   if (remedy.kind === "decode") return `use --encoding ${remedy.encoding}, or save the file as UTF-8`;
+  if (remedy.kind === "nul") return "use --encoding utf-16le or utf-16be, or save the file as UTF-8; --encoding utf-8 keeps NUL bytes";
   if (remedy.kind === "decompress") return "decompress it first";
   return remedy.kind === "convert" ? "save the file as UTF-8" : "correct or remove it";
 }

@@ -7,12 +7,13 @@ import { headersOfOptions, type SendOptions } from "../../client/queue/sending/s
 import { SourceAppender } from "../../client/queue/sending/source-appender.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { withoutByteOrderMark } from "../../lib/encoding/saved-text.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
 import { CLI_PRODUCER_IDS, runUntilInterrupted } from "../append/append.ts";
 import { AppendHints } from "../append/hints.ts";
-import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
+import { ENCODING_FLAG, INPUT_ENCODINGS } from "../append/input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "../append/record-flags.ts";
 import { AppendRun } from "../append/run.ts";
 import { RETRY_FLAG, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
@@ -30,7 +31,6 @@ import { readDuration } from "./setting-flags.ts";
 const FORMATS = ["auto", "lines", "json"] as const;
 /** The flags that apply only to stdin. */
 const INPUT_FLAGS = ["--key-field", "--format", "--encoding", "--from-line"];
-const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf];
 /** Space, tab and carriage return. */
 const BLANKS = [0x20, 0x09, 0x0d];
 
@@ -54,7 +54,7 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
     defineCallFlag("--ref", null, "print the reference of MESSAGE, as --output also does", null),
     ...RECORD_FLAGS,
     defineCallFlag("--format", FORMATS.join("|"), "whether stdin holds lines of text or JSON values", "auto"),
-    defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), `encoding of stdin: ${INPUT_ENCODINGS.join(", ")}`, "utf-8"),
+    ENCODING_FLAG,
     defineCallFlag("--from-line", "NUMBER", "skip the lines of stdin before this one", 1),
     RETRY_FLAG,
   ],
@@ -164,6 +164,6 @@ function isJsonInput(firstLine: string): boolean {
 
 /** Neither a blank line nor a byte order mark is a job. Joined files have a mark at the start of each. */
 function cleanLine(line: Uint8Array): Uint8Array | null {
-  const text = BYTE_ORDER_MARK.every((byte, at) => line[at] === byte) ? line.subarray(BYTE_ORDER_MARK.length) : line;
+  const text = withoutByteOrderMark(line);
   return text.every((byte) => BLANKS.includes(byte)) ? null : text;
 }

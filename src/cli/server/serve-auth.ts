@@ -1,7 +1,8 @@
 /** Reads the auth flags of `pico serve`. No error repeats a token, even one that was given to the wrong flag. */
 import { resolve } from "node:path";
 import { parseToken, type Token } from "../../domain/auth/token-format.ts";
-import { decodeSavedText, invalidFile, readNamedFile } from "../../io/storage/file/named-file.ts";
+import { invalidFile, readNamedFile } from "../../io/storage/file/named-file.ts";
+import { decodeSavedText } from "../../lib/encoding/saved-text.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { AuthSettings } from "../../node/config/settings.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";

@@ -1,6 +1,7 @@
 /** Parses PEM files of certificates and private keys. Errors are `settings` errors that name the file and never repeat its content. */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
-import { decodeSavedText, invalidFile, type NamedFile } from "../storage/file/named-file.ts";
+import { decodeSavedText } from "../../lib/encoding/saved-text.ts";
+import { invalidFile, type NamedFile } from "../storage/file/named-file.ts";
 
 const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----/gs;
 /** The tag of an ASN.1 sequence, which starts every DER and PKCS #12 file. */

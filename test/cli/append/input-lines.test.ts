@@ -1,5 +1,4 @@
 import { expect, test } from "bun:test";
-import { detectWideEncoding } from "../../../src/cli/append/input-encoding.ts";
 import { InputLines, type InputOptions } from "../../../src/cli/append/input-lines.ts";
 
 function linesOf(bytes: Uint8Array, chunkBytes: number, options: Partial<InputOptions> = {}): string[] {
@@ -11,50 +10,61 @@ function linesOf(bytes: Uint8Array, chunkBytes: number, options: Partial<InputOp
   return found;
 }
 
-test.each([1, 2, 3, 5, 100])("UTF-16 is detected and converted in chunks of %d bytes", (chunkBytes) => {
-  const little = Buffer.from("skipped\n😀 上\r\n\nlast", "utf16le");
-  const big = Buffer.from(little).swap16();
-  const expected = ["2:😀 上", "3:", "4:last"];
-  expect(linesOf(little, chunkBytes, { encoding: "utf-16le", fromLine: 2 })).toEqual(expected);
-  expect(linesOf(big, chunkBytes, { encoding: "utf-16be", fromLine: 2 })).toEqual(expected);
-  expect(() => linesOf(little, chunkBytes)).toThrow("the input is UTF-16LE, not UTF-8");
-  expect(() => linesOf(big, chunkBytes, { encoding: "utf-16le" })).toThrow("the input is UTF-16BE, not UTF-16LE");
+const utf16le = (text: string) => Buffer.from(text, "utf16le");
+const utf16be = (text: string) => utf16le(text).swap16();
+
+test.each([1, 2, 3, 5, 100])("UTF-16 is converted in chunks of %d bytes", (chunkBytes) => {
+  // The code units of 上 and ਅ each have the byte of a line feed.
+  const text = "skipped\n😀 上ਅ\r\n\nlast \ufffd";
+  const expected = ["2:😀 上ਅ", "3:", "4:last \ufffd"];
+  expect(linesOf(utf16le(text), chunkBytes, { encoding: "utf-16le", fromLine: 2 })).toEqual(expected);
+  expect(linesOf(utf16be(text), chunkBytes, { encoding: "utf-16be", fromLine: 2 })).toEqual(expected);
+  for (const encode of [utf16le, utf16be]) expect(linesOf(encode(`\ufeff${text}`), chunkBytes, { fromLine: 2 })).toEqual(expected);
 });
 
+test.each([null, "utf-8", "utf-16le", "windows-1252"] as const)(
+  "a byte order mark overrides the encoding %p, and is dropped",
+  (encoding) => {
+    for (const encode of [(text: string) => Buffer.from(text), utf16le, utf16be]) {
+      expect(linesOf(encode("\ufeffcafé\n"), 1, { encoding })).toEqual(["1:café"]);
+    }
+  },
+);
+
 test("a broken UTF-16 character is rejected by line number", () => {
-  for (const bytes of [Buffer.from("ab\nc\ud83d\nd\n", "utf16le"), Buffer.from("ab\ncd", "utf16le").subarray(0, -1)]) {
+  for (const bytes of [utf16le("ab\nc\ud83d\nd\n"), utf16le("ab\n\ude00d\n"), utf16le("ab\ncd").subarray(0, -1)]) {
     expect(() => linesOf(bytes, 100, { encoding: "utf-16le" })).toThrow("line 2 is not valid UTF-16");
   }
 });
 
-test.each(["hi\n", "Привет\nмир\n", "你好，世界\n上海\n", "你好\n世界\n", "こんにちは\r\n", '{"a":1}'])(
-  "%j in UTF-16 is detected without a mark",
+test.each(["hi\n", "Привет\nмир\n", "你好\n世界\n", "こんにちは\r\n", '{"a":1}'])(
+  "%j in UTF-16 without a mark is refused at once",
   (text) => {
-    expect(detectWideEncoding(Buffer.from(text, "utf16le"))).toBe("utf-16le");
-    expect(detectWideEncoding(Buffer.from(text, "utf16le").swap16())).toBe("utf-16be");
+    for (const encode of [utf16le, utf16be]) {
+      for (const encoding of [null, "windows-1252"] as const) {
+        expect(() => linesOf(encode(text), 100, { encoding })).toThrow("line 1 has a NUL byte");
+      }
+    }
   },
 );
 
-test.each(["", "\0\n", "ab\0\n", "abc\n\0de\n", "./one\0./two\0", "a\tb\tc\t\n", "\0\0\0\0\0\0\0\0"])(
-  "%j is not taken for UTF-16",
-  (text) => {
-    expect(detectWideEncoding(Buffer.from(text))).toBeNull();
-  },
-);
+test.each(["one", "four"])("UTF-16 after the UTF-8 line %j is refused at its own line", (line) => {
+  const bytes = Buffer.concat([Buffer.from(`${line}\n`), utf16le("some more text\r\n")]);
+  expect(() => linesOf(bytes, 100)).toThrow("line 2 has a NUL byte");
+});
 
-test.each(["one", "four"])("UTF-16 after the UTF-8 line %j is rejected at its own line", (line) => {
-  const bytes = Buffer.concat([Buffer.from(`${line}\n`), Buffer.from("some more text\r\n", "utf16le")]);
-  expect(() => linesOf(bytes, 100)).toThrow("line 2 is UTF-16LE, not UTF-8");
+test("UTF-32, whose mark starts with that of UTF-16, is refused", () => {
+  const bytes = new Uint8Array(Uint32Array.from("\ufeffone\n", (character) => character.charCodeAt(0)).buffer);
+  expect(() => linesOf(bytes, 100)).toThrow("line 1 has a NUL character");
 });
 
 test("--encoding utf-8 accepts input that looks like UTF-16", () => {
   expect(linesOf(Buffer.from("a\0b\0\n"), 100, { encoding: "utf-8" })).toEqual(["1:a\0b\0"]);
 });
 
-test("UTF-8 with a character cut short is not taken for Latin-1", () => {
-  expect(() => linesOf(Buffer.from("café €").subarray(0, -1), 100)).toThrow(
-    "line 1 is not UTF-8: it holds binary data or a broken character",
-  );
+test("invalid bytes after a byte order mark are refused, whatever the encoding", () => {
+  const bytes = Buffer.from("\ufeffcafé €").subarray(0, -1);
+  expect(() => linesOf(bytes, 100, { encoding: "windows-1252" })).toThrow("line 1 is not UTF-8, despite the input's byte order mark");
 });
 
 test("--from-line may name the line after the last, but not one far beyond it", () => {

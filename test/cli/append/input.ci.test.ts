@@ -93,18 +93,27 @@ describe.each(["pico", "ds"])("over %s", (protocol) => {
 });
 
 test.each([
-  ["UTF-16LE", "with a byte order mark", utf16le("\ufeffone\r\ncafé €\r\nnaïve\r\n")],
-  ["UTF-16LE", "without a byte order mark", utf16le("one\ncafé €\nnaïve")],
-  ["UTF-16BE", "with a byte order mark", utf16be("\ufeffone\ncafé €\nnaïve\n")],
-  ["UTF-16BE", "without a byte order mark", utf16be("one\ncafé €\nnaïve\n")],
-  ["UTF-16LE", "after a line of UTF-8", Buffer.concat([latin1("one\n"), utf16le("café €\r\nnaïve\r\n")])],
-  ["UTF-32LE", "without a byte order mark", Buffer.from(Uint32Array.from("one\ncafé €\nnaïve\n", (c) => c.charCodeAt(0)).buffer)],
-  ["Latin-1", "throughout", latin1("one\ncaf\xe9 \x80\nna\xefve\n")],
-  ["Latin-1", "in one line of UTF-8", Buffer.concat([latin1("one\ncaf\xe9 \x80\n"), Buffer.from("naïve\n")])],
-])("%s %s is named, and the suggested command appends the text", async (encoding, _, content) => {
+  ["UTF-8", Buffer.from("\ufeffone\r\ncafé €\r\nnaïve\r\n")],
+  ["UTF-16LE", utf16le("\ufeffone\r\ncafé €\r\nnaïve\r\n")],
+  ["UTF-16BE", utf16be("\ufeffone\ncafé €\nnaïve\n")],
+])("%s with a byte order mark is appended without it", async (_, content) => {
   await using file = await prepare("ds", "text/plain", content);
-  const { exitCode, message, hint } = await file.append();
-  expect([exitCode, message]).toEqual([1, expect.stringContaining(encoding)]);
+  expect((await file.append()).exitCode).toBe(0);
+  expect(await file.records()).toEqual(["one", "café €", "naïve"]);
+});
+
+test("Windows-1252 is refused, and the suggested command appends the text", async () => {
+  await using file = await prepare("ds", "text/plain", latin1("one\ncaf\xe9 \x80\nna\xefve\n"));
+  const { exitCode, hint } = await file.append();
+  expect([exitCode, hint]).toEqual([1, expect.stringContaining("--encoding windows-1252")]);
+  expect((await file.shell(hint)).exitCode).toBe(0);
+  expect(await file.records()).toEqual(["one", "café €", "naïve"]);
+});
+
+test("UTF-8 after Windows-1252 is not garbled, and the suggested commands append both", async () => {
+  await using file = await prepare("ds", "text/plain", Buffer.concat([latin1("one\ncaf\xe9 \x80\n"), Buffer.from("naïve\n")]));
+  const { message, hint } = await file.shell((await file.append()).hint);
+  expect(message).toContain("line 3 is UTF-8");
   expect((await file.shell(hint)).exitCode).toBe(0);
   expect(await file.records()).toEqual(["one", "café €", "naïve"]);
 });
@@ -128,8 +137,10 @@ test("compressed input is named, and the suggested command appends the text", as
   expect(await file.records()).toEqual(["a", "b"]);
 });
 
-test("a text stream keeps blank lines, unbalanced brackets and NULs", async () => {
+test("a text stream keeps blank lines and unbalanced brackets, and NULs with the suggested command", async () => {
   await using file = await prepare("pico", "text/plain", "{\n\nfirst\0second\0\n");
-  expect((await file.append()).exitCode).toBe(0);
+  const { message, hint } = await file.append();
+  expect(message).toContain("line 3 has a NUL byte");
+  expect((await file.shell(hint)).exitCode).toBe(0);
   expect(await file.records()).toEqual(["{", "", "first\0second\0"]);
 });

@@ -184,9 +184,9 @@ test("an invalid line ends the run once the lines before it are durable", async 
       "line 2 is empty: Durable Streams has no empty records; 1 line is durable; correct it and resume there, or skip it with: pico append /s --from-line 3 < FILE",
     ],
     [
-      [new Uint8Array([0xff, 0x01])],
+      ["a\0b\0"],
       true,
-      "line 1 is not UTF-8: it holds binary data or a broken character; no line is durable; correct it and resume there, or skip it with: pico append /s --from-line 2 < FILE",
+      "line 1 has a NUL byte, so it may be UTF-16; no line is durable; if so, add --encoding utf-16le or utf-16be; to keep NUL bytes: pico append /s --encoding utf-8 < FILE",
     ],
   ];
   for (const [chunks, allowsEmptyRecords, message] of cases) {

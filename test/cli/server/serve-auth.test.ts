@@ -48,7 +48,6 @@ test.each([
   ["a byte order mark and CRLF", `\ufeff${TEXT}\r\n\r\n`],
   ["UTF-16LE", Buffer.from(`\ufeff${TEXT}\r\n`, "utf16le")],
   ["UTF-16BE", Buffer.from(`\ufeff${TEXT}\r\n`, "utf16le").swap16()],
-  ["UTF-16 without a byte order mark", Buffer.from(TEXT, "utf16le")],
 ])("a token file may have %s", (_, content) => {
   expect(read(fileWith(content)).auth?.bootstrapToken).toEqual(TOKEN);
 });

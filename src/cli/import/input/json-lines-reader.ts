@@ -1,9 +1,9 @@
 /** Reads JSON Lines, pretty-printed values, or one table. A value becomes a body as it is written, unless the file is an export. */
 
-import { utf8Decoder } from "../../../lib/bytes.ts";
+import { EMPTY_BYTES, utf8Decoder } from "../../../lib/bytes.ts";
 import { membersOf } from "../../../lib/encoding/json-text.ts";
-import { MIB } from "../../../lib/units.ts";
-import { Utf16Converter } from "../../append/input-encoding.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
+import { InputDecoder } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import { JsonValues } from "../../append/json-values.ts";
 import { exportedRow, isExport } from "./exported-row.ts";
@@ -11,7 +11,7 @@ import { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { type JsonValue, readJsonTable } from "./json-table.ts";
 import type { FileRow, ReadContext } from "./reader.ts";
-import { textEncodingOf, textLines } from "./text-lines.ts";
+import { textLines } from "./text-lines.ts";
 
 export function* readJsonLines(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
   let isExported: boolean | null = null;
@@ -42,16 +42,22 @@ function* jsonValues(file: InputFile, context: ReadContext): Generator<JsonValue
 }
 
 function* tableRowsOrValues(file: InputFile, context: ReadContext): Generator<JsonValue, void, undefined> {
-  const encoding = textEncodingOf(file, context);
-  if (encoding === "utf-16le" || encoding === "utf-16be") {
-    using converted = InputFile.temporary();
-    const converter = new Utf16Converter(encoding);
-    for (const chunk of file.chunks(MIB)) converted.append(converter.convert(chunk));
-    converted.append(converter.end());
-    const table = readJsonTable(converted, context);
-    if (table !== null) return yield* table;
+  const decoder = new InputDecoder(file.read(0, KIB), context.options.encoding);
+  using converted = decoder.isUtf16 ? InputFile.temporary() : null;
+  // Invalid UTF-16 is left to the reader of lines, whose error says where it is.
+  const isReadable = converted === null || convertFile(file, decoder, converted);
+  const table = isReadable ? readJsonTable(converted ?? file, { ...context, decoder }) : null;
+  yield* table ?? jsonValues(file, context);
+}
+
+/** Returns false if the file is not valid UTF-16. */
+function convertFile(file: InputFile, decoder: InputDecoder, target: InputFile): boolean {
+  for (const chunk of file.chunks(MIB)) {
+    const bytes = decoder.convertUtf16(chunk, { isEnd: false });
+    if (bytes === null) return false;
+    target.append(bytes);
   }
-  yield* readJsonTable(file, context) ?? jsonValues(file, context);
+  return decoder.convertUtf16(EMPTY_BYTES, { isEnd: true }) !== null;
 }
 
 function trimmed(bytes: Uint8Array): Uint8Array {

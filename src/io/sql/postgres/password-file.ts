@@ -1,5 +1,6 @@
 /** Reads libpq's password file. Each line is `host:port:database:user:password`, where `*` matches anything and `\` escapes. */
 import fs from "node:fs";
+import { decodeSavedText } from "../../../lib/encoding/saved-text.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { isSocketDirectory, type PostgresConfig, type PostgresHost } from "./config.ts";
 
@@ -22,7 +23,7 @@ export function findPassword(config: PostgresConfig, { host, port }: PostgresHos
 
 function readLines({ path, isRequired }: NonNullable<PostgresConfig["passwordFile"]>): readonly string[] {
   try {
-    return fs.readFileSync(path, "utf8").split(/\r?\n/);
+    return decodeSavedText(fs.readFileSync(path)).split(/\r?\n/);
   } catch (error) {
     if (!isRequired) return [];
     throw new PicoError("database_failed", `cannot read the passfile of the database: ${messageOf(error)}`, { path }, error);

@@ -1,6 +1,7 @@
 /** Converts the TLS settings to the driver's options. */
 import fs from "node:fs";
 import tls from "node:tls";
+import { decodeSavedText } from "../../../lib/encoding/saved-text.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import type { PostgresTls } from "./config.ts";
 
@@ -48,7 +49,7 @@ function systemAuthorities(): string[] {
 /** `parameter` is the URL parameter that specified the file. */
 function readPem(parameter: string, path: string): string {
   try {
-    return fs.readFileSync(path, "utf8");
+    return decodeSavedText(fs.readFileSync(path));
   } catch (error) {
     throw new PicoError("database_failed", `cannot read the ${parameter} file of the database: ${messageOf(error)}`, { path }, error);
   }

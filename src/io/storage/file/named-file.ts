@@ -43,11 +43,3 @@ function unreadableFile(file: NamedFile, error: unknown): PicoError {
   const code = errnoOf(error) ?? "unknown error";
   return invalidFile(file, READ_PROBLEMS[code] ?? `cannot be read (${code})`);
 }
-
-/** Decodes text that starts with an ASCII character, in UTF-8 or in UTF-16 as Windows saves it, and drops a byte order mark. */
-export function decodeSavedText(bytes: Uint8Array): string {
-  const [first, second] = bytes;
-  if ((first === 0xff && second === 0xfe) || second === 0) return new TextDecoder("utf-16le").decode(bytes);
-  if ((first === 0xfe && second === 0xff) || first === 0) return new TextDecoder("utf-16be").decode(bytes);
-  return new TextDecoder().decode(bytes);
-}

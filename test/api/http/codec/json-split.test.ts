@@ -71,16 +71,12 @@ describe("JSON bodies", () => {
     expect(split('\uFEFF{"a":1}')).toEqual(['{"a":1}']);
   });
 
-  test.each(['{"a":1}', '\uFEFF{"a":1}', "1", '"漢"'])("the error names the encoding of %j in UTF-16 and UTF-32", (text) => {
-    const utf16 = Buffer.from(text, "utf16le");
-    const utf32 = Buffer.from(Uint32Array.from(text, (character) => character.charCodeAt(0)).buffer);
-    const bodies = {
-      "UTF-16LE": utf16,
-      "UTF-16BE": Buffer.from(utf16).swap16(),
-      "UTF-32LE": utf32,
-      "UTF-32BE": Buffer.from(utf32).swap32(),
-    };
-    for (const [encoding, body] of Object.entries(bodies)) expect(() => runInline(splitJsonBody(body))).toThrow(`body is ${encoding}`);
+  test.each(['{"a":1}', "1", '"漢"'])("%j in UTF-16 is rejected, and with a byte order mark as not UTF-8", (text) => {
+    const marked = Buffer.from(`\uFEFF${text}`, "utf16le");
+    for (const body of [marked, Buffer.from(marked).swap16()]) {
+      expect(() => runInline(splitJsonBody(body))).toThrow("body is not UTF-8");
+      expect(() => runInline(splitJsonBody(body.subarray(2)))).toThrow(expect.objectContaining({ code: "bad_request" }));
+    }
   });
 
   test("a long array is packed into small batches", () => {

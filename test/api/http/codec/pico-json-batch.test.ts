@@ -93,7 +93,7 @@ describe("decoding JSON batches", () => {
   test("a byte order mark is accepted, and the error for UTF-16 names it", () => {
     const text = '\uFEFF{"records":[{"body":"a"}]}';
     expect(decode(text)).toEqual([{ key: null, headers: [], body: bytes("a") }]);
-    expect(errorOf(() => decodePicoJsonBatch(Buffer.from(text, "utf16le"))).message).toContain("UTF-16LE");
+    expect(errorOf(() => decodePicoJsonBatch(Buffer.from(text, "utf16le"))).message).toContain("UTF-16");
   });
 
   test("a large batch is decoded in many steps, and the last member named records is used", () => {
