@@ -6,6 +6,7 @@ import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { durableMkdir, syncDirectory } from "../../io/storage/file/durable-mkdir.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
+import { EXPORT_MODES } from "../../io/storage/file/modes.ts";
 import { statPath } from "../../io/storage/file/path-info.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
@@ -33,7 +34,7 @@ export class StagedFiles implements AsyncDisposable {
   async create(path: string): Promise<StagedFile> {
     const target = join(this.#root, path);
     if ((await statPath(target)) !== null) throw fileExists(target);
-    if (this.#files.length === 0) await this.#write(() => durableMkdir(this.#directory));
+    if (this.#files.length === 0) await this.#write(() => durableMkdir(this.#directory, EXPORT_MODES.directory));
     const staged = join(this.#directory, `${this.#files.length}.partial`);
     this.#files.push({ staged, target });
     return { path, append: (bytes) => this.#write(() => fs.appendFile(staged, bytes)) };
@@ -49,7 +50,7 @@ export class StagedFiles implements AsyncDisposable {
           await handle.sync();
         }
         const directories = new Set(this.#files.map(({ target }) => dirname(target)));
-        for (const directory of directories) await durableMkdir(directory);
+        for (const directory of directories) await durableMkdir(directory, EXPORT_MODES.directory);
         for (const { staged, target } of this.#files) {
           await linkNew(staged, target);
           published.push(target);

@@ -4,6 +4,7 @@ import { dirname, join } from "node:path";
 import type { Random } from "../../lib/random.ts";
 import { KIB, MIB } from "../../lib/units.ts";
 import { isPathMissing, withFileErrors } from "../storage/file/errors.ts";
+import { PRIVATE_MODES } from "../storage/file/modes.ts";
 import type { Disk, DiskContent, DiskUsage } from "./disk.ts";
 
 /** Neither an object's key nor a WAL file can start with `~`. */
@@ -55,7 +56,7 @@ class FsDisk implements Disk {
 
   resizeReserve(sizeBytes: number): Promise<void> {
     return withFileErrors("resize", this.#reservePath, async () => {
-      const handle = await fs.open(this.#reservePath, fs.constants.O_RDWR | fs.constants.O_CREAT);
+      const handle = await fs.open(this.#reservePath, fs.constants.O_RDWR | fs.constants.O_CREAT, PRIVATE_MODES.file);
       try {
         let { size } = await handle.stat();
         if (size > sizeBytes) await handle.truncate(sizeBytes);

@@ -8,6 +8,7 @@ import { dirname, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { canSyncDirectories } from "../../directory-sync.ts";
+import { PRIVATE_MODES, passable } from "../../storage/file/modes.ts";
 import { SQLITE_BUSY_MS } from "./limits.ts";
 import { mountKindOf } from "./mount-table.ts";
 import { databaseError } from "./transaction.ts";
@@ -31,6 +32,8 @@ export function openSqliteFile(path: string): { readonly database: Database; rea
     const directory = dirname(resolve(path));
     createDirectory(directory);
     const warning = checkFileSystem(directory);
+    // SQLite would let every user read a new database. It gives the -wal and -shm files the mode of this one.
+    if (!fs.existsSync(path)) fs.appendFileSync(path, "", { mode: PRIVATE_MODES.file });
     const database = new Database(path, { create: true, readwrite: true, safeIntegers: true, strict: true });
     try {
       database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
@@ -77,7 +80,7 @@ export function openSqliteImmutable(path: string): Database {
 
 /** Creates the directory and syncs the new parents. SQLite syncs only the directory that contains its file. */
 function createDirectory(directory: string): void {
-  const firstCreated = fs.mkdirSync(directory, { recursive: true });
+  const firstCreated = fs.mkdirSync(directory, { recursive: true, mode: passable(PRIVATE_MODES.directory) });
   if (firstCreated === undefined || !canSyncDirectories(process.platform)) return;
   for (let created = directory; created.length >= firstCreated.length; created = dirname(created)) {
     const parent = fs.openSync(dirname(created), "r");

@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { canSyncDirectories } from "../../directory-sync.ts";
 import { errnoOf, isPathMissing } from "./errors.ts";
+import { PRIVATE_MODES, passable } from "./modes.ts";
 
 /**
  * Resolves when all current entries of the directory are on disk. Calls `onFailure` if the sync itself fails, but not if the
@@ -29,10 +30,10 @@ export async function syncDirectory(path: string, onFailure?: (error: unknown) =
 /**
  * Durably creates the directory and any missing parents. The entry of an existing directory is synced too, because an earlier
  * process may have died between creating and syncing it. An unreadable parent is skipped, which happens only if another user
- * created the directory.
+ * created the directory. An existing directory keeps its mode.
  */
-export async function durableMkdir(path: string): Promise<void> {
-  const firstCreated = await fs.mkdir(path, { recursive: true });
+export async function durableMkdir(path: string, mode = PRIVATE_MODES.directory): Promise<void> {
+  const firstCreated = await makeWithParents(path, mode);
   const parent = dirname(path);
   try {
     await syncDirectory(parent);
@@ -48,6 +49,15 @@ export async function durableMkdir(path: string): Promise<void> {
   }
 }
 
+/** Returns the first directory that it created. New parents are passable, because exported files may be put next to `path`. */
+async function makeWithParents(path: string, mode: number): Promise<string | undefined> {
+  const parent = dirname(path);
+  const isParentMissing = (await fs.access(parent).then(() => null, errnoOf)) === "ENOENT";
+  const firstParent = isParentMissing ? await fs.mkdir(parent, { recursive: true, mode: passable(mode) }) : undefined;
+  const created = await fs.mkdir(path, { recursive: true, mode });
+  return firstParent ?? created;
+}
+
 /**
  * Tracks the durability of directories under an existing root. Paths are relative to the root, which is `""`. Other processes
  * may create and remove directories at any time, so the path to an entry is synced after the entry is created: a non-empty
@@ -59,19 +69,21 @@ export async function durableMkdir(path: string): Promise<void> {
  */
 export class DurableDirectories {
   readonly #root: string;
+  readonly #mode: number;
   /** Directories with unsynced changes, each mapped to the token of its most recently requested sync. */
   readonly #unsynced = new Map<string, symbol>();
   #failure: PicoError | null = null;
 
-  constructor(root: string) {
+  constructor(root: string, mode = PRIVATE_MODES.directory) {
     this.#root = root;
+    this.#mode = mode;
   }
 
   /** Creates the directory and any missing parents. They are not durable until `sync` completes. */
   async make(relative: string): Promise<void> {
     for (const directory of withAncestors([relative]).reverse()) {
       try {
-        if (directory !== "") await fs.mkdir(join(this.#root, directory));
+        if (directory !== "") await fs.mkdir(join(this.#root, directory), this.#mode);
       } catch (error) {
         // ENOENT means that the parent was removed concurrently. The caller's next operation detects that.
         if (errnoOf(error) !== "EEXIST" && errnoOf(error) !== "ENOENT") throw error;

@@ -16,6 +16,7 @@ import { KIB, MIB } from "../../../lib/units.ts";
 import { isKeySegment } from "../object-key.ts";
 import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
 import { errnoOf, fileError, withFileErrors } from "./errors.ts";
+import { PRIVATE_MODES } from "./modes.ts";
 import type { PathWatch } from "./path-watch.ts";
 import { findLockHolder, type LockHolder, ProcessLock } from "./process-lock.ts";
 import type { WalDirectory, WalFile } from "./wal-directory.ts";
@@ -74,7 +75,7 @@ export class FsWalDirectory implements WalDirectory {
     const incomplete = join(this.path, INCOMPLETE_PREFIX + name);
     return withFileErrors("create", path, async () => {
       await this.#checkFreeSpace(sizeBytes);
-      const handle = await fsPromises.open(incomplete, "w+");
+      const handle = await fsPromises.open(incomplete, "w+", PRIVATE_MODES.file);
       try {
         await fillWithZeros(handle, sizeBytes);
         await handle.sync();

@@ -1,11 +1,13 @@
-/** Checks that the node's directories exist or can be created, have free space, and whether a process has locked them. */
+/** Checks that the node's directories exist or can be created, have free space and are private, and whether a process has locked them. */
 import fs from "node:fs/promises";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import type { Disk, DiskContent } from "../../../io/disk/disk.ts";
 import { type MountKind, mountKindOf } from "../../../io/sql/sqlite/mount-table.ts";
 import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
+import { isReadableByAll } from "../../../io/storage/file/modes.ts";
 import type { LockHolder } from "../../../io/storage/file/process-lock.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import { disksOf } from "../../backends/disks.ts";
 import { assertMayWrite, checkIgnoredDatabase } from "../../backends/local-files-check.ts";
 import type { Settings } from "../../config/settings.ts";
@@ -20,6 +22,7 @@ export async function* checkDirectories(settings: Settings, holder: LockHolder |
     else yield* checkDirectory(what, directory, isDatabase, flags, diskOf(content));
   }
   yield* await checkOwnFiles(settings);
+  yield* await checkPrivacy(settings);
   const filesDisk = diskOf("files");
   if (filesDisk?.contents.size === 1) yield await checkSpace("files space", filesDisk, "--files");
   if (settings.wal.kind === "local") yield describeHolder(settings.wal.directory, holder);
@@ -35,6 +38,20 @@ async function checkOwnFiles(settings: Settings): Promise<Finding[]> {
   } catch (error) {
     return [{ level: "fail", what, detail: `pico serve would refuse to start: ${messageOf(error)}` }];
   }
+}
+
+/** The remedy names no directory above these paths, because exported files may be there too. */
+async function checkPrivacy({ clusterId, metadata, storage, wal }: Settings): Promise<Finding[]> {
+  const paths = [
+    ...(metadata.kind === "sqlite-file" ? [metadata.path, `${metadata.path}-wal`, `${metadata.path}-shm`] : []),
+    ...(storage.kind === "file" ? [join(storage.directory, clusterId)] : []),
+    ...(wal.kind === "local" ? [wal.directory] : []),
+  ];
+  const readable: string[] = [];
+  for (const path of paths) if (await isReadableByAll(path)) readable.push(path);
+  if (readable.length === 0) return [];
+  const detail = `every user of this machine can read the node's data; run chmod go= ${readable.map(shellQuote).join(" ")}`;
+  return [{ level: "warn", what: "permissions", detail }];
 }
 
 interface NodeDirectory {

@@ -9,6 +9,7 @@ import { checkFileSystem } from "../../../io/sql/sqlite/open.ts";
 import { SqliteStore } from "../../../io/sql/sqlite/sqlite-store.ts";
 import { durableMkdir, syncDirectory } from "../../../io/storage/file/durable-mkdir.ts";
 import { withFileErrors } from "../../../io/storage/file/errors.ts";
+import { PRIVATE_MODES, passable } from "../../../io/storage/file/modes.ts";
 import { isMissingOrEmpty, statPath } from "../../../io/storage/file/path-info.ts";
 import { ProcessLock } from "../../../io/storage/file/process-lock.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -65,7 +66,7 @@ export function lockPathOf(path: string): string {
 }
 
 async function lockTarget(path: string): Promise<ProcessLock> {
-  await withFileErrors("make", dirname(path), () => durableMkdir(dirname(path)));
+  await withFileErrors("make", dirname(path), () => durableMkdir(dirname(path), passable(PRIVATE_MODES.directory)));
   // The database is opened only at the end of a copy, which may take hours.
   checkFileSystem(dirname(path));
   try {
