@@ -43,6 +43,11 @@ export async function launchChromium(flags: readonly string[] = []): Promise<Bro
   return existsSync(CHROMIUM_PATH) ? chromium.launch({ executablePath: CHROMIUM_PATH, args: [...FLAGS, ...flags] }) : null;
 }
 
+/** Launches Chromium with its back/forward cache, which every user has, but which Playwright turns off. */
+export function launchChromiumWithPageCache(): Promise<Browser> {
+  return chromium.launch({ executablePath: CHROMIUM_PATH, args: FLAGS, ignoreDefaultArgs: ["--disable-back-forward-cache"] });
+}
+
 /** For suites that open many pages. Launches the headless shell if it is installed and no other browser is selected, and else Chromium. */
 export async function launchLightChromium(): Promise<Browser | null> {
   const isShellUsable = process.env.PICO_TEST_CHROMIUM === undefined && existsSync(HEADLESS_SHELL_PATH);

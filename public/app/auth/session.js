@@ -27,13 +27,18 @@ class Session extends EventTarget {
     super();
     // A duplicated tab gets a copy of the storage, and a provider ends the sign-in if a refresh token is used twice. So that token
     // is in the storage only during a reload.
-    const takeRenewal = () => {
-      this.#renewal ??= JSON.parse(readStored(RENEWAL_KEY));
-      store(RENEWAL_KEY, null);
-    };
-    takeRenewal();
-    addEventListener("pageshow", takeRenewal);
-    addEventListener("pagehide", () => store(RENEWAL_KEY, this.#renewal && JSON.stringify(this.#renewal)));
+    this.#renewal = JSON.parse(readStored(RENEWAL_KEY));
+    store(RENEWAL_KEY, null);
+    addEventListener("pagehide", () => this.#handOver());
+    addEventListener("pageshow", reloadIfRestored);
+  }
+
+  /** Leaves the session to the tab's next page. The browser may keep this page alive for Back, so it must hold no token. */
+  #handOver() {
+    if (this.#renewal !== null) store(RENEWAL_KEY, JSON.stringify(this.#renewal));
+    this.token = null;
+    this.#renewal = null;
+    this.isLocked = true;
   }
 
   logIn(token, renewal = null) {
@@ -77,7 +82,7 @@ class Session extends EventTarget {
 
   async #requestRenewal(used) {
     const { token, renewal, error = null } = await refreshTokens(used).catch((error) => ({ error }));
-    // The user has logged out meanwhile.
+    // The user has logged out or left the page meanwhile.
     if (this.#renewal !== used) return null;
     this.#renewing = null;
     if (error === null) {
@@ -103,6 +108,13 @@ class Session extends EventTarget {
     this.#renewal = renewal;
     store(TOKEN_KEY, token);
   }
+}
+
+/** A page from the back/forward cache still shows what an earlier session could see, and the user may have logged out since. */
+function reloadIfRestored({ persisted }) {
+  if (!persisted) return;
+  document.documentElement.style.display = "none";
+  location.reload();
 }
 
 function readStored(key) {
