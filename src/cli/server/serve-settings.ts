@@ -27,7 +27,7 @@ import {
   STOP_TIMEOUT_SECONDS_DEFAULT,
   UPLOAD_INTERVAL_MS_DEFAULT,
 } from "../../node/config/limits.ts";
-import { AUTOMATIC_NODE_ID_MIN, assertReplaceable } from "../../node/config/node-id.ts";
+import { AUTOMATIC_NODE_ID_MIN, assertReplaceable, rejectImpliedStorage } from "../../node/config/node-id.ts";
 import { isPostgresUrl, metadataWalFromUri, postgresConfigFromUrl, postgresWalFromUri } from "../../node/config/postgres-uri.ts";
 import {
   assertDirectoriesDisjoint,
@@ -113,6 +113,7 @@ function withAutomaticId(values: FlagValues, settings: Settings, readInterfaces:
   const nodeId = values.text("--node-id");
   if (nodeId?.text !== AUTOMATIC) return settings;
   assertReplaceable(settings, nodeId.origin);
+  if (values.text("--storage") === null) rejectImpliedStorage(settings, nodeId.origin);
   const withOwnUrl = (listener: StreamListenerSettings | null, flag: string): StreamListenerSettings | null =>
     listener === null || listener.advertisedUrl !== null || !isWildcardAddress(listener.listen.host)
       ? listener
@@ -120,7 +121,6 @@ function withAutomaticId(values: FlagValues, settings: Settings, readInterfaces:
   return {
     ...settings,
     isNodeIdAutomatic: true,
-    isStorageImplied: values.text("--storage") === null,
     pico: withOwnUrl(settings.pico, "--http-address"),
     durableStreams: withOwnUrl(settings.durableStreams, settings.pico === null ? "--http-address" : "--ds-http-address"),
   };

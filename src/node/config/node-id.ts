@@ -42,9 +42,13 @@ export function automaticRangeWarning({ nodeId, isNodeIdAutomatic }: Pick<Settin
   return `--node-id ${nodeId} is in the range of --node-id auto (${range}), so an automatic node may take it while this node is stopped; give a permanent node an id outside that range`;
 }
 
-/** Automatic nodes usually run on disks that a deploy discards. Whether this disk persists is unknown, so it is no reason to refuse. */
-export function impliedStorageWarning({ isStorageImplied, storage }: Pick<Settings, "isStorageImplied" | "storage">): string | null {
-  if (isStorageImplied !== true || storage.kind !== "file") return null;
-  const risk = `--node-id auto without --storage keeps the records in ${storage.directory}, and they are lost if a deploy discards that disk`;
-  return `${risk}; use --storage s3://…, or name the directory with --storage=${storage.id}@file://${storage.directory} if it is on a persistent disk`;
+/**
+ * Throws `settings` for an automatic node without `--storage`. Such nodes usually run on disks that a deploy discards, so the operator
+ * must name a directory to show that it persists.
+ */
+export function rejectImpliedStorage({ storage }: Pick<Settings, "storage">, origin: string): void {
+  if (storage.kind !== "file") return;
+  const problem = `needs --storage, because the records would be in ${storage.directory}, and lost if a deploy discards that disk`;
+  const remedy = `use --storage s3://…, or --storage=${storage.id}@file://${storage.directory} if all replicas share that directory and it persists`;
+  throw new PicoError("settings", `${origin} "auto" ${problem}; ${remedy}`, { flag: origin, isStartup: true });
 }

@@ -2,14 +2,13 @@
 
 import { ignoredParameterWarnings } from "./bucket-parameters.ts";
 import { memoryWarning } from "./memory.ts";
-import { automaticRangeWarning, impliedStorageWarning } from "./node-id.ts";
+import { automaticRangeWarning } from "./node-id.ts";
 import { authWarning, type Settings, unreachableAddressWarning } from "./settings.ts";
 
 export function startWarnings(settings: Settings): string[] {
   const checks = [
     unreachableAddressWarning,
     automaticRangeWarning,
-    impliedStorageWarning,
     authWarning,
     memoryWarning,
     retentionWarning,

@@ -5,7 +5,6 @@ import type { NetworkInterfaces } from "../../../src/cli/server/own-address.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
 import { automaticRangeWarning } from "../../../src/node/config/node-id.ts";
 import type { Settings } from "../../../src/node/config/settings.ts";
-import { startWarnings } from "../../../src/node/config/start-warnings.ts";
 
 const SHARED = { PICO_NODE_ID: "auto", PICO_META_URL: "postgres://pico@127.0.0.1/pico", PICO_STORAGE: "s3://bucket" };
 const WILDCARD = { PICO_LISTEN: "0.0.0.0:4437", PICO_DS_LISTEN: "0.0.0.0:4438", PICO_INSECURE_ALLOW_REMOTE: "1" };
@@ -79,12 +78,11 @@ test("only a number from the automatic range causes a warning", () => {
   expect(["auto", "1", "1000000", "1000001", "1099999", "1100000"].filter(warns)).toEqual(["1000001", "1099999"]);
 });
 
-test("a start warns that auto without --storage keeps the records on this disk, unless the directory is named", () => {
-  const implied = read({ PICO_WAL: "meta", PICO_STORAGE: undefined });
-  expect(startWarnings(implied)).toEqual([expect.stringContaining("without --storage keeps the records in /home/me/data/objects")]);
-  const suggested = /--storage=(\S+)/.exec(startWarnings(implied).join())?.[1];
-  const named = read({ PICO_WAL: "meta", PICO_STORAGE: suggested });
-  expect(named).toMatchObject({ storage: implied.storage, wal: implied.wal });
-  expect(startWarnings(named)).toEqual([]);
-  expect(startWarnings(read({ PICO_WAL: "meta" }))).toEqual([]);
+test("auto without --storage is refused, and the directory that the error suggests is accepted", () => {
+  const readImplied = () => read({ PICO_WAL: "meta", PICO_STORAGE: undefined });
+  const suggested = "-2@file:///home/me/data/objects";
+  expect(readImplied).toThrow('PICO_NODE_ID "auto" needs --storage, because the records would be in /home/me/data/objects');
+  expect(readImplied).toThrow(`use --storage s3://…, or --storage=${suggested} if`);
+  expect(read({ PICO_WAL: "meta", PICO_STORAGE: suggested }).storage).toMatchObject({ directory: "/home/me/data/objects" });
+  expect(read({ PICO_NODE_ID: "7", PICO_WAL: "meta", PICO_STORAGE: undefined }).storage.kind).toBe("file");
 });

@@ -23,7 +23,7 @@ import { join } from "node:path";
 import { createHostNetwork } from "../../../io/host-network.ts";
 import { findDirectoryHolder } from "../../../io/storage/file/fs-wal-directory.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { automaticRangeWarning, impliedStorageWarning } from "../../config/node-id.ts";
+import { automaticRangeWarning } from "../../config/node-id.ts";
 import { authWarning, formatListenAddress, type Settings, schemeOf, unreachableAddressWarning } from "../../config/settings.ts";
 import { unservedAddressWarnings } from "../../config/unserved-addresses.ts";
 import { checkBuckets } from "./buckets.ts";
@@ -45,8 +45,6 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const lockDirectory = lockDirectoryOf(settings);
   const holder = lockDirectory === null ? null : findDirectoryHolder(lockDirectory);
   yield* checkDirectories(settings, holder);
-  const impliedStorage = impliedStorageWarning(settings);
-  if (impliedStorage !== null) yield { level: "warn", what: "storage", detail: impliedStorage };
   yield* checkBuckets(settings, clock);
   const { findings, lastWriteMs, clusterIdentity, absence } = await checkDatabase(settings.metadata, clock);
   const missing = absence === null ? null : await checkMissingDatabase(absence, settings, clock);

@@ -54,13 +54,6 @@ test("a node id from the automatic range gets a warning", async () => {
   expect(findings.get("node id")).toMatchObject({ level: "warn", detail: expect.stringContaining("range of --node-id auto") });
 });
 
-test("an automatic node without --storage gets a warning", async () => {
-  using directory = temporaryDirectory();
-  const absentDatabase = `postgres:///pico?user=pico&host=${directory.path}`;
-  const findings = await findingsOf({ "--data-dir": directory.path, "--node-id": "auto", "--wal": "meta", "--meta-url": absentDatabase });
-  expect(findings.get("storage")).toMatchObject({ level: "warn", detail: expect.stringContaining("use --storage s3://") });
-});
-
 test("a path that is a file, or is under one, fails and names the flags to change", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "file");
