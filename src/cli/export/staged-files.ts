@@ -4,9 +4,9 @@
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { EXPORT_MODES } from "../../io/file-modes.ts";
 import { durableMkdir, syncDirectory } from "../../io/storage/file/durable-mkdir.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
-import { EXPORT_MODES } from "../../io/storage/file/modes.ts";
 import { statPath } from "../../io/storage/file/path-info.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";

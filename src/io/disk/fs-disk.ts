@@ -3,8 +3,8 @@ import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Random } from "../../lib/random.ts";
 import { KIB, MIB } from "../../lib/units.ts";
+import { PRIVATE_MODES } from "../file-modes.ts";
 import { isPathMissing, withFileErrors } from "../storage/file/errors.ts";
-import { PRIVATE_MODES } from "../storage/file/modes.ts";
 import type { Disk, DiskContent, DiskUsage } from "./disk.ts";
 
 /** Neither an object's key nor a WAL file can start with `~`. */

@@ -1,7 +1,7 @@
 /** Restricts a SQLite database to its owner, whichever mode it had. With auth, read access to it is enough to create a root token. */
 import fs from "node:fs/promises";
+import { PRIVATE_MODES } from "../../io/file-modes.ts";
 import { isPathMissing } from "../../io/storage/file/errors.ts";
-import { PRIVATE_MODES } from "../../io/storage/file/modes.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 
 /** SQLite gives the files that it adds later the mode of the database. A failure is only logged, as some file systems have no modes. */

@@ -8,7 +8,7 @@ import { dirname, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { canSyncDirectories } from "../../directory-sync.ts";
-import { PRIVATE_MODES, passable } from "../../storage/file/modes.ts";
+import { PRIVATE_MODES, passable } from "../../file-modes.ts";
 import { SQLITE_BUSY_MS } from "./limits.ts";
 import { mountKindOf } from "./mount-table.ts";
 import { databaseError } from "./transaction.ts";

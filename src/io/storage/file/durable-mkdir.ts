@@ -6,8 +6,8 @@ import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { canSyncDirectories } from "../../directory-sync.ts";
+import { PRIVATE_MODES, passable } from "../../file-modes.ts";
 import { errnoOf, isPathMissing } from "./errors.ts";
-import { PRIVATE_MODES, passable } from "./modes.ts";
 
 /**
  * Resolves when all current entries of the directory are on disk. Calls `onFailure` if the sync itself fails, but not if the

@@ -5,11 +5,11 @@
  */
 import fs from "node:fs/promises";
 import { dirname } from "node:path";
+import { PRIVATE_MODES, passable } from "../../../io/file-modes.ts";
 import { checkFileSystem } from "../../../io/sql/sqlite/open.ts";
 import { SqliteStore } from "../../../io/sql/sqlite/sqlite-store.ts";
 import { durableMkdir, syncDirectory } from "../../../io/storage/file/durable-mkdir.ts";
 import { withFileErrors } from "../../../io/storage/file/errors.ts";
-import { PRIVATE_MODES, passable } from "../../../io/storage/file/modes.ts";
 import { isMissingOrEmpty, statPath } from "../../../io/storage/file/path-info.ts";
 import { ProcessLock } from "../../../io/storage/file/process-lock.ts";
 import type { Clock } from "../../../lib/clock.ts";
