@@ -3,6 +3,7 @@
  * them and the token allows them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
  */
 import { permissions } from "./auth/permissions.js";
+import { withFullScope } from "./auth/scope.js";
 import { session } from "./auth/session.js";
 import { backoffMs } from "./backoff.js";
 import { nodeNowMs } from "./node-clock.js";
@@ -108,7 +109,7 @@ export class NodeFeed {
     ];
     // A token's scope never changes, so its refusals are needed only once.
     const query = session.token === null || permissions.areKnown ? "" : "?refusals=true";
-    const identity = { name: "identity", query, take: (value) => this.#takeIdentity(value) };
+    const identity = { name: "identity", query, take: (value) => this.#takeIdentity(withFullScope(value)) };
     const endpoints = [
       ...(this.#detailed > 0 ? details.filter(({ name }) => !this.denials.has(name)) : []),
       ...(this.identity?.auth === "off" && this.link === "live" ? [] : [identity]),

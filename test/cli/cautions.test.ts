@@ -21,11 +21,6 @@ async function pico(line: string, input = ""): Promise<string> {
   return self.errorText;
 }
 
-test("admin tokens issue says what a prefix without a slash also covers", async () => {
-  expect(await pico("admin tokens issue wide --prefix /logs --read")).toContain("also covers names such as /logs2");
-  expect(await pico("admin tokens issue narrow --prefix /logs/ --read")).not.toContain("also covers");
-});
-
 test("group reset prints the position that it replaces", async () => {
   await pico("create /clicks");
   await pico("append /clicks", "a\nb\n");

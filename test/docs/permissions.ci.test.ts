@@ -4,7 +4,8 @@
  */
 import { afterAll, describe, expect, test } from "bun:test";
 import { inspect } from "node:util";
-import { AUDIENCES, type Matcher, PERMISSIONS, type Permission } from "../../src/domain/auth/scope.ts";
+import type { Matcher } from "../../src/domain/auth/matcher.ts";
+import { AUDIENCES, PERMISSIONS, type Permission } from "../../src/domain/auth/scope.ts";
 import { KAFKA_ON_ANY_PORT, startKafkaCluster } from "../api/kafka/support/nodes.ts";
 import { startSqsNode } from "../api/sqs/support/sqs-node.ts";
 import { IS_LONG_RUN } from "../support/long-run.ts";

@@ -2,10 +2,11 @@
 
 import { expect, test } from "bun:test";
 import { join } from "node:path";
+import { toTextMatchers } from "../../src/domain/auth/matcher.ts";
 import { ROLES, scopeOfRole } from "../../src/domain/auth/roles.ts";
 import { AUDIENCES, OPERATION_GROUPS, ROOT_SCOPE } from "../../src/domain/auth/scope.ts";
 
-const { ABILITIES, AUDIENCE_LABELS, describeAbilities, parseMatchers } = await import(
+const { ABILITIES, AUDIENCE_LABELS, describeAbilities, parseMatchers, parseTextMatchers, ...dashboard } = await import(
   join(import.meta.dir, "../../public/app/auth/scope.js")
 );
 
@@ -19,7 +20,13 @@ test("the form offers the server's operations and audiences", () => {
 test("a line is a prefix only if it ends with a star", () => {
   const matchers = [{ prefix: "" }, { prefix: "/chat/" }, { exact: "/a*b" }, { exact: "/dir/" }];
   expect(parseMatchers("*\n chat/* \n\n/a*b\r\n/dir/", "/")).toEqual(matchers);
-  expect(parseMatchers("svc/*")).toEqual([{ prefix: "svc/" }]);
+  expect(parseMatchers("/mail-*", "/")).toEqual([{ startsWith: "/mail-" }]);
+  expect(parseTextMatchers("svc/*\nci-*")).toEqual([{ prefix: "svc/" }, { prefix: "ci-" }]);
+});
+
+test("a prefix covers what it does on the server", () => {
+  const matchers = [{ prefix: "" }, { prefix: "/a/" }, { prefix: "/users/1" }, { prefix: "/b-" }, { startsWith: "/c" }, { exact: "/d" }];
+  expect(dashboard.toTextMatchers(matchers)).toEqual(toTextMatchers(matchers));
 });
 
 test("an operation is listed unless its group is", () => {

@@ -1,6 +1,8 @@
 /** The dashboard's calls that concern tokens. */
+
 import { responseError, send, sendForJson, sendForText } from "../requests.js";
 import { WRITE_TIMEOUT_MS } from "../streams-api.js";
+import { withFullScope } from "./scope.js";
 
 const post = (value) => ({
   method: "POST",
@@ -15,7 +17,7 @@ export async function checkToken(token) {
 }
 
 export async function listTokens(signal) {
-  return (await sendForJson("/admin/tokens", { signal })).value.tokens;
+  return (await sendForJson("/admin/tokens", { signal })).value.tokens.map(withFullScope);
 }
 
 /** Returns `{ id, token }`. */

@@ -6,7 +6,17 @@ import { formatInstant } from "../format.js";
 import { issueToken } from "./api.js";
 import { makeLimitFields } from "./limits.js";
 import { ROLES, scopeOfRole } from "./roles.js";
-import { ABILITIES, AUDIENCE_LABELS, allows, formatMatcher, hasAbility, parseMatchers, VIEW_OPERATIONS } from "./scope.js";
+import {
+  ABILITIES,
+  AUDIENCE_LABELS,
+  allows,
+  formatMatcher,
+  hasAbility,
+  parseMatchers,
+  parseTextMatchers,
+  toTextMatchers,
+  VIEW_OPERATIONS,
+} from "./scope.js";
 
 const HOUR_MS = 3_600_000;
 const LIFETIMES = [
@@ -63,7 +73,7 @@ export function openIssueDialog(own, onIssued) {
     { class: "form-panel scope-form", oninput: showChoices },
     field("Id", id, "A name for the token. It is not secret."),
     roleField,
-    field("Streams", streams, matcherHint("name", own.streams)),
+    field("Streams", streams, matcherHint("name", toTextMatchers(own.streams))),
     permissionsGroup,
     tokensField,
     audiencesGroup,
@@ -83,7 +93,7 @@ export function openIssueDialog(own, onIssued) {
     for (const { group, kind } of chosen(abilities)) groups[group] = { ...groups[group], [kind]: true };
     const scope = {
       streams: parseMatchers(streams.value, "/"),
-      tokens: concerns("tokens") ? parseMatchers(tokens.value) : [],
+      tokens: concerns("tokens") ? parseTextMatchers(tokens.value) : [],
       groups,
       ops: chosen([view, ...operations]).flat(),
       audiences: chosen(audiences),
@@ -126,7 +136,7 @@ function roleSelect(own) {
 function matcherHint(noun, own) {
   const isEverything = own.some(({ prefix }) => prefix === "");
   const limit = isEverything ? "* alone means all." : `Yours covers ${own.map(formatMatcher).join(", ") || "none"}.`;
-  return `One ${noun} per line. End it with * for a prefix. ${limit}`;
+  return `One ${noun} per line. A * at its end stands for any text. ${limit}`;
 }
 
 function expirySelect(ownExpiryMs) {

@@ -2,7 +2,7 @@
  * What this tab's token may do. The node lists the requests that it would refuse, so no permission is stated here: only which request
  * each action sends, and which streams the token covers. Without auth, nothing is refused.
  */
-import { formatMatcher } from "./scope.js";
+import { formatMatcher, toTextMatchers } from "./scope.js";
 
 const STREAM = "/pico/{name}";
 const QUEUE = "/pico/_sys/queues/{queue}";
@@ -68,6 +68,7 @@ class Permissions {
   #refusals = null;
   /** The same as `{ method, pattern, reason }`, for the requests that only read. */
   #refusedReads = [];
+  /** Its prefixes are plain text. */
   #scope = null;
 
   get areKnown() {
@@ -76,7 +77,7 @@ class Permissions {
 
   /** Takes the response from `/admin/identity`. */
   learn({ scope, refusals = {} }) {
-    this.#scope = scope;
+    this.#scope = { autoPrefixStreams: scope.autoPrefixStreams, streams: toTextMatchers(scope.streams) };
     this.#refusals = refusals;
     this.#refusedReads = Object.entries(refusals).flatMap(([request, reason]) => {
       const [method, path] = request.split(" ");

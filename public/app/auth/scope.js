@@ -30,15 +30,45 @@ export function describeAbilities(scope) {
   return [...granted.map(({ label }) => label), ...scope.ops.filter((operation) => !granted.some(({ ops }) => ops.includes(operation)))];
 }
 
+/** Takes a listed token or an identity, and returns it with its whole scope as `scope`. */
+export function withFullScope(token) {
+  return { ...token, scope: token.fullScope ?? token.scope };
+}
+
+/** Returns the same names as exact ones and prefixes of plain text. A prefix of streams covers whole segments. */
+export function toTextMatchers(matchers) {
+  return matchers.flatMap(({ exact, prefix, startsWith }) => {
+    if (exact !== undefined) return [{ exact }];
+    if (startsWith !== undefined) return [{ prefix: startsWith }];
+    return endsBetweenSegments(prefix) ? [{ prefix }] : [{ exact: prefix }, { prefix: `${prefix}/` }];
+  });
+}
+
+function endsBetweenSegments(prefix) {
+  return prefix === "" || prefix.endsWith("/");
+}
+
+/** Takes a matcher of token ids, or one from `toTextMatchers`. */
 export function formatMatcher(matcher) {
   return "prefix" in matcher ? `${matcher.prefix}*` : matcher.exact;
 }
 
-/** Parses one name per line. A line that ends with `*` is a prefix. `lead` is put before a line that lacks it. */
-export function parseMatchers(text, lead = "") {
+export function formatNames(matchers) {
+  return toTextMatchers(matchers).map(formatMatcher).join(", ");
+}
+
+/** Parses one token id per line. A `*` at its end stands for any text. `lead` is put before a line that lacks it. */
+export function parseTextMatchers(text, lead = "") {
   const lines = text.split("\n").map((line) => line.trim());
   return lines
     .filter((line) => line !== "")
     .map((line) => (line === "*" || line.startsWith(lead) ? line : lead + line))
     .map((line) => (line.endsWith("*") ? { prefix: line.slice(0, -1) } : { exact: line }));
+}
+
+/** Like `parseTextMatchers`, for the names of streams or groups. */
+export function parseMatchers(text, lead = "") {
+  return parseTextMatchers(text, lead).map((matcher) =>
+    "prefix" in matcher && !endsBetweenSegments(matcher.prefix) ? { startsWith: matcher.prefix } : matcher,
+  );
 }

@@ -4,7 +4,7 @@ import { element, setText } from "../dom.js";
 import { formatInstant } from "../format.js";
 import { definitionList } from "../pages/details-view.js";
 import { describeLimits } from "./limits.js";
-import { describeAbilities, formatMatcher } from "./scope.js";
+import { describeAbilities, formatNames } from "./scope.js";
 
 /** Returns a function that shows the feed's identity. */
 export function wireSignedIn(button, feed) {
@@ -25,7 +25,7 @@ function openIdentityDialog({ id, subject = null, scope, limits }) {
     ["Subject", subject],
     ["Token", id],
     ["Permissions", describeAbilities(scope).join(", ")],
-    ["Streams", scope.streams.map(formatMatcher).join(", ") || "none named"],
+    ["Streams", formatNames(scope.streams) || "none named"],
     ["Limits", describeLimits(limits).join(", ") || null],
     ["Expires", scope.expiresAtMs === null ? "never" : formatInstant(scope.expiresAtMs)],
   ];

@@ -11,7 +11,7 @@ import { openIssueDialog } from "./issue-dialog.js";
 import { describeLimits, describeUsage } from "./limits.js";
 import { REQUESTS } from "./permissions.js";
 import { restrict } from "./restrict.js";
-import { AUDIENCE_LABELS, describeAbilities, formatMatcher } from "./scope.js";
+import { AUDIENCE_LABELS, describeAbilities, formatMatcher, formatNames } from "./scope.js";
 
 const COLUMNS = ["Id", "Permissions", "Streams", "Accepted by", "Limits", "Usage", "Expires", "Issued"];
 const ROWS_MAX = 200;
@@ -123,7 +123,7 @@ function tokenRow({ id, scope, limits, createdAtMs, issuedBy, countsAgainst, usa
   const cells = [
     [describeAbilities(scope).join(", "), note(managed)],
     [
-      scope.streams.length === 0 ? "none named" : scope.streams.map((matcher) => element("p", { class: "mono" }, formatMatcher(matcher))),
+      scope.streams.length === 0 ? "none named" : scope.streams.map((matcher) => element("p", { class: "mono" }, formatNames([matcher]))),
       note(scope.autoPrefixStreams ? "names are relative" : null),
     ].flat(),
     scope.audiences.map((audience) => AUDIENCE_LABELS[audience] ?? audience).join(", "),

@@ -4,7 +4,7 @@
  */
 import { REQUESTS } from "../auth/permissions.js";
 import { restrict } from "../auth/restrict.js";
-import { formatMatcher } from "../auth/scope.js";
+import { formatNames } from "../auth/scope.js";
 import { openCreateDialog } from "../create-dialog.js";
 import { choiceRow, element, field, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
@@ -168,7 +168,7 @@ function emptyState(route, { next, scanned }, feed, navigate) {
   }
   const covered = feed.identity?.scope.streams;
   if (covered?.some((matcher) => isRoot(matcher.prefix)) === false) {
-    const names = covered.map(formatMatcher).join(", ") || "no stream";
+    const names = formatNames(covered) || "no stream";
     return [element("h2", {}, "No streams for this token"), element("p", {}, `It covers ${names}.`)];
   }
   return [

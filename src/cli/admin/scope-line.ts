@@ -1,9 +1,11 @@
 /** A token's scope as one line of `name=value` pairs. */
-import { type Matcher, OPERATION_GROUPS, PERMISSIONS, type ScopeInput } from "../../domain/auth/scope.ts";
-import type { TokenLimits } from "../../domain/auth/token-limits.ts";
+import { type TextMatcher, toTextMatchers } from "../../domain/auth/matcher.ts";
+import { OPERATION_GROUPS, PERMISSIONS } from "../../domain/auth/scope.ts";
+import type { ShownScope } from "../../wire/schemas/identity.ts";
 import { textOrDash } from "./output.ts";
 
-export function describeScope({ scope, limits = {} }: { readonly scope: ScopeInput; readonly limits?: TokenLimits }): string {
+export function describeScope(shown: ShownScope): string {
+  const { fullScope: scope = shown.scope, limits = {} } = shown;
   const { streams = [], tokens = [], groups = {}, ops = [], audiences = [], autoPrefixStreams = false, expiresAtMs = null } = scope;
   const grouped = (["stream", "tokens", "admin"] as const).flatMap((group) =>
     (["read", "write"] as const).flatMap((flag) => (groups[group]?.[flag] ? OPERATION_GROUPS[group][flag] : [])),
@@ -11,7 +13,7 @@ export function describeScope({ scope, limits = {} }: { readonly scope: ScopeInp
   const allowed = new Set([...grouped, ...ops]);
   const expiry = expiresAtMs === null ? "never" : new Date(expiresAtMs).toISOString();
   return [
-    `streams=${describeMatchers(streams)}`,
+    `streams=${describeMatchers(toTextMatchers(streams))}`,
     ...(autoPrefixStreams ? ["autoPrefix=true"] : []),
     ...(tokens.length > 0 ? [`tokens=${describeMatchers(tokens)}`] : []),
     `ops=${PERMISSIONS.every((operation) => allowed.has(operation) || operation === "view") ? "all" : [...allowed].join(",")}`,
@@ -21,6 +23,6 @@ export function describeScope({ scope, limits = {} }: { readonly scope: ScopeInp
   ].join(" ");
 }
 
-function describeMatchers(matchers: readonly Matcher[]): string {
+function describeMatchers(matchers: readonly TextMatcher[]): string {
   return textOrDash(matchers.map((matcher) => ("prefix" in matcher ? `${matcher.prefix}*` : matcher.exact)).join(","));
 }

@@ -2,6 +2,7 @@
 
 import fs from "node:fs/promises";
 import { resolve } from "node:path";
+import { textOf } from "../../domain/auth/matcher.ts";
 import { ROLES, scopeOfRole, VIEW_OPERATIONS } from "../../domain/auth/roles.ts";
 import {
   AUDIENCES,
@@ -17,7 +18,7 @@ import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
-import { parsePrefix, readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
+import { PREFIX_HELP, parsePrefix, parseStreamPrefix, readWords } from "../connection/scope-flags.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
@@ -35,7 +36,7 @@ function repeatable(flag: string, value: string, help: string, defaultText: stri
 /** The flags that `--scope` replaces. */
 const PART_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--role", "ROLE", `for a colleague: ${ROLES.join(", ")}; covers all streams unless you name some`, null),
-  repeatable("--prefix", "PREFIX", "every stream whose name starts with this, or / for all"),
+  repeatable("--prefix", "PREFIX", PREFIX_HELP),
   repeatable("--stream", "STREAM", "one stream or topic"),
   defineCallFlag("--view", null, "allow view, head and list: look at records, tables, groups and queues, and change nothing", null),
   defineCallFlag("--read", null, "allow read, head and list: like --view, and also receive, settle and commit", null),
@@ -72,11 +73,11 @@ function parseLifetime(given: RawValue): number {
 }
 
 function buildScope(values: FlagValues): ScopeInput {
-  const prefixes = readStreamPrefixes(values).map((prefix) => ({ prefix }));
+  const prefixes = values.list("--prefix").map(parseStreamPrefix);
   const namedStreams = [...prefixes, ...values.list("--stream").map(({ text }) => ({ exact: parseStreamOperand(text) }))];
   const namedTokens = (values.isOn("--all-tokens") ? [""] : values.list("--tokens-prefix").map(parsePrefix)).map((prefix) => ({ prefix }));
   const roleName = values.choice("--role", ROLES);
-  const isNarrowed = namedStreams.length > 0 && !prefixes.some(({ prefix }) => prefix === "/");
+  const isNarrowed = namedStreams.length > 0 && !prefixes.some((matcher) => textOf(matcher) === "/");
   const role = roleName === null ? null : scopeOfRole(roleName, { isNarrowed });
   const streams = role !== null && namedStreams.length === 0 ? ROOT_SCOPE.streams : namedStreams;
   const tokens = role !== null && namedTokens.length === 0 ? role.tokens : namedTokens;

@@ -1,6 +1,5 @@
 /** `pico admin tokens`: lists, issues and revokes the cluster's tokens. */
 
-import type { ScopeInput } from "../../domain/auth/scope.ts";
 import { parseTokenId } from "../connection/credential.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
 import type { CommandGroup } from "../framework/command-group.ts";
@@ -16,7 +15,7 @@ const ID_OPERAND: OperandDefinition = { name: "ID", help: "id of the token, such
 const LS_COMMAND: CommandDefinition = {
   name: "ls",
   summary: "list the tokens",
-  description: ["Prints the id and scope of each token that your own may see, ordered by id. A trailing * marks a prefix."],
+  description: ["Prints the id and scope of each token that your own may see, ordered by id. A trailing * stands for any text."],
   operands: [],
   flags: [],
   isClient: false,
@@ -76,7 +75,6 @@ const ISSUE_COMMAND: CommandDefinition = {
     const reply = await (await AdminClient.of(call)).issueToken(id, scope);
     await printReply(call, reply, ({ token }) => [token]);
     call.self.errors.write(`${toPlainLine(`issued id=${id} ${describeScope(reply.body)}`)}\n`);
-    if (call.self.isErrorsTerminal) noteOpenPrefixes(call, reply.body.scope);
     return 0;
   },
 };
@@ -96,14 +94,6 @@ const REVOKE_COMMAND: CommandDefinition = {
     return 0;
   },
 };
-
-function noteOpenPrefixes({ self }: CommandCall, { streams = [] }: ScopeInput): void {
-  for (const matcher of streams) {
-    if (!("prefix" in matcher) || !/[\p{L}\p{N}]$/u.test(matcher.prefix)) continue;
-    const { prefix } = matcher;
-    printNote(self, `the prefix ${prefix} also covers names such as ${prefix}2; for only the names below it, issue a token for ${prefix}/`);
-  }
-}
 
 function readId({ operands: [text = ""] }: CommandCall): string {
   return parseTokenId({ text, origin: ID_OPERAND.name });

@@ -6,13 +6,14 @@ import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { accessTokenOf, placeholderFor, signOrFail } from "../../client/http/sign.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import { textOf } from "../../domain/auth/matcher.ts";
 import { STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
 import { SIGNED_TOKEN_SECONDS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
-import { readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
+import { PREFIX_HELP, parseStreamPrefix, readWords } from "../connection/scope-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
@@ -30,7 +31,7 @@ export const AUTH_SIGN_COMMAND: CommandDefinition = {
   ],
   operands: [{ name: "STREAM...", help: "names of streams or topics", isOptional: true }],
   flags: [
-    { ...defineCallFlag("--prefix", "PREFIX", "every stream whose name starts with this; may be repeated", null), isRepeatable: true },
+    { ...defineCallFlag("--prefix", "PREFIX", `${PREFIX_HELP}; may be repeated`, null), isRepeatable: true },
     { ...defineCallFlag("--ops", "LIST", `operations, with commas: ${STREAM_PERMISSIONS.join(", ")}`, "read,head"), isRepeatable: true },
     defineCallFlag("--ttl", "DURATION", "how long the token is valid, at most 1d", "10m"),
     defineCallFlag("--subject", "TEXT", "who holds the token; the server stamps it on each record that the token appends", null),
@@ -48,7 +49,7 @@ export const AUTH_SIGN_COMMAND: CommandDefinition = {
 
 async function sign({ operands, values, self }: CommandCall): Promise<number> {
   const names = operands.map(parseStreamOperand);
-  const streams = [...names, ...readStreamPrefixes(values).map((prefix) => ({ prefix }))];
+  const streams = [...names, ...values.list("--prefix").map((given) => ({ prefix: textOf(parseStreamPrefix(given)) }))];
   if (streams.length === 0) throw new PicoError("settings", "there is nothing to sign; give a STREAM or --prefix", { flag: "STREAM" });
   const [name] = names;
   const isUrl = values.isOn("--url");

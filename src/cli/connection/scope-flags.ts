@@ -1,5 +1,6 @@
 /** The values with which `pico auth sign` and `pico admin tokens issue` describe what a token may do. */
 
+import { type PrefixMatcher, prefixMatcherOf } from "../../domain/auth/matcher.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { rejectStreamUrl } from "./stream-url.ts";
@@ -16,13 +17,14 @@ export function readWords<Word extends string>(values: FlagValues, flag: string,
   return [...new Set(words)];
 }
 
-/** Returns the prefixes of `--prefix`, each with its leading slash. Throws `settings`. */
-export function readStreamPrefixes(values: FlagValues): string[] {
-  return values.list("--prefix").map((given) => {
-    rejectStreamUrl(given, "admin");
-    const prefix = parsePrefix(given);
-    return prefix.startsWith("/") ? prefix : `/${prefix}`;
-  });
+export const PREFIX_HELP = "this stream and all below it, or / for all; end it with * for plain text, as in '/mail-*'";
+
+/** Reads a value of `--prefix`, and adds a missing leading slash. Throws `settings`. */
+export function parseStreamPrefix(given: RawValue): PrefixMatcher {
+  rejectStreamUrl(given, "admin");
+  // A `*` is only for a prefix that ends within a segment.
+  const text = /[^/*]\*$/.test(given.text) ? given.text : parsePrefix(given);
+  return prefixMatcherOf(text.startsWith("/") ? text : `/${text}`);
 }
 
 /** A prefix is literal, so one that is written as a pattern would match nothing. Throws `settings`. */

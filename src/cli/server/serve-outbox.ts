@@ -38,7 +38,7 @@ export function readOutboxSettings(values: FlagValues, workingDirectory: string)
 }
 
 function parsePrefix({ text, origin }: RawValue): string {
-  if (text.startsWith("/") && !text.endsWith("*")) return text;
-  const remedy = "is not a prefix of stream names; begin it with a slash and use no wildcard, as in /app/";
+  if (text.startsWith("/") && !/[/*]\*$/.test(text)) return text;
+  const remedy = "is not a prefix of stream names; begin it with a slash, as in /app/; only plain text ends with *, as in /mail-*";
   throw invalidFlagValue({ text: hidePostgresUrl(text), origin }, remedy);
 }

@@ -1,7 +1,6 @@
 /** What a token may do, in the form that the API accepts and returns. */
+import type { Matcher, TextMatcher } from "./matcher.ts";
 import type { TokenLimits } from "./token-limits.ts";
-
-export type Matcher = { readonly prefix: string } | { readonly exact: string };
 
 /** The operations that each flag of `Scope.groups` stands for. */
 export const OPERATION_GROUPS = {
@@ -22,6 +21,10 @@ export const PERMISSIONS: readonly Permission[] = [
   "view",
 ];
 export const STREAM_PERMISSIONS = [...OPERATION_GROUPS.stream.read, ...OPERATION_GROUPS.stream.write, "view"] as const;
+export type StreamPermission = (typeof STREAM_PERMISSIONS)[number];
+
+/** With `ops`, these streams allow those operations instead of the scope's. */
+export type StreamMatcher = Matcher & { readonly ops?: readonly StreamPermission[] };
 
 /** The listeners at which a token is valid. */
 export const AUDIENCES = ["pico", "durable_streams", "admin", "kafka"] as const;
@@ -38,9 +41,11 @@ export interface LimitedIssuer {
 }
 
 export interface Scope {
-  readonly streams: readonly Matcher[];
+  readonly streams: readonly StreamMatcher[];
+  /** The consumer groups that it may join, reset or delete. Absent if that is any group on its streams. */
+  readonly consumerGroups?: readonly Matcher[];
   /** Matches the ids of other tokens. */
-  readonly tokens: readonly Matcher[];
+  readonly tokens: readonly TextMatcher[];
   readonly groups: Readonly<Record<OperationGroup, GroupFlags>>;
   readonly ops: readonly Permission[];
   readonly audiences: readonly Audience[];
@@ -51,10 +56,12 @@ export interface Scope {
   readonly limits?: TokenLimits;
   /** The tokens that this one counts against, nearest first. The server adds them, so that revoking an issuer lifts no limit. */
   readonly limitedIssuers?: readonly LimitedIssuer[];
+  /** Set if a prefix such as `/users/1` was stored when it still covered `/users/12`. `pico doctor` reports what such a token has lost. */
+  readonly hasNarrowedPrefixes?: true;
 }
 
 /** A scope as a client sends it. Whatever is missing is denied. */
-export type ScopeInput = Partial<Omit<Scope, "groups" | "limitedIssuers">> & {
+export type ScopeInput = Partial<Omit<Scope, "groups" | "limitedIssuers" | "hasNarrowedPrefixes">> & {
   readonly groups?: Partial<Record<OperationGroup, Partial<GroupFlags>>>;
 };
 

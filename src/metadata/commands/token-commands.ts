@@ -1,13 +1,13 @@
 /** The commands about tokens. No command holds a token's secret. */
 import type { Scope } from "../../domain/auth/scope.ts";
+import { decodeScope, encodeScope } from "../../domain/auth/scope-format.ts";
 import type { CommandDefinitions } from "./definition.ts";
 import { type Codec, struct, text, type ValueOf } from "./field-format.ts";
 
 /** The most tokens that a cluster stores. Part of the command version. */
 export const TOKENS_MAX = 100_000;
 
-/** The scope is stored as its JSON, with every member present except those about limits. */
-const scope: Codec<Scope> = { write: (writer, value) => writer.text(JSON.stringify(value)), read: (reader) => JSON.parse(reader.text()) };
+const scope: Codec<Scope> = { write: (writer, value) => writer.text(encodeScope(value)), read: (reader) => decodeScope(reader.text()) };
 
 /** All that defines a token except its id. */
 export const TOKEN_FIELDS = {

@@ -1,12 +1,14 @@
 /** What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory. */
+import { contains, type Matcher, matches, matchesAllStartingWith, type TextMatcher, toTextMatchers } from "../../domain/auth/matcher.ts";
 import { USERS_TOKEN_ID } from "../../domain/auth/oidc-settings.ts";
-import { hasExpired, type Matcher, type Permission, type Scope } from "../../domain/auth/scope.ts";
+import { hasExpired, type Permission, type Scope } from "../../domain/auth/scope.ts";
+import { permissionsOf } from "../../domain/auth/scope-operations.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "./account.ts";
-import { describeMatchers, describeOperations } from "./missing-rights.ts";
+import { describeMatchers, describeOperations, spellingOf } from "./missing-rights.ts";
 import { namePrefixOf } from "./scope-input.ts";
-import { isConfined, matches, matchesPrefix, permissionsOf } from "./scope-rules.ts";
+import { isConfined } from "./scope-rules.ts";
 
 /** A `user` has signed in with an OpenID Connect provider. A `database` grant proves access to the cluster secret, so it may issue any token. */
 export type GrantKind = "stored" | "signed" | "user" | "anonymous" | "database";
@@ -25,6 +27,8 @@ export class Grant {
   /** Stream names in requests are relative to it. Null if they are absolute. */
   readonly namePrefix: string | null;
   readonly coversAllStreams: boolean;
+  /** The streams that the scope names. */
+  readonly covered: readonly TextMatcher[];
   readonly #permissions: ReadonlySet<Permission>;
 
   constructor(
@@ -42,7 +46,8 @@ export class Grant {
   ) {
     // A signed token's names are relative to its signer's prefix. A user's prefix has their subject filled in.
     this.namePrefix = namePrefixOf(kind === "signed" && token !== null ? token.scope : scope) || null;
-    this.coversAllStreams = matchesPrefix(scope.streams, "/");
+    this.covered = toTextMatchers(scope.streams);
+    this.coversAllStreams = matchesAllStartingWith(this.covered, "/");
     this.#permissions = permissionsOf(scope);
   }
 
@@ -79,11 +84,11 @@ export class Grant {
 
   /** `name` is absolute. */
   covers(name: string): boolean {
-    return this.coversAllStreams || matches(this.scope.streams, name);
+    return this.coversAllStreams || matches(this.covered, name);
   }
 
   coversPrefix(prefix: string): boolean {
-    return this.coversAllStreams || matchesPrefix(this.scope.streams, prefix);
+    return this.coversAllStreams || matchesAllStartingWith(this.covered, prefix);
   }
 
   /** Whether it may have records copied to any stream with their subjects. A stored token can sign any subject anyway. */
@@ -112,7 +117,7 @@ export class Grant {
    * names. `purpose` completes "cannot …", for a need that is not obvious from the request.
    */
   requireAll(permissions: readonly Permission[], streams: readonly Matcher[] = [], purpose?: string): void {
-    const uncovered = streams.filter((each) => !("prefix" in each ? this.coversPrefix(each.prefix) : this.covers(each.exact)));
+    const uncovered = streams.filter((each) => !this.coversAllStreams && !contains(this.covered, toTextMatchers([each])));
     if (uncovered.length > 0) throw this.notCovered(describeMatchers(uncovered), permissions, purpose);
     if (!permissions.every((each) => this.allows(each))) throw this.#lacking(permissions, null, purpose);
   }
@@ -134,7 +139,7 @@ export class Grant {
   /** `what` names the streams to grant, and must reveal nothing. The other parameters are those of `requireAll`. */
   notCovered(what: string, permissions: readonly Permission[] = [], purpose?: string): PicoError {
     const { streams } = this.scope;
-    const shown = streams.slice(0, MATCHERS_SHOWN_MAX).map((each) => ("prefix" in each ? `the prefix ${each.prefix}` : each.exact));
+    const shown = streams.slice(0, MATCHERS_SHOWN_MAX).map((each) => ("exact" in each ? each.exact : `the prefix ${spellingOf(each)}`));
     const covered = streams.length === 0 ? "no stream" : `only ${shown.join(", ")}${streams.length > shown.length ? " and others" : ""}`;
     return this.#lacking(permissions, `${what}${this.kind === "anonymous" ? "" : ` (the token covers ${covered})`}`, purpose);
   }

@@ -1,11 +1,12 @@
 /** Turns the id and the scope that a client sent into checked values. */
 
-import { AUDIENCES, type GroupFlags, type Matcher, type Scope, type ScopeInput } from "../../domain/auth/scope.ts";
+import { endsBetweenSegments, type Matcher, textOf } from "../../domain/auth/matcher.ts";
+import { AUDIENCES, type GroupFlags, type Scope, type ScopeInput, type StreamMatcher } from "../../domain/auth/scope.ts";
+import { permissionsOf } from "../../domain/auth/scope-operations.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { inheritLimits } from "../../domain/auth/token-limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
-import { permissionsOf } from "./scope-rules.ts";
 
 /** Requests without a credential get the scope of the token with this id. */
 export const ANONYMOUS_ID = "anonymous";
@@ -26,7 +27,7 @@ export function checkTokenId(id: string): void {
 export function completeScope(id: string, input: ScopeInput, nowMs: number): Scope {
   const { streams = [], tokens = [], groups = {}, ops = [], audiences = [], autoPrefixStreams = false, expiresAtMs = null } = input;
   const scope: Scope = {
-    streams,
+    streams: streams.map(readStreamMatcher),
     tokens,
     groups: { stream: flagsOf(groups.stream), tokens: flagsOf(groups.tokens), admin: flagsOf(groups.admin) },
     ops: [...new Set(ops)],
@@ -34,7 +35,6 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
     autoPrefixStreams,
     expiresAtMs,
   };
-  for (const matcher of streams) checkStreamMatcher(matcher);
   if (permissionsOf(scope).size === 0) throw invalid("scope", 'allows no operation; add "ops", or "groups": {"stream": {"read": true}}');
   if (audiences.length === 0) throw invalid("scope", `has no audience; add "audiences" with any of ${AUDIENCES.join(", ")}`);
   if (autoPrefixStreams && namePrefixOf(scope) === null) {
@@ -65,14 +65,20 @@ export function withLimits(scope: Scope, { limits: given }: ScopeInput, issuer: 
 /** The prefix that a token's stream names are relative to, or null if they are absolute. */
 export function namePrefixOf({ streams, autoPrefixStreams }: Scope): string | null {
   const [only] = streams;
-  return autoPrefixStreams && streams.length === 1 && only !== undefined && "prefix" in only ? only.prefix : null;
+  return autoPrefixStreams && streams.length === 1 && only !== undefined && !("exact" in only) ? textOf(only) : null;
 }
 
-/** Hidden streams have no leading slash, so this also keeps a matcher from naming one. */
-export function checkStreamMatcher(matcher: Matcher): void {
-  const text = "prefix" in matcher ? matcher.prefix || "/" : matcher.exact;
-  if (text.startsWith("/")) return;
-  throw invalid("streams", `has ${JSON.stringify(matcher)}, which matches nothing; stream names begin with a slash`);
+/** Returns the matcher in its usual spelling. Hidden streams have no leading slash, so this also keeps a matcher from naming one. */
+export function readStreamMatcher({ ops, ...matcher }: StreamMatcher): StreamMatcher {
+  const text = "exact" in matcher ? matcher.exact : textOf(matcher) || "/";
+  if (!text.startsWith("/")) {
+    throw invalid("streams", `has ${JSON.stringify(matcher)}, which matches nothing; stream names begin with a slash`);
+  }
+  return { ...withoutNeedlessText(matcher), ...(ops && { ops: [...new Set(ops)] }) };
+}
+
+function withoutNeedlessText(matcher: Matcher): Matcher {
+  return "startsWith" in matcher && endsBetweenSegments(matcher.startsWith) ? { prefix: matcher.startsWith } : matcher;
 }
 
 function flagsOf({ read = false, write = false }: Partial<GroupFlags> = {}): GroupFlags {

@@ -5,16 +5,24 @@
 
 import { createHmac } from "node:crypto";
 import { decodeProtectedHeader, errors, jwtVerify, SignJWT } from "jose";
-import type { Audience, Matcher, Permission } from "../../domain/auth/scope.ts";
+import type { TextMatcher } from "../../domain/auth/matcher.ts";
+import type { Audience, Permission, Scope } from "../../domain/auth/scope.ts";
+import { decodeStreamsV1, encodeStreamsV1, fitsVersion1 } from "../../domain/auth/scope-format.ts";
 import type { TokenLimits } from "../../domain/auth/token-limits.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 
 const ALGORITHM = "HS256";
 
-/** A part of the signing token's scope. */
+/** What a signed token may do. Without `consumerGroups`, it has those of its signer. */
+export type SignedRights = Pick<Scope, "streams" | "ops" | "consumerGroups">;
+
+/** A part of the signing token's scope. `domain/auth/scope-format.ts` describes the two versions. */
 export interface ScopeClaims {
-  readonly streams: readonly Matcher[];
+  /** In version 2, these two are empty, so that a node of 0.10.0 would allow nothing. */
+  readonly streams: readonly TextMatcher[];
   readonly ops: readonly Permission[];
+  /** Only in version 2. */
+  readonly rights?: SignedRights;
   readonly aud: readonly Audience[];
   readonly sub?: string;
   /** Only the token's own. Those of its signer apply too. */
@@ -39,6 +47,14 @@ export interface SignedToken {
   /** Empty if no stored token signs: such a token shows only that its maker knows the cluster secret. */
   readonly claims: ScopeClaims | RedirectClaims | Readonly<Record<string, never>>;
   readonly expiresAtMs: number;
+}
+
+export function encodeRights(rights: SignedRights): Pick<ScopeClaims, "streams" | "ops" | "rights"> {
+  return fitsVersion1(rights) ? { streams: encodeStreamsV1(rights.streams), ops: rights.ops } : { streams: [], ops: [], rights };
+}
+
+export function decodeRights({ streams, ops, rights }: ScopeClaims): SignedRights {
+  return rights ?? { streams: decodeStreamsV1(streams), ops };
 }
 
 /** A stored token has one dot, a signed token two. */

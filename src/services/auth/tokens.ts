@@ -1,5 +1,6 @@
 /** Issues, lists and revokes stored tokens, and removes expired ones. Any node can. A null `caller` means that auth is off. */
 
+import { matches } from "../../domain/auth/matcher.ts";
 import { hasExpired, type Scope, type ScopeInput } from "../../domain/auth/scope.ts";
 import { formatToken, generateToken } from "../../domain/auth/token-format.ts";
 import type { GrowthGate } from "../../domain/memory/growth-gate.ts";
@@ -14,7 +15,8 @@ import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "./grant.ts";
 import { checkTokenId, completeScope, withLimits } from "./scope-input.ts";
-import { findWidening, matches } from "./scope-rules.ts";
+import { findWidening } from "./scope-rules.ts";
+import { readableByAllNodes } from "./scope-version.ts";
 import { verifierOf } from "./verifier.ts";
 
 export const TOKEN_SWEEP_MS = 10_000;
@@ -71,13 +73,14 @@ export class Tokens {
   async issue(caller: Grant | null, id: string, input: ScopeInput): Promise<IssuedToken> {
     const { clock, random, log, metadata } = this.deps;
     checkTokenId(id);
-    const scope = withLimits(completeScope(id, input, clock.nowMs()), input, caller?.token ?? null);
-    this.deps.checkUserScope?.(id, scope);
+    const asked = withLimits(completeScope(id, input, clock.nowMs()), input, caller?.token ?? null);
+    this.deps.checkUserScope?.(id, asked);
     if (caller !== null && caller.kind !== "database") {
       checkManages(caller, id);
-      const widening = findWidening(issuableScopeOf(caller), scope);
+      const widening = findWidening(issuableScopeOf(caller), asked);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
+    const scope = readableByAllNodes(metadata.view, asked);
     // An operator who has lost all tokens needs a new one to delete anything.
     if (caller?.kind !== "database" && metadata.view.token(id) === null) this.deps.growth.check(`token ${JSON.stringify(id)}`);
     const token = generateToken(id, random);

@@ -3,6 +3,7 @@
  * an HTTP request. A problem is returned as the text for the row's `error`. Pure.
  */
 
+import { matches, prefixMatcherOf, toTextMatchers } from "../../domain/auth/matcher.ts";
 import { OUTBOX_ROW_BYTES_MAX, RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import type { OutboxRow } from "../../io/sql/outbox/outbox-database.ts";
@@ -33,7 +34,7 @@ export function nameProblem(stream: string, allowedPrefixes: readonly string[]):
     return error.message;
   }
   if (reservedSegmentOf(stream) !== null) return `stream name ${quoteInput(stream)} is reserved for the server`;
-  if (allowedPrefixes.some((prefix) => stream.startsWith(prefix))) return null;
+  if (matches(toTextMatchers(allowedPrefixes.map(prefixMatcherOf)), stream)) return null;
   return `stream ${quoteInput(stream)} is not allowed; add a prefix of it to --outbox-allow`;
 }
 

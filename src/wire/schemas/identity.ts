@@ -1,6 +1,7 @@
 /** The schemas of a token's scope, and of what a token learns about itself. */
 
 import { Type as t } from "@sinclair/typebox";
+import { basicScopeOf } from "../../domain/auth/basic-scope.ts";
 import { AUDIENCES, PERMISSIONS, type Scope } from "../../domain/auth/scope.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { Nullable, OneOf } from "./parts.ts";
@@ -11,9 +12,18 @@ const TIME_MS_MAX = 8.64e15;
 
 const CLOSED = { additionalProperties: false } as const;
 
-const Matcher = t.Union([t.Object({ prefix: t.String() }, CLOSED), t.Object({ exact: t.String() }, CLOSED)], {
-  error: 'send {"prefix": TEXT} or {"exact": TEXT}',
-});
+const Exact = t.Object({ exact: t.String() }, CLOSED);
+const Prefix = t.Object(
+  { prefix: t.String({ description: "Covers whole segments: `/users/1` covers `/users/1/a`, but not `/users/12`" }) },
+  CLOSED,
+);
+const StartsWith = t.Object({ startsWith: t.String({ description: "Covers every name that begins with this text" }) }, CLOSED);
+
+export const MATCHER_KINDS = [Prefix, Exact, StartsWith] as const;
+
+const Matcher = t.Union([...MATCHER_KINDS], { error: 'send {"prefix": TEXT}, {"exact": TEXT} or {"startsWith": TEXT}' });
+
+const IdMatcher = t.Union([t.Object({ prefix: t.String() }, CLOSED), Exact], { error: 'send {"prefix": TEXT} or {"exact": TEXT}' });
 
 const choice = <Value extends string>(values: readonly Value[], description: string) => ({
   ...OneOf(values, description),
@@ -28,7 +38,9 @@ const Flags = (read: string, write: string) =>
 export const ScopeSchema = t.Object(
   {
     streams: t.Optional(t.Array(Matcher, { description: "The streams and topics that the token covers. An empty prefix matches all" })),
-    tokens: t.Optional(t.Array(Matcher, { description: "The ids of the tokens that it may list, issue and revoke" })),
+    tokens: t.Optional(
+      t.Array(IdMatcher, { description: "The ids of the tokens that it may list, issue and revoke. A prefix of an id is plain text" }),
+    ),
     groups: t.Optional(
       t.Object(
         {
@@ -60,6 +72,12 @@ export const ScopeSchema = t.Object(
 /** Released programs reject a scope with a member that they do not know, so responses must have any new one beside it. */
 export const SHOWN_SCOPE = {
   scope: ScopeSchema,
+  fullScope: t.Optional({
+    ...ScopeSchema,
+    $id: "FullScope",
+    description:
+      "The token's whole scope, if it has `consumerGroups`, or `startsWith` or `ops` in its streams. `scope` then has only the part that needs none of these",
+  }),
   limits: t.Optional(limitsSchema("The scope's limits on each node, including inherited ones. Absent if there are none")),
 };
 
@@ -89,7 +107,10 @@ export const SCOPE_EXAMPLE: typeof ScopeSchema.static = {
 
 export const IDENTITY_EXAMPLE = { auth: "required", id: "chat/backend", scope: SCOPE_EXAMPLE } as const;
 
-export function showScope({ limitedIssuers: _, limits, ...scope }: Scope): Pick<typeof IdentityResponse.static, "scope" | "limits"> {
+export type ShownScope = Pick<typeof IdentityResponse.static, keyof typeof SHOWN_SCOPE>;
+
+export function showScope({ limitedIssuers: _issuers, hasNarrowedPrefixes: _narrowed, limits, ...scope }: Scope): ShownScope {
+  const basic = basicScopeOf(scope);
   // The schema's type has mutable lists.
-  return { scope: scope as typeof ScopeSchema.static, ...(limits && { limits }) };
+  return { scope: basic, ...(basic !== scope && { fullScope: scope }), ...(limits && { limits }) } as ShownScope;
 }

@@ -139,7 +139,7 @@ describe("the keys of a token", () => {
 
   test("reach only its streams, and do not reveal which other queues exist", async () => {
     const secret = await root.createQueue("secret");
-    const mail = await issue("mail", { streams: [{ prefix: "/mail-" }], groups: ALL_OPERATIONS });
+    const mail = await issue("mail", { streams: [{ startsWith: "/mail-" }], groups: ALL_OPERATIONS });
     const own = await mail.createQueue("mail-out");
     expect(await mail.call("ListQueues")).toEqual({ QueueUrls: [own.url] });
     for (const QueueName of ["secret", "absent"]) expect((await mail.attempt("GetQueueUrl", { QueueName })).code).toBe("AccessDenied");

@@ -35,7 +35,7 @@ test.each<[Environment, string]>([
   [{ PICO_OUTBOX_ALLOW: "/" }, "--outbox-allow needs --outbox"],
   [{ PICO_OUTBOX_POLL_MS: "5" }, "--outbox-poll-ms needs --outbox"],
   [{ PICO_OUTBOX: URL, PICO_OUTBOX_ALLOW: "emails" }, "begin it with a slash"],
-  [{ PICO_OUTBOX: URL, PICO_OUTBOX_ALLOW: "/app/*" }, "use no wildcard"],
+  [{ PICO_OUTBOX: URL, PICO_OUTBOX_ALLOW: "/app/*" }, "only plain text ends with *"],
   [{ PICO_OUTBOX: URL, PICO_OUTBOX_ALLOW: URL }, "is not a prefix"],
   [{ PICO_OUTBOX: URL, PICO_OUTBOX_ALLOW: "/", PICO_OUTBOX_POLL_MS: "0" }, "is not an integer from 1"],
   [{ PICO_OUTBOX: "mysql://app:hush@db.test/shop", PICO_OUTBOX_ALLOW: "/" }, "is not a Postgres URL"],

@@ -1,5 +1,6 @@
 /** Reads a refusal as its reader would, to find what to grant. */
-import { type Matcher, PERMISSIONS, type Permission } from "../../../src/domain/auth/scope.ts";
+import type { Matcher } from "../../../src/domain/auth/matcher.ts";
+import { PERMISSIONS, type Permission } from "../../../src/domain/auth/scope.ts";
 
 export interface NamedRights {
   readonly ops: readonly Permission[];

@@ -1,7 +1,8 @@
 /** A refusal names what to grant, and nothing that the token may not learn. `test/docs/permissions.ci.test.ts` tries that for each action. */
 import { afterAll, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
-import type { Matcher, Permission } from "../../../src/domain/auth/scope.ts";
+import type { Matcher } from "../../../src/domain/auth/matcher.ts";
+import type { Permission } from "../../../src/domain/auth/scope.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, issue, ok, ROOT, send, sign, statusOf } from "./secure-cluster.ts";
 
@@ -97,7 +98,11 @@ test("a call accepts the rights that the refusals of 0.9.0 named, and still need
   for (const exact of [prefix, output]) {
     expect(await refusalOf(await tokenWith({ exact }), path, "POST", body)).toContain('does not cover the prefix "/called/output/"');
   }
-  for (const outputs of [[{ prefix }], [{ exact: prefix }, { prefix: `${prefix}0-` }], [{ exact: prefix }, { exact: output }]]) {
+  for (const outputs of [
+    [{ startsWith: prefix }],
+    [{ exact: prefix }, { startsWith: `${prefix}0-` }],
+    [{ exact: prefix }, { exact: output }],
+  ]) {
     expect(await statusOf(await tokenWith(...outputs), node.pico + path, { method: "POST", body })).toBe(200);
   }
 });

@@ -75,7 +75,7 @@ describeOnPostgres("the outbox's rows", (server) => {
       ] as const;
       for (const [stream] of problems) await stage.application.insert(stream, ["bad"]);
       await stage.application.insert("/a", ["good"]);
-      const relay = stage.relay({ allowedPrefixes: ["/a", "/_"] });
+      const relay = stage.relay({ allowedPrefixes: ["/a*", "/_*"] });
       await stage.drain(relay);
       await stage.application.insert("/b", ["bad"]);
       await stage.drain(relay);

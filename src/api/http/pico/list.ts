@@ -6,8 +6,7 @@ import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
 import { ByteWriter, decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { ListPage } from "../../../services/streams/listing/list-page.ts";
-import type { NameRange } from "../../../services/streams/listing/output-cursor.ts";
+import { ListPage, type NameRanges } from "../../../services/streams/listing/list-page.ts";
 import type { ListItem } from "../../../services/streams/stream-service.ts";
 import { toCount } from "../../../wire/integers.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";
@@ -38,7 +37,7 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   const prefix = resolve(query.get("prefix") ?? "/");
   const after = cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null;
   const itemsMax = Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX);
-  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, rangeOf(grant, prefix), after, itemsMax);
+  const page = new ListPage({ streams: context.service, outputs: context.queues.outputs }, rangesOf(grant, prefix), after, itemsMax);
   const respond = (body: Uint8Array) =>
     picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
   const finish = (first: readonly ListItem[]): MaybePromise<Response> => {
@@ -52,10 +51,12 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   return first instanceof Promise ? first.then(finish) : finish(first);
 }
 
-/** A token that covers a name, but not all that begin with it, sees only that one. */
-function rangeOf(grant: Grant | null, prefix: string): NameRange {
-  if (grant === null || grant.coversPrefix(prefix || "/")) return { prefix, isExact: false };
-  if (grant.covers(prefix)) return { prefix, isExact: true };
+/** A token that covers a name, but not all that begin with it, sees that one, and those below it if it covers them. */
+function rangesOf(grant: Grant | null, prefix: string): NameRanges {
+  if (grant === null || grant.coversPrefix(prefix || "/")) return [{ prefix, isExact: false }];
+  const itself = { prefix, isExact: true };
+  const below = { prefix: `${prefix}/`, isExact: false };
+  if (grant.covers(prefix)) return grant.coversPrefix(below.prefix) ? [itself, below] : [itself];
   throw grant.notCovered(`the prefix ${JSON.stringify(prefix || "/")}; grant that, or list a longer prefix`);
 }
 

@@ -71,7 +71,7 @@ export function picoChecks(grant: Grant, basePath: string): RequestCheck[] {
 }
 
 /** Returns a name that the token covers, if there is one. One under a prefix is also a root whose subscriptions it covers. */
-function exampleNameOf({ scope: { streams } }: Grant): string {
-  const matcher = streams.find((each) => "prefix" in each) ?? streams[0] ?? { prefix: "" };
+function exampleNameOf({ covered }: Grant): string {
+  const matcher = covered.find((each) => "prefix" in each) ?? covered[0] ?? { prefix: "" };
   return "prefix" in matcher ? `${matcher.prefix || "/"}example` : matcher.exact;
 }

@@ -9,6 +9,7 @@ import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { subcode } from "../../../wire/error-subcodes.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
+import { MATCHER_KINDS } from "../../../wire/schemas/identity.ts";
 import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible, readValue } from "../../../wire/schemas/read-value.ts";
 import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
@@ -21,10 +22,7 @@ const CLOSED = { additionalProperties: false } as const;
 const STREAMS_EXPECTED = 'a list of names and prefixes, such as ["/chat/42", {"prefix": "/rooms/"}]';
 const NO_AUTH = "this node runs without --auth required, so its URLs need no token";
 
-const Matcher = Expecting(
-  'a name, or a prefix such as {"prefix": "/rooms/"}',
-  t.Union([t.String(), t.Object({ prefix: t.String() }, CLOSED), t.Object({ exact: t.String() }, CLOSED)]),
-);
+const Matcher = Expecting('a name, or a prefix such as {"prefix": "/rooms/"}', t.Union([t.String(), ...MATCHER_KINDS]));
 
 const Subject = Expecting(
   `text of 1 to ${SUBJECT_BYTES_MAX} bytes, such as a user's id`,

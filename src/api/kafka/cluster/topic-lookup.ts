@@ -57,7 +57,7 @@ export function* scanTopics(
   from: string | null = null,
 ): Steps<number> {
   if (grant !== null && !allowsAny(grant, FIND_PERMISSIONS)) return 0;
-  const allowed = grant === null || grant.coversAllStreams ? [{ prefix: "/" }] : grant.scope.streams;
+  const allowed = grant === null || grant.coversAllStreams ? [{ prefix: "/" }] : grant.covered;
   const names = new NameCursor(view, rangesOf(allowed, "/"), from === null ? null : { path: from, isFolder: false });
   const first = from === null ? null : entryNamed(view, from);
   let scannedCount = 0;

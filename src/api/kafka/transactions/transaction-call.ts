@@ -45,7 +45,7 @@ export function rejectionOf(error: unknown): KafkaError | null {
 }
 
 export function scopeOf(grant: Grant | null): Caller["scope"] {
-  return grant === null || grant.coversAllStreams ? undefined : grant.scope.streams;
+  return grant === null || grant.coversAllStreams ? undefined : grant.covered;
 }
 
 export class TransactionCall {

@@ -2,7 +2,6 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
-import { ROOT_SCOPE } from "../../../domain/auth/scope.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { type CatalogPosition, SCANNED_NAMES_MAX } from "../../../services/streams/listing/catalog.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
@@ -75,7 +74,7 @@ export function catalogRoutes(source: AdminService) {
     "/admin/catalog",
     async ({ request, query }) => {
       const page = await source.catalog({
-        allowed: (grantOf(request)?.scope ?? ROOT_SCOPE).streams,
+        allowed: grantOf(request)?.covered ?? [{ prefix: "" }],
         prefix: query.prefix || "/",
         search: query.search ?? "",
         hasFolders: query.folders === "true",

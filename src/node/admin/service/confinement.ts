@@ -1,9 +1,9 @@
 /** Hides the names of other streams in admin responses from a token that is limited to some streams. */
 
+import { matches } from "../../../domain/auth/matcher.ts";
 import { ACT_TARGETS } from "../../../services/audit/acts.ts";
 import type { AuditEntry } from "../../../services/audit/entry.ts";
 import { type Grant, mayViewConsumers } from "../../../services/auth/grant.ts";
-import { matches } from "../../../services/auth/scope-rules.ts";
 import { QueueAccess } from "../../../services/queues/definitions/queue-access.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { AuditedAct } from "../schemas/audit.ts";

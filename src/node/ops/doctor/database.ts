@@ -62,7 +62,7 @@ async function checkPostgres(config: PostgresConfig, clock: Clock): Promise<Data
     const additional = warnings.map((warning): Finding => ({ level: "warn", what: WHAT, detail: warning }));
     if (standbys.isLacking) additional.push(fail(`${store.description} cannot confirm commits: ${lackOfStandbys(standbys.requiredCount)}`));
     // Without its standby, the database withholds rows that no node may apply yet, so the log cannot be checked.
-    else if (version !== null) additional.push(await checkCommandLog(store, clock));
+    else if (version !== null) additional.push(...(await checkCommandLog(store, clock)));
     const absence = version === null ? { what: `the database ${store.description} is empty`, isFileThere: false } : null;
     return { findings: [finding, ...additional], lastWriteMs: null, clusterIdentity: await store.clusterIdentity(), absence };
   } catch (error) {
@@ -112,7 +112,7 @@ async function inspect(path: string, clock: Clock): Promise<DatabaseCheck> {
   const detail = `${path}: schema version ${schemaVersion}, ${Math.ceil(sizeBytes / KIB)} KiB, ${checked}`;
   const absence = isEmpty ? { what: `the database at ${path} is empty`, isFileThere: true } : null;
   const log = await readSqliteFile(path, (reader) => checkCommandLog(reader, clock));
-  return { findings: [{ level: "ok", what: WHAT, detail }, ...(log === null ? [] : [log])], lastWriteMs, clusterIdentity, absence };
+  return { findings: [{ level: "ok", what: WHAT, detail }, ...(log ?? [])], lastWriteMs, clusterIdentity, absence };
 }
 
 function fail(detail: string): Finding {

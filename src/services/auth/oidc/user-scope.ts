@@ -1,6 +1,7 @@
 /** The rules of the stored tokens that give a provider's users their rights, in whose scopes `{sub}` stands for the user. */
+import { type Matcher, textOf, withText } from "../../../domain/auth/matcher.ts";
 import { USERS_TOKEN_ID } from "../../../domain/auth/oidc-settings.ts";
-import type { Matcher, Scope } from "../../../domain/auth/scope.ts";
+import type { Scope } from "../../../domain/auth/scope.ts";
 import { SUBJECT_BYTES_MAX } from "../../../domain/auth/subject-header.ts";
 import { PicoError } from "../../../lib/errors.ts";
 
@@ -25,26 +26,35 @@ export function checkUserScope(id: string, scope: Scope): void {
 }
 
 /** Says why users must not get this scope, with a remedy. Returns null if they may. */
-export function findScopeProblem(id: string, { streams, tokens, audiences }: Scope): string | null {
+export function findScopeProblem(id: string, { streams, consumerGroups = [], tokens, audiences }: Scope): string | null {
   if (id === USERS_TOKEN_ID && audiences.includes("admin")) {
     return `has the audience admin, but applies to anyone who can sign up; give that audience only to a role, as in ${ROLE_ID_PREFIX}ops`;
   }
-  const unsafe = [...streams, ...tokens].find((matcher) => !hasWholeSegments(matcher));
+  const unsafe =
+    [...streams, ...consumerGroups].find((matcher) => !hasWholeSegments(matcher, "startsWith" in matcher)) ??
+    tokens.find((matcher) => !hasWholeSegments(matcher, "prefix" in matcher));
   if (unsafe === undefined) return null;
-  return `has ${JSON.stringify(unsafe)}, by which one user could match another; make ${PLACEHOLDER} a whole segment, with a slash after it in a prefix`;
+  return `has ${JSON.stringify(unsafe)}, by which one user could match another; make ${PLACEHOLDER} a whole segment, with a slash after it`;
 }
 
 export function fillScope(scope: Scope, subject: string, userExpiresAtMs: number): Scope {
   // A function, because `$` has a meaning in a replacement string.
   const fillText = (text: string): string => text.replaceAll(PLACEHOLDER, () => subject);
-  const fill = (each: Matcher): Matcher => ("prefix" in each ? { prefix: fillText(each.prefix) } : { exact: fillText(each.exact) });
+  const fill = <Kind extends Matcher>(matcher: Kind): Kind => withText(matcher, fillText(textOf(matcher)));
   const expiresAtMs = Math.min(userExpiresAtMs, scope.expiresAtMs ?? userExpiresAtMs);
-  return { ...scope, streams: scope.streams.map(fill), tokens: scope.tokens.map(fill), expiresAtMs };
+  const consumerGroups = scope.consumerGroups?.map(fill);
+  return {
+    ...scope,
+    streams: scope.streams.map(fill),
+    tokens: scope.tokens.map(fill),
+    expiresAtMs,
+    ...(consumerGroups && { consumerGroups }),
+  };
 }
 
-/** The last segment of a prefix is open: with `/users/{sub}`, user `1` would match `/users/12`. */
-function hasWholeSegments(matcher: Matcher): boolean {
-  const segments = ("prefix" in matcher ? matcher.prefix : matcher.exact).split("/");
-  if ("prefix" in matcher && segments.at(-1) === PLACEHOLDER) return false;
+/** The last segment of plain text is open: with the text `/users/{sub}`, user `1` would match `/users/12`. */
+function hasWholeSegments(matcher: Matcher, isPlainText: boolean): boolean {
+  const segments = textOf(matcher).split("/");
+  if (isPlainText && segments.at(-1) === PLACEHOLDER) return false;
   return segments.every((segment) => segment === PLACEHOLDER || !segment.includes(PLACEHOLDER));
 }

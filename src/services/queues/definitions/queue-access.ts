@@ -4,7 +4,8 @@
  * - A queue whose name begins with a slash belongs to that part of the namespace, which the token must cover.
  * - A token that sets a queue up must also be allowed to do whatever the queue will do on its behalf, such as trim the source.
  */
-import type { Matcher, Permission } from "../../../domain/auth/scope.ts";
+import type { Matcher } from "../../../domain/auth/matcher.ts";
+import type { Permission } from "../../../domain/auth/scope.ts";
 import type { PicoError } from "../../../lib/errors.ts";
 import { defaultDeadLetters, defaultSource, type QueueSettings } from "../../../wire/queue-settings.ts";
 import type { Payer } from "../../auth/account.ts";

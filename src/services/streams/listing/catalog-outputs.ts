@@ -4,12 +4,12 @@
  * A search skips the queues whose outputs cannot match. A request may also group outputs. Each queue then has one placeholder instead,
  * which costs no call, and which the catalog shows as a folder.
  */
-import type { Matcher } from "../../../domain/auth/scope.ts";
+import type { TextMatcher } from "../../../domain/auth/matcher.ts";
 import { compareNames, type ListedOutput, type OutputList, type OutputSource } from "./output-cursor.ts";
 
 export interface OutputSelection {
   /** No other name is examined, so none can appear in a folder, a count or a position. */
-  readonly allowed: readonly Matcher[];
+  readonly allowed: readonly TextMatcher[];
   readonly prefix: string;
   /** Text that a name must contain, in any case. */
   readonly search: string;

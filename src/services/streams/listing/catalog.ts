@@ -3,7 +3,7 @@
  * other requests run, and returns the position from which the next call continues.
  */
 
-import type { Matcher } from "../../../domain/auth/scope.ts";
+import type { TextMatcher } from "../../../domain/auth/matcher.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -136,7 +136,7 @@ function folderOf(name: string, prefix: string): string | null {
 }
 
 /** Returns the parts of `prefix` that the matchers allow, in order of their first names. They may overlap. */
-export function rangesOf(allowed: readonly Matcher[], prefix: string): NameRange[] {
+export function rangesOf(allowed: readonly TextMatcher[], prefix: string): NameRange[] {
   const ranges = allowed.flatMap((matcher): NameRange[] => {
     if ("exact" in matcher) return matcher.exact.startsWith(prefix) ? [{ prefix: matcher.exact, isExact: true }] : [];
     if (matcher.prefix.startsWith(prefix)) return [{ prefix: matcher.prefix, isExact: false }];

@@ -3,21 +3,28 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { ListItem, ListResult, StreamService } from "../stream-service.ts";
 import { compareNames, type ListedOutput, type NameRange, OutputCursor, type OutputSource, settingsOfOutput } from "./output-cursor.ts";
 
+/** In the order of their names, and without overlap. */
+export type NameRanges = readonly [NameRange, ...NameRange[]];
+
 export class ListPage {
   /** The name after which the list continues. Once the page has ended, null means that the list has too. */
   next: string | null;
   #isEnded = false;
   #itemCount = 0;
-  /** Null until the first part has brought the view up to date. */
+  #range: NameRange;
+  readonly #laterRanges: NameRange[];
+  /** Null until the first part of a range has brought the view up to date. */
   #outputs: OutputCursor | null = null;
 
   constructor(
     private readonly deps: { readonly streams: Pick<StreamService, "list">; readonly outputs: OutputSource },
-    private readonly range: NameRange,
+    [range, ...laterRanges]: NameRanges,
     after: string | null,
     private readonly limit: number,
   ) {
     this.next = after;
+    this.#range = range;
+    this.#laterRanges = laterRanges;
   }
 
   get isEnded(): boolean {
@@ -30,13 +37,13 @@ export class ListPage {
    */
   nextPart(itemsMax: number): MaybePromise<readonly ListItem[]> {
     const limit = Math.min(itemsMax, this.limit - this.#itemCount);
-    const listed = this.deps.streams.list({ prefix: this.range.prefix, after: this.next, limit, isContinuation: this.#outputs !== null });
+    const listed = this.deps.streams.list({ prefix: this.#range.prefix, after: this.next, limit, isContinuation: this.#outputs !== null });
     return listed instanceof Promise ? listed.then((ready) => this.#merge(ready, limit)) : this.#merge(listed, limit);
   }
 
   #merge(listed: ListResult, limit: number): MaybePromise<readonly ListItem[]> {
-    const { prefix, isExact } = this.range;
-    this.#outputs ??= new OutputCursor(this.deps.outputs, [this.range], this.next);
+    const { prefix, isExact } = this.#range;
+    this.#outputs ??= new OutputCursor(this.deps.outputs, [this.#range], this.next);
     const outputs = this.#outputs;
     const streams = isExact ? listed.items.filter(({ name }) => name === prefix) : listed.items;
     const items: ListItem[] = [];
@@ -55,12 +62,22 @@ export class ListPage {
     this.#itemCount += items.length;
 
     const hasMoreStreams = takenCount < streams.length || (listed.hasMore && !isExact);
-    if (!hasMoreStreams && outputs.peek() === undefined && outputs.frontier === null) {
-      this.next = null;
-      this.#isEnded = true;
-    } else if (this.#itemCount === this.limit) this.#isEnded = true;
+    if (!hasMoreStreams && outputs.peek() === undefined && outputs.frontier === null) this.#endRange();
+    else if (this.#itemCount === this.limit) this.#isEnded = true;
     else if (items.length < limit) return this.#askQueue(outputs).then(() => items);
     return items;
+  }
+
+  #endRange(): void {
+    const range = this.#laterRanges.shift();
+    if (range === undefined) {
+      this.next = null;
+      this.#isEnded = true;
+      return;
+    }
+    this.#range = range;
+    this.#outputs = null;
+    this.#isEnded = this.#itemCount === this.limit;
   }
 
   /** Call it when all names up to the frontier are listed. */

@@ -1,6 +1,6 @@
 /** Which groups a token for some streams sees in `GET /_groups`. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
-import type { Matcher } from "../../../../src/domain/auth/scope.ts";
+import type { Matcher } from "../../../../src/domain/auth/matcher.ts";
 import { AUTH, issue, ok, READ_WRITE, ROOT, statusOf } from "../../../services/auth/secure-cluster.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";

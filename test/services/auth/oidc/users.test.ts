@@ -101,7 +101,7 @@ test.each([
 
 test.each([
   ["oidc", { ...OWN_STREAMS, audiences: ["pico", "admin"] }, "anyone who can sign up"],
-  ["oidc", { ...OWN_STREAMS, streams: [{ prefix: "/users/{sub}" }] }, "whole segment"],
+  ["oidc", { ...OWN_STREAMS, streams: [{ startsWith: "/users/{sub}" }] }, "whole segment"],
   ["oidc/a", { ...OWN_STREAMS, streams: [{ prefix: "/users/{sub}-files/" }] }, "whole segment"],
   ["oidc/a", { ...OWN_STREAMS, streams: [{ exact: "/inbox-{sub}" }] }, "whole segment"],
   ["oidc/a", { ...OWN_STREAMS, tokens: [{ prefix: "personal/{sub}" }] }, "whole segment"],

@@ -154,7 +154,7 @@ test("a role's expired token gives way to the next one before it is removed", as
 
 test("an unsafe token that was issued before the node had a provider gives no rights", async () => {
   using node = await start();
-  await node.issue("oidc/old", { ...OWN_STREAMS, streams: [{ prefix: "/users/{sub}" }] });
+  await node.issue("oidc/old", { ...OWN_STREAMS, streams: [{ startsWith: "/users/{sub}" }] });
   expect(await node.outcomeOf(await provider.sign({ groups: ["old"] }))).toMatch(/^unauthenticated: .*"oidc\/old" again.*whole segment/);
 });
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Matcher } from "../../../../src/domain/auth/scope.ts";
+import type { TextMatcher } from "../../../../src/domain/auth/matcher.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import type { View } from "../../../../src/metadata/state/view.ts";
 import { NameIndex } from "../../../../src/metadata/tables/name-index.ts";
@@ -77,7 +77,7 @@ test("every page is the same as if the names outside the matchers did not exist"
   const nameOf = () => `/${Array.from({ length: random.pick([1, 2, 3, 4]) }, () => random.pick(["a", "b", "/"])).join("")}`;
   for (let round = 0; round < 300; round++) {
     const names = [...new Set(Array.from({ length: 40 }, nameOf))];
-    const matcherOf = (): Matcher => random.pick([{ exact: nameOf() }, { prefix: nameOf() }]);
+    const matcherOf = (): TextMatcher => random.pick([{ exact: nameOf() }, { prefix: nameOf() }]);
     const allowed = Array.from({ length: random.pick([0, 1, 2, 5]) }, matcherOf);
     const visible = names.filter((name) => allowed.some((one) => ("exact" in one ? name === one.exact : name.startsWith(one.prefix))));
     const request = { prefix: random.pick(["/", "/a", "/a/"]), hasFolders: random.pick([true, false]), limit: random.pick([1, 3]) };
