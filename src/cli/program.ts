@@ -16,7 +16,7 @@ import { type Environment, FlagValues } from "./framework/flag-values.ts";
 import { formatError } from "./framework/format-error.ts";
 import { hideTokens } from "./framework/hide-tokens.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
-import { hasColors, paint } from "./framework/terminal-colors.ts";
+import { hasColors, paint } from "./framework/terminal-text.ts";
 import { MEMORY_LIMIT_FLAG, passMemoryLimit } from "./server/serve-memory.ts";
 import { PROGRAM_COMMIT, PROGRAM_VERSION } from "./version.ts";
 

@@ -1,6 +1,5 @@
 /** Durations and sizes as people write them, such as `1h30m` and `10GiB`. Formatted values are exact, and parse back. */
 import type { PicoError } from "../../lib/errors.ts";
-import { formatCount } from "../../lib/format-count.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "./flag-values.ts";
 
 type Units = readonly (readonly [name: string, factor: number])[];
@@ -9,11 +8,11 @@ const DAY_MS = 86_400_000;
 
 /** Largest first. Months and years are absent because their length varies. */
 const DURATION_UNITS = [
-  { name: "d", word: "day", ms: DAY_MS },
-  { name: "h", word: "hour", ms: 3_600_000 },
-  { name: "m", word: "minute", ms: 60_000 },
-  { name: "s", word: "second", ms: 1000 },
-  { name: "ms", word: "millisecond", ms: 1 },
+  { name: "d", word: "days", ms: DAY_MS },
+  { name: "h", word: "hours", ms: 3_600_000 },
+  { name: "m", word: "minutes", ms: 60_000 },
+  { name: "s", word: "seconds", ms: 1000 },
+  { name: "ms", word: "milliseconds", ms: 1 },
 ] as const;
 const MS_BY_UNIT = new Map<string, number>([...DURATION_UNITS.map(({ name, ms }) => [name, ms] as const), ["w", 7 * DAY_MS]]);
 
@@ -93,11 +92,10 @@ export function formatRoughDuration(ms: number): string {
   return largest === undefined ? "0s" : `${largest.count}${largest.name}`;
 }
 
-/** Returns words such as `1 hour and 30 minutes`. */
+/** Returns words such as `1 hour, 30 minutes`. */
 export function spellDuration(ms: number): string {
-  const parts = splitDuration(ms).map(({ count, word }) => formatCount(count, word));
-  const last = parts.pop() ?? "0 seconds";
-  return parts.length === 0 ? last : `${parts.join(", ")} and ${last}`;
+  const counts = Object.fromEntries(splitDuration(ms).map(({ count, word }) => [word, count]));
+  return new Intl.DurationFormat("en", { style: "long", secondsDisplay: ms === 0 ? "always" : "auto" }).format({ seconds: 0, ...counts });
 }
 
 interface DurationPart {

@@ -1,10 +1,12 @@
 /**
- * Sanitises untrusted text for a terminal. Records, names and server messages may contain sequences that set the title, fill the
- * clipboard or overwrite earlier output, so these are escaped. Colours pass through, since logs often have them, and are reset at
- * the end of the line. Files and pipes get every byte unchanged.
+ * Colours the program's own text for a terminal, and sanitises untrusted text. Records, names and server messages may contain sequences
+ * that set the title, fill the clipboard or overwrite earlier output, so these are escaped. Their colours pass through, since logs often
+ * have them, and are reset at the end of the line. Files and pipes get every byte unchanged.
  */
+import { styleText } from "node:util";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { escapeCharacter } from "../../lib/plain-text.ts";
+import type { Environment } from "./flag-values.ts";
 
 const ESCAPE = "\u001b";
 const RESET = `${ESCAPE}[0m`;
@@ -13,6 +15,15 @@ const UNSAFE_CHARACTERS = /\p{Cc}|[\u202a-\u202e\u2066-\u2069]/gu;
 /** The rest of an escape sequence that sets colours and styles (ECMA-48, SGR). */
 const STYLE = /^\[[\d;:]*m/;
 const STYLE_LENGTH_MAX = 64;
+
+/** See no-color.org for `NO_COLOR`. */
+export function hasColors(environment: Environment, isTerminal: boolean): boolean {
+  return isTerminal && (environment.NO_COLOR ?? "") === "" && environment.TERM !== "dumb";
+}
+
+export function paint(style: Parameters<typeof styleText>[0], text: string, isColored: boolean): string {
+  return isColored ? styleText(style, text, { validateStream: false }) : text;
+}
 
 /** Sanitises text of any number of lines. */
 export function toTerminalText(text: string): string {

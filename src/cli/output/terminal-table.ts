@@ -88,19 +88,12 @@ export class TerminalTable {
   }
 
   #fit(cell: string, width: number): string {
-    const isTooWide = Bun.stringWidth(cell) > width;
-    if (isTooWide) this.hasCut = true;
-    const text = isTooWide ? startOf(cell, width - 1) + ELLIPSIS : cell;
-    return text + " ".repeat(Math.max(0, width - Bun.stringWidth(text)));
+    let text = cell;
+    // A slice keeps a wide character that only starts within it, so a second, shorter one may be needed.
+    for (let end = width - 1; Bun.stringWidth(text) > width; end--) {
+      text = Bun.sliceAnsi(cell, 0, end) + ELLIPSIS;
+      this.hasCut = true;
+    }
+    return text + " ".repeat(width - Bun.stringWidth(text));
   }
-}
-
-/** Returns the longest start of the text that takes at most `width` cells of a terminal. */
-function startOf(text: string, width: number): string {
-  let start = "";
-  for (const character of text) {
-    if (Bun.stringWidth(start + character) > width) break;
-    start += character;
-  }
-  return start;
 }

@@ -5,7 +5,7 @@ import { formatCount } from "../../lib/format-count.ts";
 import { runChecks } from "../../node/ops/doctor/doctor.ts";
 import type { Finding } from "../../node/ops/doctor/finding.ts";
 import type { CommandDetails } from "../framework/command-definition.ts";
-import { hasColors, paint } from "../framework/terminal-colors.ts";
+import { hasColors, paint } from "../framework/terminal-text.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";
 import { readServeSettings } from "./serve-settings.ts";
 

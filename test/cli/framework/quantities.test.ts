@@ -71,8 +71,8 @@ test.each(["6m", "6min", "6MS", "6MB", "1H30M", "mo"])("the error for %p is the 
 test.each([
   [0, "0 seconds"],
   [360_000, "6 minutes"],
-  [5_400_000, "1 hour and 30 minutes"],
-  [86_401_500, "1 day, 1 second and 500 milliseconds"],
+  [5_400_000, "1 hour, 30 minutes"],
+  [86_401_500, "1 day, 1 second, 500 milliseconds"],
 ])("%d ms is spelled %p", (ms, words) => {
   expect(spellDuration(ms)).toBe(words);
 });
