@@ -1,7 +1,9 @@
 /** `pico admin cluster`: the cluster as one node sees it. */
+import { ADMIN_ITEMS_MAX } from "../../domain/limits.ts";
 import type { ClusterResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { AdminClient } from "./client.ts";
 import { describeHold, printReply, textOrDash } from "./output.ts";
 
@@ -22,9 +24,11 @@ export const ADMIN_CLUSTER_COMMAND: CommandDefinition = {
   ],
   async run(call) {
     const isLong = call.values.isOn("--long");
-    await printReply(call, await (await AdminClient.of(call)).cluster(), (body) =>
-      isLong ? [...describe(body), ...describeHistory(body)] : describe(body),
-    );
+    const reply = await (await AdminClient.of(call)).cluster();
+    await printReply(call, reply, (body) => (isLong ? [...describe(body), ...describeHistory(body)] : describe(body)));
+    if (reply.body.pendingTransfers.length === ADMIN_ITEMS_MAX) {
+      printNote(call.self, `the list ends at ${ADMIN_ITEMS_MAX} transfers, so there may be more`);
+    }
     return 0;
   },
 };

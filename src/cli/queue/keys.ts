@@ -78,6 +78,7 @@ const KEYS_COMMAND: CommandDefinition = {
       if (values.isOn("--json")) await printLines(self, [JSON.stringify(keys)]);
       else await printRows(self, rowsOf(keys));
       if (!keys.isComplete) printNote(self, "the queue has not counted all its jobs, so a key may have more than this shows");
+      if (keys.backlogs.length === limit) printNote(self, `the list ends at --limit ${limit}, so more keys may have a backlog`);
       if (keys.pausedCount > keys.paused.length) {
         printNote(self, `only ${keys.paused.length} of ${formatCount(keys.pausedCount, "paused key")} are listed`);
       }

@@ -3,7 +3,7 @@
 import type { PicoListItem } from "../../client/pico/list.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import { isJobOutputName, prefixOfJobOutput } from "../../domain/job-output-name.ts";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
+import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
@@ -21,13 +21,13 @@ const AFTER_DIGITS = ":";
 export const LS_COMMAND: CommandDetails = {
   description: [
     'Prints one line per stream, in byte order of the names, for example "/logs/app start=0 next=3 closed=false". A position is "-" ' +
-      "if the responding node does not know it. A note on stderr says when there are more streams. Not available over Durable Streams.",
+      "if the responding node does not know it. With --limit, a note on stderr says when there are more. Not available over Durable Streams.",
     'A topic takes one line, for example "/orders partitions=8 closed=false" or "/orders segments=1..64 active=3 closed=false".',
   ],
   operands: [{ name: "PREFIX", help: "list only names that start with this prefix; the leading slash is optional", isOptional: true }],
   flags: [
     defineCallFlag("--prefix", "PREFIX", "the prefix as a flag, including its leading slash", "/"),
-    defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means the server's page size", 0),
+    defineCallFlag("--limit", "NUMBER", "maximum number of streams to list; 0 means all", 0),
     defineCallFlag("--after", "NAME", "start after this name", null),
     defineCallFlag("--no-outputs", null, "leave out the outputs of jobs", null),
     defineCallFlag("--json", null, "print one JSON object per line", null),
@@ -47,11 +47,10 @@ export const LS_COMMAND: CommandDetails = {
     if (settings.protocol === "ds") throw unsupported("Durable Streams has no stream listing; use --protocol pico");
     const client = new PicoClient(toClientOptions(settings));
     const skipsOutputs = values.isOn("--no-outputs");
-    const isOnePage = limit === 0 && !skipsOutputs;
-    let left = limit === 0 ? LIST_LIMIT_DEFAULT : limit;
+    let left = limit === 0 ? Number.POSITIVE_INFINITY : limit;
     let position: { after?: string; cursor?: string } = after === undefined ? {} : { after };
     for (;;) {
-      const pageSize = isOnePage ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
+      const pageSize = limit === 0 ? {} : { pageSize: Math.min(left, LIST_LIMIT_MAX) };
       const page = await client.listPage({ prefix, ...pageSize, ...position });
       const items = skipsOutputs ? page.items.filter(({ name }) => !isOutput(name)) : page.items;
       await printLines(self, items.map(values.isOn("--json") ? toJson : describe));
@@ -59,7 +58,7 @@ export const LS_COMMAND: CommandDetails = {
       left -= items.length;
       // A page may be empty even though the list goes on.
       const lastName = page.items.at(-1)?.name;
-      if (lastName !== undefined && (isOnePage || left <= 0)) {
+      if (lastName !== undefined && left <= 0) {
         self.errors.write(noteOfMore(lastName));
         return 0;
       }

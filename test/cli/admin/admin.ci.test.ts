@@ -88,6 +88,14 @@ test("transactions lists the open ones, and fails if some may be missing", async
   });
 });
 
+test("cluster says if its list of transfers may be cut short", async () => {
+  await using node = await MemoryNode.start();
+  const cluster = (await (await fetch(`${node.admin}/admin/cluster`)).json()) as object;
+  const pendingTransfers = Array.from({ length: 100 }, (_, streamId) => ({ streamId, fromNode: 1, toNode: 2 }));
+  await using server = serveResponse(200, JSON.stringify({ ...cluster, pendingTransfers }));
+  expect((await run(["admin", "cluster", "--admin-endpoint", server.url])).errors).toContain("ends at 100 transfers, so there may be more");
+});
+
 test("flags are accepted before the group, before the command and after it", async () => {
   await using node = await MemoryNode.start();
   // A node's response changes with its heartbeats and its log, so replay one fixed response.

@@ -35,6 +35,7 @@ test("a key is paused, listed and resumed", async () => {
     /^KEY +WAITING +RUNNING +PAUSED UNTIL\nacme +2 +0 +20/,
   );
   expect(JSON.parse((await pico(["keys", queue.name, "--json", "--limit", "1"])).output)).toEqual(await queue.keys({ limit: 1 }));
+  expect((await pico(["keys", queue.name, "--limit", "1"])).errors).toContain("more keys may have a backlog");
 
   expect(await pico(["resume-key", queue.name, "acme"])).toEqual({ exitCode: 0, output: "", errors: "paused=false\n" });
   expect((await queue.keys()).paused).toMatchObject([{ key: "idle" }]);

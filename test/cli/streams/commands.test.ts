@@ -4,6 +4,8 @@ import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
+import { LIST_LIMIT_DEFAULT } from "../../../src/domain/limits.ts";
+import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
 import { OPTION_DEFAULTS } from "../../support/option-defaults.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
@@ -311,6 +313,15 @@ test("ls --no-outputs keeps a stream whose name only resembles that of an output
   await pico("create /builds/output/2030-01-31-1");
   expect(await outputOf("ls /builds --no-outputs")).toStartWith("/builds/output/2030-01-31-1 ");
 });
+
+test("ls lists more streams than a page holds", async () => {
+  const names = Array.from({ length: LIST_LIMIT_DEFAULT + 1 }, (_, at) => `/many/${String(at).padStart(4, "0")}`);
+  await mapConcurrently(names, 50, (name) => client.stream(name).create());
+  for (const line of ["ls /many/", "ls /many/ --no-outputs"]) {
+    const { exitCode, output, errors } = await pico(line);
+    expect([exitCode, errors, output.match(/^\S+/gm)]).toEqual([0, "", names]);
+  }
+}, 180_000);
 
 test("ls goes on after a page that is empty", async () => {
   await pico("create /after-empty");
