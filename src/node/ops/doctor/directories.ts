@@ -2,10 +2,10 @@
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Disk, DiskContent } from "../../../io/disk/disk.ts";
-import { isReadableByAll } from "../../../io/file-modes.ts";
 import { type MountKind, mountKindOf } from "../../../io/sql/sqlite/mount-table.ts";
 import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
 import type { LockHolder } from "../../../io/storage/file/process-lock.ts";
+import { isReadableByAll } from "../../../io/storage/file/readable-by-all.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { shellQuote } from "../../../lib/shell-quote.ts";
 import { disksOf } from "../../backends/disks.ts";
