@@ -99,20 +99,14 @@ test(
   CASE_MS_MAX,
 );
 
-test.each([
-  ["a current server", null, [["view"]]],
-  ["a server before 0.4.0", 'each item of ops must be one of read, head, list; it is "view"', [["view"], ["read"]]],
-])("signedUrl asks %s for the least that it can sign", async (_, message, expected) => {
+test("signedUrl asks for the least that a viewer needs", async () => {
   const asked: string[][] = [];
   const seams = {
     async fetch(url: string, init: RequestInit) {
-      const { ops } = await new Response(init.body).json();
-      asked.push(ops);
-      return message !== null && ops.includes("view")
-        ? Response.json({ error: "bad_request", message }, { status: 400 })
-        : fetch(url, init);
+      asked.push((await new Response(init.body).json()).ops);
+      return fetch(url, init);
     },
   };
   const { url } = await new PicoClient({ url: cluster.redirecting.pico, token: ROOT, seams }).signedUrl("/page");
-  expect([url, asked]).toEqual([expect.stringContaining("access_token="), expected]);
+  expect([url, asked]).toEqual([expect.stringContaining("access_token="), [["view"]]]);
 });

@@ -30,7 +30,7 @@ test.each([
   await expect(new PicoClient({ url: node.pico }).sign(options)).rejects.toThrow(member);
 });
 
-test("the URL of a payload is not checked, as in earlier releases", async () => {
+test("the URL of a payload is not checked", async () => {
   await using node = await MemoryNode.start();
   const response = await fetch(`${node.pico}/_sys/sign`, { method: "POST", body: JSON.stringify({ payload: "x", ttlSeconds: 600_000 }) });
   expect(response.headers.get("pico-subcode")).toBe("auth_off");

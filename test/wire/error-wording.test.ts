@@ -1,11 +1,7 @@
-/**
- * A message may normally be reworded, but these may not. The clients, the command line and the dashboard up to 0.6.0 know no subcodes,
- * and decide what to do by the patterns below. For example, they would fail to make a payload's URL on a node without auth.
- */
+/** The parts of an error by which programs decide what to do: its subcode, and for a rejected token its wording. */
 import { afterAll, describe, expect, test } from "bun:test";
 import { hasSubcode } from "../../src/client/core/errors/subcodes.ts";
 import { Transport } from "../../src/client/http/transport.ts";
-import { PicoClient } from "../../src/client/index.ts";
 import { picoError } from "../../src/client/pico/errors.ts";
 import { AUTH, issue, ok, READ_WRITE, revoke, send } from "../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../support/memory-node.ts";
@@ -18,26 +14,21 @@ await ok(null, `${node.pico}/_streams/framed`, { method: "PATCH", body: { valueF
 await ok(null, `${node.pico}/framed`, { method: "POST", body: "\0\0\0\0\x01a" });
 
 const CLIENT_ERRORS = [
-  ["reserved_path", "POST", "/_sys/a-later-route", /\/_sys/],
-  ["auth_off", "POST", "/_sys/sign", /without --auth required/],
-  ["no_stream", "GET", "/missing", /^there is no stream \/missing$/],
-  ["no_queue", "GET", "/_sys/queues/missing", /^there is no queue "missing"/],
+  ["reserved_path", "POST", "/_sys/a-later-route"],
+  ["auth_off", "POST", "/_sys/sign"],
+  ["no_stream", "GET", "/missing"],
+  ["no_queue", "GET", "/_sys/queues/missing"],
 ] as const;
 
-const DASHBOARD_ERROR = ["schema_registry", "GET", "/framed?seq=0&decode=text", /schema registry/] as const;
+const DASHBOARD_ERROR = ["schema_registry", "GET", "/framed?seq=0&decode=text"] as const;
 
-describe("the wording that released programs read", () => {
-  test.each([...CLIENT_ERRORS, DASHBOARD_ERROR])("%s keeps its message beside the subcode", async (subcode, method, path, pattern) => {
+describe("the server's errors", () => {
+  test.each([...CLIENT_ERRORS, DASHBOARD_ERROR])("have the subcode %s", async (subcode, method, path) => {
     const response = await send(null, node.pico + path, { method });
     expect(response.headers.get("pico-subcode")).toBe(subcode);
-    expect((await response.json()).message).toMatch(pattern);
   });
 
-  test("a node of 0.6.0 recognizes a peer's error by the first member of its body", async () => {
-    expect(await (await send(null, `${node.pico}/missing`)).text()).toStartWith('{"error":"');
-  });
-
-  test("a rejected token's message ends with the advice that the command line replaces", async () => {
+  test("for a rejected token end with the advice that the command line replaces", async () => {
     await using secure = await MemoryNode.start({ auth: AUTH });
     const messageFor = async (token: string | null) => (await (await send(token, `${secure.pico}/a`)).json()).message;
     const revoked = await issue(secure, { ...READ_WRITE, streams: [{ prefix: "/" }] }, "revoked");
@@ -57,18 +48,4 @@ describe.each(CLIENT_ERRORS)("the client recognizes %s", (subcode, method, path)
     const reworded = Response.json({ ...(await response.json()), message: "reworded" }, response);
     expect(recognized(await errorOf(reworded))).toEqual([subcode]);
   });
-
-  test("by its message, if the server sends no subcode", async () => {
-    const response = await send(null, node.pico + path, { method });
-    const released = new Response(await response.text(), response);
-    released.headers.delete("pico-subcode");
-    expect(recognized(await errorOf(released))).toEqual([subcode]);
-  });
-});
-
-test("signing a token says to upgrade a server that lacks the route", async () => {
-  const firstRelease = async () =>
-    Response.json({ error: "bad_request", message: "names below /_sys belong to the server" }, { status: 400 });
-  const client = new PicoClient({ url: node.pico, seams: { fetch: firstRelease } });
-  await expect(client.sign({ streams: ["/a"] })).rejects.toMatchObject({ code: "unsupported" });
 });

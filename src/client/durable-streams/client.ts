@@ -1,7 +1,7 @@
 /** The Durable Streams client: opens streams by name. The protocol has no list or trim operation. */
 
+import { checkClientOptions } from "../core/arguments/client-options.ts";
 import { acceptSignals } from "../core/arguments/signal-arguments.ts";
-import { CLIENT_OPTION_NAMES, warnOfUnknownOptions } from "../core/arguments/unknown-options.ts";
 import type { ClientOptions } from "../core/options.ts";
 import type { From } from "../core/stream/stream-handle.ts";
 import { normalizeName } from "../core/stream/stream-path.ts";
@@ -34,9 +34,9 @@ export class DurableStreamsClient {
 
   readonly #transport: Transport;
 
-  /** Throws `bad_request` if `url` is invalid. Warns once about an unknown option. */
+  /** Throws `bad_request` if `url` is invalid, and for an unknown option. */
   constructor(options: ClientOptions) {
-    warnOfUnknownOptions("DurableStreamsClient", options, CLIENT_OPTION_NAMES);
+    checkClientOptions("DurableStreamsClient", options);
     this.#transport = new Transport(options, durableStreamsError);
   }
 

@@ -4,7 +4,7 @@
  * - The request is held open only while all of the member's units are idle. Otherwise it returns at once and is repeated, so that it
  *   keeps no connection from a busy unit, and need not be cancelled when that unit becomes idle.
  * - It does not count towards `readsMax`. A unit would otherwise queue behind the busy ones twice: for this request, and for its read.
- * - It only says when to read. If it fails, as on an older server, the units poll for a while, and their reads report any lasting error.
+ * - It only says when to read. If it fails, as behind a proxy that refuses it, the units poll for a while, and their reads report any lasting error.
  */
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { pause } from "../core/environment.ts";
@@ -20,7 +20,7 @@ const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 1000;
 /** How long the units poll after a transient failure of the request. */
 const POLL_AFTER_FAILURE_MS = 1000;
-/** How long they poll after a refusal. The server may have been upgraded by then. */
+/** How long they poll after a refusal. The proxy's rules may have changed by then. */
 const POLL_AFTER_REFUSAL_MS = 60_000;
 
 export interface IdleUnitsDeps {

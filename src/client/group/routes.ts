@@ -19,7 +19,6 @@ import {
   readGroupList,
   readOffsets,
 } from "./documents.ts";
-import { parseUnit } from "./unit-name.ts";
 
 /** Leaves a margin below the server's limit of 1 MiB for a request body. */
 const COMMIT_BYTES_MAX = 900 * KIB;
@@ -123,8 +122,7 @@ export class GroupRoutes {
   async hasSubscribed(name: string, signal: Signal): Promise<boolean> {
     try {
       const document = readDocument(await this.#send("GET", queryOf({ stream: name }), signal));
-      // An older server describes the units of all names.
-      return document.kind !== "kafka" && readDescription(document).units.some(({ unit }) => parseUnit(unit, [name]).name === name);
+      return document.kind !== "kafka" && readDescription(document).units.length > 0;
     } catch (error) {
       if (isStreamError(error, "not_found")) return false;
       throw error;

@@ -1,7 +1,7 @@
 /**
  * `POST /_sys/append` at one address: sends its requests, and knows whether they get through.
  *
- * An old server lacks the route, and a proxy may refuse it. A request without entries, the *probe*, finds that out. A real request must
+ * A proxy may refuse the route. A request without entries, the *probe*, finds that out. A real request must
  * not be the one to find out, because after a gateway's error the outcome of its appends is unknown.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
@@ -19,7 +19,7 @@ import { isStreamError, StreamError } from "../core/errors/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { type Append, entryBytesMax } from "./append.ts";
 
-/** After a refusal, the server may be upgraded or the proxy's rules changed. */
+/** After a refusal, the proxy's rules may change. */
 const PROBE_AFTER_REFUSAL_MS = 60_000;
 const PROBE_AFTER_OUTAGE_MS = 1000;
 /** No call waits for a probe, but it keeps the program from exiting. */

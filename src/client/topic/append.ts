@@ -86,15 +86,15 @@ export function readPart(item: Record<string, unknown>): TopicAppendPart {
   };
 }
 
-/**
- * Returns an acknowledgement for each record if the parts in the response list their records, as they do for a queue's sender. Returns
- * null if they do not.
- */
-export function readListedAcks(response: HttpResponse): TopicAck[] | null {
-  if (!hasSeveralParts(response)) return null;
+/** Returns an acknowledgement for each of the `count` records of a queue's sender. For such a sender, the parts list their records. */
+export function readSenderAcks(response: HttpResponse, count: number): TopicAck[] {
+  if (!hasSeveralParts(response)) {
+    const { segment, start, timestampMs } = readOnlyPart(response.headers);
+    return Array.from({ length: count }, (_, rank) => ({ segment, seq: start === null ? null : start + rank, timestampMs }));
+  }
   const acks: TopicAck[] = [];
   for (const item of parseParts(response.body)) {
-    if (!Array.isArray(item.indexes)) return null;
+    if (!Array.isArray(item.indexes)) continue;
     const segment = readInteger(item, "segment");
     const start = readInteger(item, "start_seq");
     const timestampMs = readInteger(item, "timestamp");

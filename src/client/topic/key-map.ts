@@ -20,7 +20,7 @@ export interface KeyMap {
   indexOf(hash: number): number;
 }
 
-/** A stream on a server without topics. */
+/** Stands in until the first layout has arrived. */
 export const SINGLE_STREAM: KeyMap = { version: null, partitions: null, owners: [{ owner: null, address: null }], indexOf: () => 0 };
 
 /** Throws `malformed_answer`. */

@@ -80,7 +80,7 @@ export class ProducerLanes {
   }
 
   /** True if a request that is sent now may claim a higher epoch when it is fenced. Otherwise, that epoch may be a successor's. */
-  get mayClaim(): boolean {
+  get #mayClaim(): boolean {
     const { epoch, isShared = false } = this.#options;
     return isShared || (epoch === undefined && !this.#hasStored);
   }
@@ -117,7 +117,7 @@ export class ProducerLanes {
     for (let claims = 0; ; ) {
       const keylessHash = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
       // The first requests race each other, so the outcome must not depend on which response arrives first.
-      const { mayClaim } = this;
+      const mayClaim = this.#mayClaim;
       try {
         const headers = appendHeaders(stamp, partitions);
         lane.mayBeStored = true;

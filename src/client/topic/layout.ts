@@ -25,8 +25,6 @@ export interface TopicLayout {
   readonly omittedSegments: number;
   /** The latest splits and merges, and those that were skipped, newest first. */
   readonly decisions: readonly TopicDecision[];
-  /** True if the server reports `facts.storedParts` with the error `fenced`. Servers up to 0.7.0 do not. */
-  readonly listsStoredParts?: boolean;
 }
 
 /** One segment of an elastic topic, or one partition of a partitioned topic. */
@@ -90,7 +88,6 @@ export function readLayout(body: Uint8Array): TopicLayout {
     segments: readObjects(document, "segments").map(readSegment),
     omittedSegments: readOptionalInteger(document, "omittedSegments") ?? 0,
     decisions: readObjects(document, "decisions").map(readDecision),
-    ...(document.listsStoredParts === true && { listsStoredParts: true }),
   };
 }
 

@@ -39,7 +39,7 @@ export interface TopicSettings extends TopicShape, ContentTypeSetting, Retention
 
 /** An absent member keeps its value. Null removes a retention limit, and resets a member of the policy to its default. */
 export interface TopicSettingsChanges
-  extends ContentTypeSetting,
+  extends Partial<ContentTypeSetting>,
     Partial<Retention>,
     StreamOptionsChanges,
     Partial<TopicPolicy>,

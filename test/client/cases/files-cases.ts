@@ -1,9 +1,8 @@
 /** The continuous export as files, in both protocols. */
 
-import { DurableStreamsClient, type FileFormat, type FilesStatus, isStreamError, PicoClient } from "../../../src/client/index.ts";
+import { type FileFormat, type FilesStatus, isStreamError } from "../../../src/client/index.ts";
 import { equal } from "../../e2e/pico/expect.ts";
 import { OPTION_DEFAULTS } from "../../support/option-defaults.ts";
-import { PASS } from "../case-stage.ts";
 import { type ClientCase, expectError } from "../client-suite.ts";
 
 const DAY_MS = 86_400_000;
@@ -52,22 +51,6 @@ const streamCases = (["pico", "durable"] as const).flatMap((protocol): ClientCas
         await expectError(stream.updateSettings({ files: "jsonl", filesIntervalMs }), "bad_request");
       }
       equal(await stream.settings(), NO_FILES, "unchanged");
-    },
-  },
-  {
-    name: `${protocol}: a server without files causes unsupported, whether or not it has settings`,
-    async run({ pico, name, proxy }) {
-      await pico.stream(name).create();
-      for (const hasSettings of [false, true]) {
-        const { url } = await proxy(protocol, ({ method, target }) => {
-          const isUnknown = target.startsWith("/_streams/") && (!hasSettings || method === "POST");
-          if (isUnknown) return { kind: "answer", status: 404, headers: { "cache-control": "no-store" } };
-          return method === "PUT" ? { kind: "answer", status: 201, headers: { "pico-next-seq": "0", "stream-next-offset": "0" } } : PASS;
-        });
-        const stream = (protocol === "pico" ? new PicoClient({ url }) : new DurableStreamsClient({ url })).stream(name);
-        await expectError(stream.create({ files: "parquet" }), "unsupported");
-        await expectError(stream.flushFiles(), "unsupported");
-      }
     },
   },
 ]);

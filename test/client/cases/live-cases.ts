@@ -151,7 +151,6 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
           await pico.stream(one).create();
           await pico.stream(one).append(["b", "c", "d"]);
         }
-        await new Promise((resolve) => setTimeout(resolve, 1200));
         for (const iterator of iterators) await expectError(iterator.next(), "gone");
       },
     },

@@ -1,9 +1,7 @@
 /** Retention and stream settings, in both protocols. */
 
-import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
 import { equal } from "../../e2e/pico/expect.ts";
 import { OPTION_DEFAULTS } from "../../support/option-defaults.ts";
-import { PASS } from "../case-stage.ts";
 import { all, type ClientCase, expectError } from "../client-suite.ts";
 
 const DAY_MS = 86_400_000;
@@ -46,20 +44,6 @@ export const retentionCases: readonly ClientCase[] = (["pico", "durable"] as con
         await expectError(stream.updateSettings({ retentionBytes }), "bad_request");
       }
       equal(await stream.settings(), removed, "unchanged");
-    },
-  },
-  {
-    name: `${protocol}: a server without retention causes unsupported, not success or not_found`,
-    async run({ pico, name, proxy }) {
-      await pico.stream(name).create();
-      const { url } = await proxy(protocol, ({ method, target }) => {
-        if (target.startsWith("/_streams/")) return { kind: "answer", status: 404, headers: { "cache-control": "no-store" } };
-        return method === "PUT" ? { kind: "answer", status: 201, headers: { "pico-next-seq": "0", "stream-next-offset": "0" } } : PASS;
-      });
-      const stream = (protocol === "pico" ? new PicoClient({ url }) : new DurableStreamsClient({ url })).stream(name);
-      await expectError(stream.create({ retentionBytes: 500 }), "unsupported");
-      await expectError(stream.settings(), "unsupported");
-      await expectError(stream.updateSettings({ retentionMs: DAY_MS }), "unsupported");
     },
   },
 ]);

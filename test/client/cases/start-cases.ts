@@ -54,7 +54,7 @@ export const startCases: readonly ClientCase[] = (["pico", "durable"] as const).
         const writer = pico.stream(`${name}/${live}`);
         await writer.create({ contentType: "text/plain" });
         await writer.append(["a", "b", "c"]);
-        const { url, requests } = await proxy(protocol, (_, index) => (index === 2 ? { kind: "drop" } : PASS));
+        const { url, requests } = await proxy(protocol, (_, index) => (index === 1 ? { kind: "drop" } : PASS));
         let text = "";
         for await (const page of connect(protocol, url)
           .stream(writer.name)
@@ -64,23 +64,11 @@ export const startCases: readonly ClientCase[] = (["pico", "durable"] as const).
         }
         equal(text, "bcdef", live);
         equal(
-          requests.slice(2).filter(({ target }) => target.includes("last=")),
+          requests.slice(1).filter(({ target }) => target.includes("last=")),
           [],
           "later requests",
         );
       }
-    },
-  },
-  {
-    name: `${protocol}: a server that ignores since and last causes unsupported`,
-    async run({ name, proxy }) {
-      // The first page of a stream with one record, whose body is "a".
-      const binaryPage = `\x01\0\0\0\x01${"\0".repeat(16)}\0\0\0\0\0\0\0\0\0\0\0\x01a`;
-      const headers = { "pico-next-seq": "1", "stream-next-offset": "1", "content-type": "text/plain" };
-      const { url } = await proxy(protocol, () => ({ kind: "answer", status: 200, headers, body: protocol === "pico" ? binaryPage : "a" }));
-      const stream = connect(protocol, url).stream(name);
-      equal(textOf(await stream.read()), "a", "from the start");
-      for (const from of [{ last: 0 }, { last: 5 }, { since: 1 }]) await expectError(stream.read({ from }), "unsupported");
     },
   },
   {

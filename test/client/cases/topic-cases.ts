@@ -219,19 +219,4 @@ export const topicCases: readonly ClientCase[] = [
       },
     }),
   ),
-  {
-    name: "topic: with a server without topics, create is unsupported and the producer writes to a stream",
-    async run({ pico, name, proxy }) {
-      await pico.stream(name).create();
-      const { url } = await proxy("pico", ({ method, target }) => {
-        if (target.startsWith("/_sys/")) return { kind: "answer", status: 404, headers: { "cache-control": "no-store" } };
-        return method === "PUT" ? { kind: "answer", status: 201, headers: { "pico-next-seq": "0" } } : PASS;
-      });
-      const topic = new PicoClient({ url }).topic(name);
-      await expectError(topic.create(ELASTIC), "unsupported");
-      await expectError(topic.describe(), "unsupported");
-      equal((await topic.producer({ id: "p" }).append("a")).seq, 0, "seq");
-      await expectError(pico.topic(`${name}/missing`).producer({ id: "p" }).append("a"), "not_found");
-    },
-  },
 ];

@@ -46,7 +46,6 @@ function setUp(kind: string, replies: Reply[], retry: RetryOptions = {}) {
 describe.each(["stream", "topic", "Durable Streams"])("a plain append (%s)", (kind) => {
   test.each([
     ["a stopping node", 50, [stopping]],
-    ["a stopping node of 0.7.0", 50, [failure(503, { error: "unavailable", message: "this node is stopping; try again" })]],
     ["a moved stream", 1000, [failure(503, { error: "unavailable", message: "the stream has moved" })]],
     ["a node that stops and is then down", 150, [stopping, refused]],
     ["a redirect to a stopped node", 50, [failure(307, {}, { location: "http://127.0.0.1:2/s" }), refused]],
@@ -103,10 +102,8 @@ describe.each(["stream", "topic", "Durable Streams"])("a plain append (%s)", (ki
     expect(sent).toEqual(["a", "a"]);
   });
 
-  test.each([
-    ["an overloaded node", failure(503, { error: "unavailable" }, rejectionHeadersOf(toRejection(OVERLOAD)))],
-    ["a full disk of 0.7.0", failure(503, { error: "unavailable", message: "the disk of /data is too full for this write; free some" })],
-  ])("fails at once at %s", async (_name, reply) => {
+  test("fails at once at an overloaded node", async () => {
+    const reply = failure(503, { error: "unavailable" }, rejectionHeadersOf(toRejection(OVERLOAD)));
     const { append, advance } = setUp(kind, [reply]);
     const outcome = append("a");
     await advance(5000);

@@ -325,30 +325,24 @@ describe("a snooze", () => {
     expect(() => new SnoozeError("later" as never)).toThrow('the delay of a snooze is "later"; pass a number of milliseconds');
   });
 
-  test.each([503, 400])("that gets %d holds up no acknowledgement, and is sent later with the rest of its delay", async (status) => {
+  test("that meets an outage holds up no acknowledgement, and is sent later with the rest of its delay", async () => {
     const server = new ScriptedQueue().work(snoozeFirst(HOUR_MS), { concurrency: 2 });
-    server.snoozeReply = status;
+    server.snoozeReply = 503;
     await server.deliver(["0.1", "1.1"]);
-    await server.clock.advance(59_500);
-    expect([server.outcomes, server.errors.length, server.extended.at(-1)]).toEqual([["ack 1.1"], 1, "0.1"]);
+    await server.clock.advance(60_000);
+    expect([server.outcomes, server.extended.at(-1), server.end]).toEqual([["ack 1.1"], "0.1", null]);
     server.snoozeReply = null;
-    await server.clock.advance(1000);
-    expect(server.outcomes).toEqual(["ack 1.1", `snooze 0.1 ${HOUR_MS - 60_000}`]);
+    await server.clock.advance(10_000);
+    const [, snooze = ""] = server.outcomes;
+    expect(snooze).toStartWith("snooze 0.1 ");
+    expect(Number(snooze.split(" ")[2])).toBeWithin(HOUR_MS - 70_001, HOUR_MS - 60_000);
   });
 
-  test.each(["its delay", "a stop"])("that the server rejects becomes a release after %s", async (event) => {
+  test("that the server rejects ends the worker, like any other outcome", async () => {
     const server = new ScriptedQueue().work(snoozeFirst(5000));
     server.snoozeReply = 400;
     await server.deliver("0.1");
-    if (event === "a stop") await server.stop();
-    await server.clock.advance(event === "a stop" ? 2000 : 6000);
-    expect(server.outcomes).toEqual(["release 0.1"]);
-  });
-
-  test("that the server rejects does not take the other lists of a settle with it", async () => {
-    const server = new ScriptedQueue();
-    server.snoozeReply = 400;
-    await expect(server.queue.settle({ ack: ["1.1"], snooze: [{ receipt: "0.1", delayMs: 5 }] })).rejects.toThrow("400");
-    expect(server.outcomes).toEqual(["ack 1.1"]);
+    await server.clock.advance(10_000);
+    expect([server.outcomes, server.end]).toEqual([[], expect.stringContaining("400")]);
   });
 });

@@ -65,13 +65,10 @@ test("a job that has failed does not wait for the batch that is filling", async 
   expect(batches).toEqual(["1", "3", "0 2"]);
 });
 
-test("jobs that have failed and cannot start are released, and then received one at a time", async () => {
-  const { server, batches, endBatch } = startWorker({});
+test("jobs that have failed and cannot start are released", async () => {
+  const { server, batches } = startWorker({});
   await server.deliver(receipts(0, 3, 2));
   expect([batches, server.outcomes]).toEqual([["0"], ["release 1.2", "release 2.2"]]);
-  await server.deliver(receipts(3, 6, 2));
-  await endBatch();
-  expect([batches, server.readyCount]).toEqual([["0", "3"], 2]);
 });
 
 test("a stop releases the jobs that wait for another batch", async () => {

@@ -223,31 +223,6 @@ describe("interrupted sends", () => {
 });
 
 describe("refused calls", () => {
-  /** Responds as a cluster with a node of 0.6.0 does. */
-  const refusingCalls = (status, code) => async (url, body, send) => {
-    if (!url.endsWith("/steps")) return send();
-    if (body.includes('"type":"call"')) return refusal(status, code);
-    return Response.json(JSON.parse(await (await send()).text(), (name, value) => (name === "takesMarks" ? undefined : value)));
-  };
-
-  test("a server of 0.6.0 stops the worker, even if the handler catches the error", async () => {
-    await using scene = await CallScene.withParent();
-    scene.intercept = refusingCalls(400, "bad_request");
-    const error = await scene.queue.work((message) => message.call("bill", scene.children, 1).catch(() => {})).catch((thrown) => thrown);
-    expect(error).toMatchObject({ code: "unsupported", message: expect.stringContaining("child jobs") });
-    expect(await scene.job.describe()).toMatchObject({ state: "ready", attempts: 0 });
-    expect(await scene.waitingChildren()).toEqual([]);
-  });
-
-  test("an upgrade snoozes the job, and sends no child", async () => {
-    await using scene = await CallScene.withParent({ attemptsMax: 1 });
-    scene.intercept = refusingCalls(503, "unavailable");
-    await scene.deliver((message) => message.call("bill", scene.children, 1));
-    expect(await scene.job.describe()).toMatchObject({ attempts: 0, error: null });
-    expect(scene.errors).toEqual([expect.stringContaining("snoozed for now")]);
-    expect(await scene.waitingChildren()).toEqual([]);
-  });
-
   test("a mistake makes a dead letter, and sends no child", async () => {
     await using scene = await CallScene.withParent({}, { id: "order-7" });
     const { children } = scene;

@@ -31,11 +31,3 @@ test("a timeout names the innermost step that was running", async () => {
   expect(await scene.job.describe()).toMatchObject({ attempts: 1, error: "the handler timed out after 123456 ms", failedStep: "inner" });
   expect(await scene.records()).toEqual([]);
 });
-
-test("a node that rejects the name gets the failure without it", async () => {
-  await using scene = await Scene.withJob({ attemptsMax: 1 });
-  const rejection = { error: "bad_request", message: 'each item of retry has the unknown member "failedStep"' };
-  scene.intercept = async (_url, body, send) => (body.includes('"failedStep"') ? Response.json(rejection, { status: 400 }) : send());
-  expect([await scene.deliver((job) => job.step("a", fail)), scene.errors]).toEqual(["dead", ["no luck"]]);
-  expect((await scene.job.describe()).error).toStartWith("no luck");
-});

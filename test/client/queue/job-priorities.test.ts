@@ -156,13 +156,6 @@ describe("the priority of a job that is read", () => {
     await eventually(async () => (await queue.receive()).length === 0 && (await queue.describe()).dead === 1);
     expect(await Array.fromAsync(queue.deadLetters())).toMatchObject([{ priority: 0 }]);
   });
-
-  test("can be replaced by a program's own property of that name", async () => {
-    const { queue } = await newQueue();
-    await queue.send({ priority: "high" });
-    const [message] = await queue.receive();
-    expect(Object.assign(message, message.json()).priority).toBe("high");
-  });
 });
 
 describe("a child", () => {

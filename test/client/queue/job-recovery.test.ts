@@ -182,12 +182,8 @@ test("an invalid rerun leaves the job dead", async () => {
   expect((await scene.queue.job(await typed.rerun({ value: "valid" })).describe()).message?.json()).toBe("valid");
 });
 
-test.each(["redrive", "rerun"])("%s tells a server without its route from a missing queue", async (method) => {
+test.each(["redrive", "rerun"])("%s reports a missing queue", async (method) => {
   await using scene = await withDeadImport();
-  // No release has this route.
-  scene.intercept = (url, _body, send) =>
-    isRoute(url, `/${method}`) ? fetch(url.replace(`/${method}`, "/later"), { method: "POST" }) : send();
-  await expect(scene.job[method]()).rejects.toMatchObject({ code: "unsupported", message: expect.stringContaining("upgrade it") });
   await scene.queue.delete();
   await expect(scene.job[method]()).rejects.toMatchObject({ code: "not_found" });
 });

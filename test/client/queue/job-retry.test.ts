@@ -1,5 +1,5 @@
 /** One call of `retry` has one effect, whichever of its messages are lost. */
-import { describe, expect, test } from "bun:test";
+import { expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
 import { JobRequests } from "../../services/queues/job-requests.ts";
@@ -13,69 +13,46 @@ async function startWaiting(queue, name) {
   await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
 }
 
-async function fetchWithoutTags(url, init) {
-  const response = await fetch(url, init);
-  const { retryTag: _retryTag, ...document } = await response.json();
-  return Response.json(document, { status: response.status });
-}
-
 /** `intercept` gets a function that sends the first request for a retry, and that request's URL. */
-function jobWith(queue, ref, intercept, request = fetch) {
+function jobWith(queue, ref, intercept) {
   const pending = [intercept];
   const send = (url, init) =>
-    url.includes("/retry") && pending.length > 0 ? pending.pop()(() => request(url, init), url) : request(url, init);
+    url.includes("/retry") && pending.length > 0 ? pending.pop()(() => fetch(url, init), url) : fetch(url, init);
   return new PicoClient({ url: queue.node.url, seams: { fetch: send } }).queue("jobs").job(ref);
 }
 
-describe.each([
-  ["with a current server", false],
-  ["with a server of 0.6.0, which gives no tags", true],
-])("%s", (_name, isOlderServer) => {
-  const request = isOlderServer ? fetchWithoutTags : fetch;
+async function sendJob(cluster) {
+  const queue = await JobRequests.create(cluster);
+  return { queue, ref: await queue.post() };
+}
 
-  async function sendJob(cluster) {
-    const queue = await JobRequests.create(cluster);
-    return { queue, ref: await queue.post() };
-  }
-
-  test.each([
-    ["time out the next wait", startWaiting, { state: "delayed", waits: [{ name: "second" }] }],
-    ["redrive the next dead letter", (queue) => queue.rejectAll(), { state: "dead" }],
-  ])("a retry whose response is lost does not %s", async (_what, deliver, expected) => {
-    await using cluster = new PayloadCluster();
-    const { queue, ref } = await sendJob(cluster);
-    await deliver(queue, "first");
-    const job = jobWith(
-      queue,
-      ref,
-      async (send) => {
-        await send();
-        await cluster.clock.advance(5);
-        await deliver(queue, "second");
-        throw new Error("the connection was reset");
-      },
-      request,
-    );
-    expect(await job.retry()).toBe(true);
-    expect(await job.describe()).toMatchObject(expected);
+test.each([
+  ["time out the next wait", startWaiting, { state: "delayed", waits: [{ name: "second" }] }],
+  ["redrive the next dead letter", (queue) => queue.rejectAll(), { state: "dead" }],
+])("a retry whose response is lost does not %s", async (_what, deliver, expected) => {
+  await using cluster = new PayloadCluster();
+  const { queue, ref } = await sendJob(cluster);
+  await deliver(queue, "first");
+  const job = jobWith(queue, ref, async (send) => {
+    await send();
+    await cluster.clock.advance(5);
+    await deliver(queue, "second");
+    throw new Error("the connection was reset");
   });
+  expect(await job.retry()).toBe(true);
+  expect(await job.describe()).toMatchObject(expected);
+});
 
-  test("a retry whose request is lost is repeated, and has a tag only if the server knows tags", async () => {
-    await using cluster = new PayloadCluster();
-    const { queue, ref } = await sendJob(cluster);
-    await startWaiting(queue, "first");
-    let hasTag = null;
-    const job = jobWith(
-      queue,
-      ref,
-      async (_send, url) => {
-        hasTag = url.includes("?tag=");
-        throw new Error("the connection was reset");
-      },
-      request,
-    );
-    expect([await job.retry(), hasTag, await queue.fates(ref), await job.retry()]).toEqual([true, !isOlderServer, ["ready"], false]);
+test("a retry whose request is lost is repeated, with the job's tag", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, ref } = await sendJob(cluster);
+  await startWaiting(queue, "first");
+  let hasTag = null;
+  const job = jobWith(queue, ref, async (_send, url) => {
+    hasTag = url.includes("?tag=");
+    throw new Error("the connection was reset");
   });
+  expect([await job.retry(), hasTag, await queue.fates(ref), await job.retry()]).toEqual([true, true, ["ready"], false]);
 });
 
 test("a retry that arrives after the job has reached its next wait changes nothing", async () => {

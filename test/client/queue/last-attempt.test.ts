@@ -109,14 +109,13 @@ test("the log of a child's error has only the program's frames, and none that is
   await server.deliver("0.1");
   await server.stop();
   expect(warn.mock.calls[0]?.[0].split("\n").filter((line: string) => !line.includes(import.meta.file))).toEqual([
-    `queue q: attempt 1 of job ${refOf(0)} failed: JobError: child p in queue payments: declined`,
+    `queue q: attempt 1 of job ${refOf(0)} failed, and the job will be retried: JobError: child p in queue payments: declined`,
     "by the bank",
     ownFrame,
   ]);
 });
 
 test.each([
-  ["an older server", {}, new Error("no luck"), "failed: no luck\n    at "],
   ["a permanent error", {}, new PermanentError("no luck"), "failed, and the job becomes a dead letter: no luck\n    at "],
   [
     "a retry that is asked for too late",
@@ -130,29 +129,6 @@ test.each([
   await server.deliver("0.1", members);
   await server.stop();
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`queue q: attempt 1 of job ${refOf(0)} ${expected}`)]]);
-});
-
-test("a handler may store values of its own under the names of newer members, and the worker does not use them", async () => {
-  using warn = spyOn(console, "warn").mockReturnValue();
-  await using scene = await Scene.withJob({ attemptsMax: 2 });
-  await scene.client.queue("urgent").create();
-  const own = { id: 7, isLastAttempt: "no", priority: "high", queue: scene.queue };
-  const seen: unknown[] = [];
-  const stopping = new AbortController();
-  function decorate(job: QueueMessage): never {
-    if (job.attempt === 2) stopping.abort();
-    const { id, isLastAttempt, priority, queue } = Object.assign(job, own);
-    seen.push({ id, isLastAttempt, priority, queue });
-    throw new RetryLaterError("busy", 0);
-  }
-  await scene.client.work(["urgent", "jobs"], decorate, { signal: stopping.signal });
-
-  const { ref } = await scene.job.describe();
-  expect(seen).toEqual([own, own]);
-  expect(warn.mock.calls).toEqual([
-    [`queue jobs: attempt 1 of job ${ref} failed, and the job will be retried: busy`],
-    [`queue jobs: attempt 2 of job ${ref} failed, and the job becomes a dead letter: busy`],
-  ]);
 });
 
 test("a job that is sent with the headers of a dead letter does not show that letter's id", async () => {

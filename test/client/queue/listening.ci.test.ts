@@ -165,11 +165,11 @@ test("a stopping worker does not listen", async () => {
   expect(listens).toEqual([]);
 });
 
-const WITHOUT_NEWS = { status: "running", stored: false, steps: [], next: 1, more: false, nowMs: 1, takesMarks: true };
+const WITHOUT_NEWS = { status: "running", stored: false, steps: [], next: 1, more: false, nowMs: 1 };
 
 test.each([
-  ["a server of 0.8.0", () => Response.json({ responses: [{ status: "alone" }] })],
-  ["a node of 0.8.0 behind a newer one", () => Response.json({ responses: [WITHOUT_NEWS] })],
+  ["a response that declines the item", () => Response.json({ responses: [{ status: "alone" }] })],
+  ["an early response without records", () => Response.json({ responses: [WITHOUT_NEWS] })],
   ["a proxy that fails", () => new Response("", { status: 502 })],
 ])("with %s, the parent listens once, sleeps, and is woken", async (_, answerListen) => {
   await using scene = await CallScene.withParent();

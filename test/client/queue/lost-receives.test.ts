@@ -1,13 +1,12 @@
-/** The ids of a client's receives, and its fallback for old servers. `test/e2e/worker-rules` has the rules for the workers of both languages. */
+/** The ids of a client's receives. `test/e2e/worker-rules` has the rules for the workers of both languages. */
 import { expect, test } from "bun:test";
 import { type Fetch, PicoClient } from "../../../src/client/index.ts";
-import { OLD_SERVER_RECHECK_MS } from "../../../src/client/queue/core/lease-requests.ts";
 import { LostRequests } from "../../../src/client/queue/core/lost-requests.ts";
 import { LostDeliveries } from "../../../src/client/queue/working/lost-deliveries.ts";
 import { QUEUE_LOST_REQUESTS_MAX } from "../../../src/wire/queue-settings.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
-const ERROR_CODES = { 400: "bad_request", 403: "permission_denied", 404: "not_found", 503: "unavailable" };
+const ERROR_CODES = { 403: "permission_denied", 404: "not_found", 503: "unavailable" };
 
 type Failure = keyof typeof ERROR_CODES | "reset";
 
@@ -30,7 +29,7 @@ function clientWith(...failures: Failure[]) {
   const seams = { fetch, clock, random: { fraction: () => 0.5 } };
   const client = new PicoClient({ url: "http://127.0.0.1:1", seams, retry: { attemptsMax: 1 } });
   const idOf = (at: number): string[] => [String(bodies[at]?.requestId)];
-  return { client, queue: client.queue("q"), clock, bodies, idOf };
+  return { client, queue: client.queue("q"), bodies, idOf };
 }
 
 test("each receive has an id of its own, even without randomness", async () => {
@@ -68,23 +67,6 @@ test("an extension names no lost receive", async () => {
   await queue.settle({ extend: [{ receipt: "1", leaseMs: 1000 }] });
   await queue.receive();
   expect(bodies.map(({ lostRequests }) => lostRequests)).toEqual([undefined, undefined, idOf(0)]);
-});
-
-test("after an old server's 400, the ids are left out for a minute", async () => {
-  const { queue, clock, bodies } = clientWith(400);
-  await queue.receive();
-  await clock.advance(OLD_SERVER_RECHECK_MS - 1);
-  await queue.receive();
-  await clock.advance(1);
-  await queue.receive();
-  expect(bodies.map((body) => "requestId" in body)).toEqual([true, false, false, true]);
-});
-
-test("a 400 that has another cause is thrown, and the next receive has an id again", async () => {
-  const { queue, bodies } = clientWith(400, 400);
-  await expect(queue.receive()).rejects.toThrow("refused");
-  await queue.receive();
-  expect(bodies.map((body) => "requestId" in body)).toEqual([true, false, true]);
 });
 
 test("in a long outage, a queue keeps the first and the last ids", () => {

@@ -93,10 +93,3 @@ test.each([
   expect(await queue.call("POST", route, body).finally(confirmed.resolve)).toEqual(expected);
   expect(await queue.dead()).toEqual([]);
 });
-
-test("a redrive works on a server that rejects its id", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster);
-  await kill(queue, 3);
-  expect(await redrive(queue, (url, init) => fetch(String(url).replace("?id=", "?unknown="), init))).toBe(3);
-});

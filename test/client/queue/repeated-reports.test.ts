@@ -220,14 +220,6 @@ test("a report on a wake does not make the worker read the steps", async () => {
   expect(await reportsOf(scene)).toBe("5 25 (5) cancelled");
 });
 
-test("a replayed report that a node of 0.8.0 rejects during an upgrade is sent again as a plain one", async () => {
-  await using scene = await withOutput();
-  const rejection = () => Response.json({ error: "bad_request", message: "unknown member replayed" }, { status: 400 });
-  scene.intercept = (_url, body, send) => (body.includes('"replayed":') ? rejection() : send());
-  await runOrder(scene);
-  expect(await reportsOf(scene)).toBe("5 25 5 25 60 5 25 60 100");
-});
-
 test("skipRepeats is rejected with onAttempt, which would discard reports that never come again", async () => {
   await using scene = await withOutput();
   await scene.deliver(() => "done");

@@ -54,7 +54,7 @@ test("a slow job is in four batches at most", async () => {
   expect(requests).toEqual(["batch 0 1 2 3 4 5", "batch 1 2 3 4 5", "batch 2 3 4 5", "batch 3 4 5", "single 4", "single 5"]);
 });
 
-test("an older server gets one batch a minute, and the calls go on at once", async () => {
+test("a proxy that refuses batches gets one a minute, and the calls go on at once", async () => {
   const { clock, requests, result } = scripted(() => failure(404, "not_found"));
   await Promise.all([result(0), result(1)]);
   await Promise.all([result(2), result(3)]);

@@ -27,7 +27,7 @@ export class ScriptedQueue {
   readonly stale: string[] = [];
   /** Null lets the request succeed. */
   outputReply: Reply | null = null;
-  /** The reply to a batch of reports. By default the server is too old to have that route. */
+  /** The reply to a batch of reports. By default a proxy refuses that route. */
   batchReply: Reply = 404;
   /** Each batch of reports, even if it has failed. */
   readonly batches: { readonly requests: object[]; readonly signal: AbortSignal }[] = [];
@@ -88,7 +88,7 @@ export class ScriptedQueue {
       if (body.requests !== undefined) return respond(404, signal);
       this.stepRequests.push(body);
       const stored = body.step !== undefined;
-      return Response.json({ status: "running", stored, steps: [], next: body.from + Number(stored), nowMs: 0, takesMarks: true });
+      return Response.json({ status: "running", stored, steps: [], next: body.from + Number(stored), nowMs: 0 });
     }
     if (url.pathname.endsWith("/reports")) {
       this.batches.push({ requests: body.requests, signal });

@@ -205,15 +205,6 @@ describe("no step starts", () => {
     expect([await scene.deliver((message) => message.step("a", () => half(message))), await scene.records()]).toEqual(["ready", []]);
   });
 
-  test("on a server without steps, and the worker stops without using an attempt", async () => {
-    await using scene = await Scene.withJob();
-    const notFound = () => Response.json({ error: "not_found" }, { status: 404, headers: { "cache-control": "no-store" } });
-    scene.intercept = (url, _body, send) => (url.endsWith("/steps") ? notFound() : send());
-    const ended = await scene.deliver((message) => message.step("a", scene.does("a")).catch(() => {})).catch((error) => error);
-    expect([ended.code, ended.message, scene.ran]).toEqual(["unsupported", expect.stringContaining("upgrade it"), []]);
-    expect(await scene.job.describe()).toMatchObject({ state: "ready", attempts: 0 });
-  });
-
   test("in a message from receive", async () => {
     await using scene = await Scene.withJob();
     const [message] = await scene.queue.receive();

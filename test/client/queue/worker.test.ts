@@ -26,7 +26,7 @@ function startWorker(options: WorkOptions) {
       const [seq, attempt] = receipt.split(".").map(Number);
       const respond = worker.poll ?? expect.unreachable("the worker does not poll");
       worker.poll = null;
-      respond([{ receipt, seq, attempt, leaseMs: LEASE_MS, timestamp: 1, ...flags }]);
+      respond([{ receipt, ref: `q-0-${seq}-1`, seq, attempt, leaseMs: LEASE_MS, timestamp: 1, ...flags }]);
       await clock.advance(1);
     },
     async end(receipt: string): Promise<void> {

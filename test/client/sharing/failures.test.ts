@@ -12,7 +12,7 @@ beforeAll(async () => {
 afterAll(() => node[Symbol.asyncDispose]());
 
 const gatewayPage = (status: number) => () => new Response("<html>gateway</html>", { status });
-const oldServer = () => Response.json({ error: "not_found" }, { status: 404, headers: { "cache-control": "no-store" } });
+const missingRoute = () => Response.json({ error: "not_found" }, { status: 404, headers: { "cache-control": "no-store" } });
 
 test.each([200, 302, 400, 401, 403, 404, 405, 415])("after a probe's %d, appends are ordinary for a minute", async (status) => {
   const sharing = new SharingClient(node.pico);
@@ -38,7 +38,7 @@ test("a probe that meets an outage is repeated after a second", async () => {
 });
 
 test.each([
-  ["an old node behind the same URL", oldServer],
+  ["a 404 that a proxy has caused by changing the path", missingRoute],
   ["a proxy's 401", gatewayPage(401)],
   ["a proxy's 403", gatewayPage(403)],
   ["a proxy's 405", gatewayPage(405)],

@@ -17,15 +17,15 @@ beforeAll(async () => {
 });
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-/** Returns a client that calls `before` with the method of each request, and drops the parameter if it plays an older server. */
-function watchedClient(before: (method: string) => unknown, { token = ROOT, isServerOlder = false } = {}): PicoClient {
+/** Returns a client that calls `before` with the method of each request. */
+function watchedClient(before: (method: string) => unknown, { token = ROOT } = {}): PicoClient {
   return new PicoClient({
     url: cluster.redirecting.pico,
     token,
     seams: {
       async fetch(url, init) {
         await before(init.method);
-        return fetch(isServerOlder ? url.replace("?existing=keep", "") : url, init as RequestInit);
+        return fetch(url, init as RequestInit);
       },
     },
   });
@@ -131,14 +131,6 @@ test("a token that may only create succeeds until a setting that it names differ
   expect(await topic.ensure({ partitions: 2 })).toMatchObject({ partitions: 4, retentionMs: 60_000 });
   const error = await expectError(topic.ensure({ partitions: 4, retentionMs: 1000 }), "permission_denied");
   expect(error.message).toMatch(/its retentionMs must be changed, but .*trim/);
-});
-
-test("if the server ignores the parameter, the settings are looked up, which needs the right to", async () => {
-  await pico.topic("/older").create({ partitions: 4, retentionMs: 60_000 });
-  const older = (token: string) => watchedClient(() => undefined, { token, isServerOlder: true }).topic("/older");
-  expect(await older(ROOT).ensure({ partitions: 5 })).toMatchObject({ partitions: 5, retentionMs: 60_000 });
-  const error = await expectError(older(await tokenToCreate("/older")).ensure({ partitions: 4 }), "conflict");
-  expect(error.message).toContain("let the token head the stream, or upgrade the server");
 });
 
 test("a protected stream does not get a shorter retention", async () => {

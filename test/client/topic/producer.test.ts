@@ -106,22 +106,6 @@ describe("batches", () => {
     expect(batches.sort()).toEqual([`${A} 0,2`, `${B} 1,3`]);
   });
 
-  test.each([
-    [{ epoch: 1 }, [1, 1]],
-    [{}, [4, 1]],
-    [{ isShared: true }, [4, 4]],
-  ])("an older server gets combined batches only if the producer cannot claim an epoch (%j)", async (options, expectedCounts) => {
-    const topic = new ScriptedTopic("partitioned", unaddressed(4));
-    topic.listsStoredParts = false;
-    const producer = topic.handle.producer({ id: "p", ...options });
-    for (const count of expectedCounts) {
-      await writeKeys(producer, 100);
-      await topic.settle();
-      expect(topic.held).toHaveLength(count);
-      await topic.acceptAll();
-    }
-  });
-
   test("a third partial batch waits until an earlier one is overdue, and leaves out the stalled partitions", async () => {
     const clock = new ManualClock();
     const topic = new ScriptedTopic("partitioned", [A, A, A, A, B], clock);

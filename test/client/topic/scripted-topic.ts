@@ -30,8 +30,6 @@ export class ScriptedTopic {
   readonly held: HeldAppend[] = [];
   readonly handle: PicoTopic;
   id = 1;
-  /** False imitates a server up to 0.7.0. */
-  listsStoredParts = true;
   /** Changing an address moves a segment, which does not change the version. */
   addresses: readonly (string | null)[] = [];
   #version = 0;
@@ -114,7 +112,6 @@ export class ScriptedTopic {
       version: this.#version,
       segments,
       decisions: [],
-      listsStoredParts: this.listsStoredParts,
     };
   }
 }

@@ -19,7 +19,7 @@ export function invalidNumber(option: string, value: unknown, expected: string):
   return invalidInput(isDuration ? notMilliseconds(option, value) : `invalid ${option} ${showNumber(value)}: expected ${expected}`);
 }
 
-/** For a timeout that has always accepted digits in a string. With any other string, its timer would fire immediately. */
+/** A timeout may be digits in a string, as an environment variable has them. With any other string, its timer would fire immediately. */
 export function checkTimeout(option: string, value: unknown): void {
   if (value !== undefined && Number.isNaN(Number(value))) throw invalidInput(notMilliseconds(option, value));
 }

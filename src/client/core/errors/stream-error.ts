@@ -39,7 +39,7 @@ export type StreamErrorCode =
   | "transport" // no complete response to a request that is safe to retry
   | "redirect" // a redirect that is not followed; facts: `hops`
   | "malformed_answer" // a successful response whose headers or body violate the protocol
-  | "unsupported" // the protocol, the server or the stream's content type has no such operation
+  | "unsupported" // the protocol, the handle or the stream's content type has no such operation
   | "queue_full" // too many calls are waiting for space in a producer's queue
   | "producer_closed";
 
@@ -81,7 +81,7 @@ export interface StreamErrorFacts {
   readonly retryAfterMs?: number;
   /** The limit of the token that was reached, such as `requestsPerSec`. */
   readonly limit?: string;
-  /** Tells apart some errors that share a code, such as `no_stream` and `no_queue`. Servers up to 0.6.0 send none. */
+  /** Tells apart some errors that share a code, such as `no_stream` and `no_queue`. */
   readonly subcode?: string;
   /** The URLs that redirected the request, in order. */
   readonly hops?: readonly string[];

@@ -35,17 +35,15 @@ export interface FilesStatus {
   readonly error: string | null;
   /** Present if there are typed columns: how many values did not fit each of them. */
   readonly misfits?: Readonly<Record<string, number>>;
-  /** Present if a typed column has misfits, or has guessed the unit of a time. Servers up to 0.8.0 do not send it. */
+  /** Present if a typed column has misfits, or has guessed the unit of a time. */
   readonly columnNotes?: readonly ColumnNote[];
   /** Present while a backfill runs: the rows that it has rewritten, and those that are left, or null until they are counted. */
   readonly backfill?: {
     readonly doneRecords: number;
     readonly remainingRecords: number | null;
-    /** Whether a node of 0.4.0 is live, which keeps the values that a column already has. Such a node does not send it. */
-    readonly hasOlderNode?: boolean;
   };
-  /** Present for a table: the levels of its namespace in the catalog, and then its name. An older server may have null. */
-  readonly table?: readonly string[] | null;
+  /** Present for a table: the levels of its namespace in the catalog, and then its name. */
+  readonly table?: readonly string[];
   /** Present while the content type is the default, with which the files hold the bodies as binary data. */
   readonly warning?: string;
 }

@@ -16,7 +16,7 @@ import type { Compaction, Protection, RecordFormats, StreamOptions, StreamOption
  */
 export type From<Position> = Position | "start" | "tail" | StartSearch;
 
-/** A start that the server looks up. The read fails with `unsupported` if the server cannot. */
+/** A start that the server looks up. */
 export type StartSearch =
   /** The first record appended at or after this time, a `Date` or milliseconds since 1970. The tail if there is none yet. */
   | { readonly since: Date | number }
@@ -32,8 +32,8 @@ export interface Retention {
 }
 
 export interface ContentTypeSetting {
-  /** Only `application/octet-stream`, the default, can be changed, and that cannot be undone. An older server does not report it. */
-  readonly contentType?: string;
+  /** Only `application/octet-stream`, the default, can be changed, and that cannot be undone. */
+  readonly contentType: string;
 }
 
 /** All settings of a stream, as `settings` and `updateSettings` return them. */
@@ -43,10 +43,10 @@ export interface StreamSettings extends ContentTypeSetting, Retention, StreamOpt
 }
 
 /** An absent member keeps its value, and null removes a limit. */
-export type SettingsChanges = ContentTypeSetting & Partial<Retention> & StreamOptionsChanges & FilesChanges;
+export type SettingsChanges = Partial<ContentTypeSetting & Retention> & StreamOptionsChanges & FilesChanges;
 
 /** The settings and the initial content of a new stream. */
-export interface CreateOptions extends CallOptions, FilesCreateOptions, Partial<RecordFormats>, Protection {
+export interface CreateOptions extends CallOptions, FilesCreateOptions, Partial<RecordFormats>, Partial<Protection> {
   /**
    * The stream's media type, stored verbatim: at most 1,024 printable ASCII characters.
    * @default "application/octet-stream"; a fork inherits its source's type

@@ -1,7 +1,7 @@
 /**
  * Detects that a stream was deleted and recreated under the same name. A position in the previous incarnation looks valid in the
  * new one, so resuming there would mix the records of both. A page's `ETag` starts with the server's id for the stream, which
- * reveals the change. A live response without an `ETag` has that id in a header of its own, except from servers up to 0.6.0.
+ * reveals the change. A live response without an `ETag` has that id in a header of its own.
  */
 
 import { STREAM_TAG_HEADER } from "../../../wire/header-names.ts";

@@ -16,19 +16,16 @@ export interface RecordFormats {
 
 /** Whether a stream or topic is guarded against operations that remove its records. */
 export interface Protection {
-  /**
-   * Whether the server refuses a delete, a trim, a shorter retention and turning on compaction. False by default, and absent from the
-   * settings if the server is older.
-   */
-  readonly protected?: boolean;
+  /** Whether the server refuses a delete, a trim, a shorter retention and turning on compaction. False by default. */
+  readonly protected: boolean;
 }
 
 /** The settings of a stream or topic for compaction, schemas, protection and Kafka producers. */
 export interface StreamOptions extends Compaction, RecordFormats, Protection {
-  /** The context of the schema registry from which the records have their ids, or `.` for its default. Null by default, and absent if the server is older. */
-  readonly schemaContext?: string | null;
-  /** Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. Null or absent in the same way. */
-  readonly avroBytes?: "raw" | "prefixed" | null;
+  /** The context of the schema registry from which the records have their ids, or `.` for its default. Null by default. */
+  readonly schemaContext: string | null;
+  /** Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. Null by default. */
+  readonly avroBytes: "raw" | "prefixed" | null;
   /** How long a tombstone stays after compaction has removed its key's values. One day by default. */
   readonly tombstoneRetentionMs: number;
   /** Compaction leaves a record alone until it is this old. 0 by default. */

@@ -12,8 +12,7 @@
  *
  * A job that has failed before gets a batch of its own. So a bad job costs each of its neighbours one attempt, and dies alone. If that
  * batch cannot start at once, the job is released: it may be on its last attempt, which a crash would use up, and other workers may be idle.
- * A released job has still used up some of its queue's or key's rate, so each receive asks for only one retry. A server of 0.9.0 has no
- * such limit, and `demand.ts` then keeps the worker from receiving and releasing the same jobs again and again.
+ * A released job has still used up some of its queue's or key's rate, so each receive asks for only one retry.
  */
 
 import { QUEUE_RECEIVE_BYTES } from "../../../wire/queue-settings.ts";
@@ -24,7 +23,6 @@ import type { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { BatchHandler } from "./batch-handler.ts";
 import { BatchRun } from "./batch-run.ts";
-import { Demand } from "./demand.ts";
 
 /** A worker that asks for jobs has room for one more batch, but the other jobs of the same response may fill all further ones. */
 export const RETRIES_PER_RECEIVE = 1;
@@ -88,7 +86,6 @@ export class Batches {
   #emptySlots = 0;
   /** The size of the jobs that have arrived since the last poll started. */
   #receivedBytes = 0;
-  readonly #demand = new Demand();
 
   constructor(private readonly deps: BatchesDeps) {}
 
@@ -104,7 +101,7 @@ export class Batches {
     const missing = size - (this.#open?.members.length ?? 0);
     if (slots < missing) return 0;
     const furtherBatches = Math.floor((slots - missing) / size);
-    return this.#demand.isForWholeBatches ? missing + furtherBatches * size : 1 + furtherBatches;
+    return missing + furtherBatches * size;
   }
 
   /** Whether a waiting poll must end, because a batch is waiting for that, or there is no longer room for all the jobs that it asks for. */
@@ -117,11 +114,9 @@ export class Batches {
     const { job } = delivery;
     const mustRunAlone = job.attempt > 1 || job.isAlone;
     if (mustRunAlone && !this.#hasRoom) {
-      this.#demand.noteRelease();
       this.onChange();
       return Promise.resolve(null);
     }
-    this.#demand.noteJob(mustRunAlone);
     const batch = (mustRunAlone ? null : this.#open) ?? this.#addBatch(mustRunAlone);
     const admission = new Promise<BatchRun | null>((admit) => batch.members.push({ delivery, admit }));
     this.#receivedBytes += sizeOf(job);
@@ -150,7 +145,6 @@ export class Batches {
 
   /** Starts the batches that can start now. */
   advance({ isStopped, hasFailed, isPaused, isReceiving }: WorkerState): void {
-    this.#demand.endResponse();
     const open = this.#open;
     // A batch that is due lets only one retry go ahead. Each further request for its missing jobs could bring another.
     const isOvertaken = open?.isDue === true && this.#waiting.some(({ isAlone }) => isAlone);

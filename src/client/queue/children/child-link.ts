@@ -11,8 +11,8 @@ export interface ChildLink {
   readonly routes: QueueRoutes;
   readonly tracing: Tracing;
   send(record: NewRecord): Promise<string>;
-  /** Rejects with `bad_request` unless the queue is fair. A queue from an older copy of the client lacks it. */
-  requireFair?(): Promise<void>;
+  /** Rejects with `bad_request` unless the queue is fair. */
+  requireFair(): Promise<void>;
 }
 
 /**

@@ -71,6 +71,6 @@ export interface SharedReceiveRequest extends ReceiveRequest {
   readonly queues: readonly string[];
   /** Only from a fair worker: the number of jobs that it is running for each of `queues`. */
   readonly running?: readonly number[];
-  /** Leases nothing. A server of 0.9.0 rejects it. */
+  /** Leases nothing. */
   readonly waitOnly?: true;
 }

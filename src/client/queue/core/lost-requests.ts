@@ -54,8 +54,4 @@ export class LostRequests {
       else this.#byQueue.delete(queue);
     }
   }
-
-  clear(): void {
-    this.#byQueue.clear();
-  }
 }

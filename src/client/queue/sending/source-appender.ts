@@ -17,10 +17,7 @@ import { type QueueStatus, sourcePathOf } from "../core/routes.ts";
 export class SourceAppender {
   readonly #transport: Transport;
   readonly #path: string;
-  /**
-   * The number of partitions of the source. A plain stream has one, and an elastic topic ignores the number. A server up to 0.6.0 neither
-   * reports nor checks it.
-   */
+  /** The number of partitions of the source. A plain stream has one, and an elastic topic ignores the number. */
   #partitions: number;
   /** When the batch's first attempt with an unknown outcome began, in monotonic time. Null if there was none. */
   #uncertainSinceMs: number | null = null;

@@ -68,7 +68,7 @@ export class Leases {
   }
 
   noteSuccess({ job, attempt }: Delivery): void {
-    this.#successes.set(identityOf(job), attempt);
+    this.#successes.set(job.ref, attempt);
   }
 
   /**
@@ -76,9 +76,8 @@ export class Leases {
    * having succeeded, and runs again.
    */
   hasSucceeded(job: QueueMessage): boolean {
-    const identity = identityOf(job);
-    if (job.attempt > (this.#successes.get(identity) ?? job.attempt)) return true;
-    this.#successes.delete(identity);
+    if (job.attempt > (this.#successes.get(job.ref) ?? job.attempt)) return true;
+    this.#successes.delete(job.ref);
     return false;
   }
 
@@ -92,7 +91,7 @@ export class Leases {
     for (const receipt of ack) {
       const delivery = this.#byReceipt.get(receipt);
       if (delivery === undefined) continue;
-      if (!stale.has(receipt)) this.#successes.delete(identityOf(delivery.job));
+      if (!stale.has(receipt)) this.#successes.delete(delivery.job.ref);
       else if (!isRepeat) delivery.noteRefused();
     }
   }
@@ -128,12 +127,4 @@ export class Leases {
       if (delivery.beginExtensionIfDue(nowMs)) this.deps.extend({ receipt, leaseMs });
     }
   }
-}
-
-/**
- * Identifies a job across its deliveries. An old server sends no `ref`, so the job's position is used instead. The timestamp is added
- * because a position repeats if the source is deleted and created again.
- */
-function identityOf({ ref, label, timestampMs }: QueueMessage): string {
-  return ref || `${label} ${timestampMs}`;
 }

@@ -1,24 +1,20 @@
 /**
  * Sends a worker's snoozes. A snooze gives a job back to the queue for some time, without using an attempt.
  *
- * Snoozes do not share requests with other outcomes. Until all nodes support snoozes, the server rejects any request that has one, and the
- * acks in that request would fail too.
- *
- * If the request fails, the worker keeps the job's lease and tries again. Once the snooze's delay is over, or if the worker is stopping, it
- * releases the job instead. A release does not use an attempt either.
+ * Snoozes do not share requests with other outcomes, because those are repeated unchanged. Each attempt at a snooze sends only the time that
+ * is left, so that an outage does not make a sleep longer.
  */
 
 import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
-import { type ClientClock, pause } from "../../core/environment.ts";
-import { errorText } from "../core/error-text.ts";
-import { JobWarning, type QueueMessage } from "../core/message.ts";
+import type { ClientClock } from "../../core/environment.ts";
+import type { QueueSettlement } from "../core/lease-types.ts";
+import type { QueueMessage } from "../core/message.ts";
+import type { OutageRetrier } from "../core/outage-retrier.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { Leases } from "./leases.ts";
-import type { Outcomes } from "./outcomes.ts";
 import type { WorkerLoop } from "./worker-loop.ts";
 
 const BATCH_SNOOZES = 1000;
-const RETRY_PAUSE_MS = 1000;
 
 interface Snooze {
   readonly job: QueueMessage;
@@ -28,15 +24,14 @@ interface Snooze {
 export interface SnoozesDeps {
   readonly clock: ClientClock;
   readonly routes: Pick<QueueRoutes, "settle">;
+  readonly retrier: OutageRetrier;
   readonly leases: Leases;
-  readonly outcomes: Outcomes;
   readonly worker: WorkerLoop;
 }
 
 export class Snoozes {
-  #waiting: Snooze[] = [];
+  readonly #waiting: Snooze[] = [];
   #isRunning = false;
-  #isFailing = false;
 
   constructor(private readonly deps: SnoozesDeps) {}
 
@@ -53,39 +48,26 @@ export class Snoozes {
     this.#isRunning = true;
     await afterMicrotasks();
     while (this.#waiting.length > 0) {
-      const isSent = await this.#send(this.#waiting.slice(0, BATCH_SNOOZES));
-      if (!isSent) this.#releaseDue();
+      const batch = this.#waiting.slice(0, BATCH_SNOOZES);
+      await this.#send(batch);
+      this.#waiting.splice(0, batch.length);
       this.deps.worker.scheduleRequests();
-      if (!isSent && this.#waiting.length > 0) await pause(this.deps.clock, RETRY_PAUSE_MS);
     }
     this.#isRunning = false;
   }
 
-  /** Sends `batch`, which must be the first elements of `#waiting`. If the server accepts them, it removes them and returns true. */
-  async #send(batch: readonly Snooze[]): Promise<boolean> {
-    const { clock, routes, leases, worker } = this.deps;
-    const nowMs = clock.monotonicMs();
-    const snooze = batch.map(({ job, dueAtMs }) => ({ receipt: job.receipt, delayMs: Math.max(0, Math.round(dueAtMs - nowMs)) }));
+  async #send(batch: readonly Snooze[]): Promise<void> {
+    const { routes, retrier, leases, worker } = this.deps;
     try {
-      await routes.settle({ snooze });
-    } catch (cause) {
-      const [first] = batch;
-      const text = `the server did not take a snooze, so the worker keeps the job and tries again: ${errorText(cause)}`;
-      if (!this.#isFailing && first !== undefined) worker.report(new JobWarning(text, { cause }), first.job);
-      this.#isFailing = true;
-      return false;
+      await retrier.repeat(() => routes.settle(this.#settlementOf(batch)));
+    } catch (error) {
+      worker.fail(error);
     }
-    this.#isFailing = false;
-    this.#waiting.splice(0, batch.length);
-    leases.remove({ snooze });
-    return true;
+    leases.remove(this.#settlementOf(batch));
   }
 
-  /** Releases the jobs whose delays are over, or all of them if the worker is stopping. */
-  #releaseDue(): void {
-    const { clock, worker, outcomes } = this.deps;
-    const untilMs = worker.isStopped ? Number.POSITIVE_INFINITY : clock.monotonicMs();
-    for (const { job, dueAtMs } of this.#waiting) if (dueAtMs <= untilMs) outcomes.release(job.receipt);
-    this.#waiting = this.#waiting.filter(({ dueAtMs }) => dueAtMs > untilMs);
+  #settlementOf(batch: readonly Snooze[]): QueueSettlement {
+    const nowMs = this.deps.clock.monotonicMs();
+    return { snooze: batch.map(({ job, dueAtMs }) => ({ receipt: job.receipt, delayMs: Math.max(0, Math.round(dueAtMs - nowMs)) })) };
   }
 }
