@@ -1,5 +1,6 @@
-/** Real nodes of the floor release are upgraded one at a time, and taken back, under appends, reads and creates. */
+/** Real nodes of the floor release are upgraded one at a time, and one is taken back on the way, under appends, reads and creates. */
 import { expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Kafka, logLevel, type Transaction } from "kafkajs";
 import { freePort } from "../../../../scripts/free-port.ts";
@@ -68,13 +69,13 @@ async function moveTo(cluster: PostgresCluster, toNode: number, stream: string, 
   });
 }
 
-/** For two nodes. The way back stays open even after the last old node has stopped, as long as no new format is stored. */
-function stepsThereAndBack(released: Program): (readonly [nodeId: number, next: Program])[] {
+/** For two nodes. The way back is open only while an old node runs. */
+function stepsOfUpgrade(released: Program): (readonly [nodeId: number, next: Program])[] {
   return [
     [1, program],
-    [2, program],
     [1, released],
-    [2, released],
+    [1, program],
+    [2, program],
   ];
 }
 
@@ -155,10 +156,10 @@ async function beginTransaction(cluster: PostgresCluster, nodeId: number, topic:
 describeOnPostgres("a cluster of the floor release", (server) => {
   describeOnMinio("on a bucket", (minio) => {
     test.skipIf(isSkipped)(
-      "keeps leases, wakes, offsets and open transactions throughout a rolling upgrade and back",
+      "keeps leases, wakes, offsets and open transactions throughout a rolling upgrade",
       async () => {
         using release = await extractRelease(FLOOR_COMMIT);
-        // Clients are upgraded last. A new one gives each receive an id, which is stored in a new format.
+        // Clients are upgraded last.
         const { PicoClient: ReleasedClient } = await import(join(release.checkout, "src/client/index.ts"));
         const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/upgrade") };
         const brokers = [await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
@@ -170,7 +171,7 @@ describeOnPostgres("a cluster of the floor release", (server) => {
         await orders.write();
         const load = await ClusterLoad.start(cluster, 2, PAUSE_MS);
         try {
-          for (const [round, [nodeId, next]] of stepsThereAndBack(release.program).entries()) {
+          for (const [round, [nodeId, next]] of stepsOfUpgrade(release.program).entries()) {
             const begun = [1, 2].flatMap((home) => [
               beginJobs(cluster, home, `jobs-${round}-${home}`, ReleasedClient),
               beginWake(cluster, home),
@@ -188,6 +189,32 @@ describeOnPostgres("a cluster of the floor release", (server) => {
         expect(load.problems).toEqual([]);
         expect(await load.verify(1)).toEqual([]);
         expect(await orders.verify(orders.ledger)).toBe(orders.ledger.acknowledgedCount);
+      },
+      TEST_MS,
+    );
+
+    test.skipIf(isSkipped).each(["stopped", "killed"])(
+      "keeps that release out once its last node has been %s",
+      async (end) => {
+        using release = await extractRelease(FLOOR_COMMIT);
+        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri(`/last-${end}`) };
+        await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2 });
+        const [upgraded, old] = cluster.nodes;
+        const isRaised = () => readFileSync(upgraded.logPath, "utf8").includes("all nodes are upgraded");
+        const load = await ClusterLoad.start(cluster, 2, PAUSE_MS);
+        try {
+          await replace(cluster, load, 1, program);
+          expect(isRaised()).toBe(false);
+          await (end === "stopped" ? old.process.stop() : old.process.kill());
+          await eventually("the log is raised", isRaised, START_MS_MAX);
+          await expect(cluster.spawn(2).ready(START_MS_MAX)).rejects.toThrow();
+          expect(old.process.logTail()).toContain("command version");
+          old.program = program;
+          await cluster.spawn(2).ready(START_MS_MAX);
+        } finally {
+          await load.stop();
+        }
+        expect(await load.verify(1)).toEqual([]);
       },
       TEST_MS,
     );

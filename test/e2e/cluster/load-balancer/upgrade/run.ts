@@ -1,6 +1,6 @@
 /**
- * Upgrades three nodes of the floor release, 0.9.0, one at a time, as `docs/operate/upgrading.md` says, on a real Postgres and MinIO behind
- * a real HAProxy. One node goes back on the way, and all restart once more at the end. The clients of 0.9.0 and the new ones, in TypeScript
+ * Upgrades three nodes of the floor release one at a time, as `docs/operate/upgrading.md` says, on a real Postgres and MinIO behind
+ * a real HAProxy. One node goes back on the way, and all restart once more at the end. The old clients and the new ones, in TypeScript
  * and Python, keep working.
  *
  *   ./compile.sh && bun test/e2e/cluster/load-balancer/upgrade/run.ts [--bucket-wal] [--failover-timeout-ms N] [--keep-logs]
@@ -16,8 +16,8 @@
  * - No call fails, not even an append that its client does not retry.
  * - The backlogs, waiting parents, dead jobs and packed results that the old client leaves in every phase are complete after the upgrade.
  * - A fair queue that the old release has filled keeps its order.
- * - While an old node is live, every node refuses the features in `new-features/` with a clear error, and a refusal leaves nothing behind.
- * - After the upgrade, those features work on the queues, jobs and schedules that 0.9.0 has stored. That release then refuses to start.
+ * - The features in `features/` work on the queues, jobs and schedules that the old release has stored.
+ * - After the upgrade, the old release refuses to start.
  * - No node is fenced.
  *
  * Use an idle machine: a node whose heartbeats are 2 s late counts as silent, and plain appends to its streams then fail.
@@ -49,13 +49,12 @@ import { Backlogs } from "./backlogs.ts";
 import { DeadJobs } from "./dead-jobs.ts";
 import { Failures } from "./failures.ts";
 import { checkFairOrder, fillFairQueue } from "./fair-queue.ts";
+import { FailedWorkflows } from "./features/failed-workflows.ts";
+import { KeyLimits } from "./features/key-limits.ts";
+import { LostReceives } from "./features/lost-receives.ts";
+import { ScheduledJob } from "./features/scheduled-job.ts";
 import { finishedStreamOf, problemsOfFinishedJobs } from "./finished-jobs.ts";
 import type { Clients, Leftover } from "./leftover.ts";
-import { FailedWorkflows } from "./new-features/failed-workflows.ts";
-import { KeyLimits } from "./new-features/key-limits.ts";
-import { LostReceives } from "./new-features/lost-receives.ts";
-import { Refusals } from "./new-features/refusals.ts";
-import { ScheduledJob } from "./new-features/scheduled-job.ts";
 import { checkOutputs, type Job, Orders } from "./orders.ts";
 import { PackedResults } from "./packed-results.ts";
 import { Rollout } from "./rollout.ts";
@@ -146,7 +145,6 @@ async function upgradeUnderLoad(
   const failures = new Failures(traffic, rollout);
   const orders = new Orders(client);
   const clients: Clients = { old: client, new: new newClient.PicoClient({ url: balancer.url }) };
-  const refusals = new Refusals(cluster, rollout);
   const largeLeftovers: Leftover[] = [
     new Backlogs(clients, cluster, { queueCount: Number(flags["backlog-queues"]), jobsPerPhase: Number(flags["backlog-jobs"]) }),
     new WaitingParents(clients, traffic),
@@ -155,10 +153,10 @@ async function upgradeUnderLoad(
   ];
   const leftovers: Leftover[] = [
     ...(flags.short ? [] : largeLeftovers),
-    new KeyLimits(clients, refusals),
-    new FailedWorkflows(clients, refusals),
-    new ScheduledJob(clients, refusals),
-    new LostReceives(clients, cluster, rollout, sqsPorts),
+    new KeyLimits(clients),
+    new FailedWorkflows(clients),
+    new ScheduledJob(clients),
+    new LostReceives(clients, cluster, sqsPorts),
   ];
 
   await createQueues(client);
@@ -208,8 +206,6 @@ async function upgradeUnderLoad(
     return [];
   });
   verdicts.judge("the upgrade goes through all its phases", runProblems);
-  console.log(`new features were refused ${refusals.count} times`);
-  verdicts.judge("new features are refused clearly beside an old node", refusals.problems);
   await traffic.finish(verdicts);
   failures.print();
   verdicts.judge("no attempt of a job fails", failures.jobErrors);

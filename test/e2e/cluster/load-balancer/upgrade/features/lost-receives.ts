@@ -1,11 +1,10 @@
 /**
- * Receives whose responses are lost. Beside a node of 0.9.0 they work as before, and their ids have no effect. Afterwards a reported loss
- * gives the attempt back, and SQS repeats a receive with the same `ReceiveRequestAttemptId`.
+ * Receives whose responses are lost. In every phase, a reported loss gives the attempt back, and SQS repeats a receive with the same
+ * `ReceiveRequestAttemptId`.
  */
 import { deepStrictEqual, strictEqual } from "node:assert";
 import type { PostgresCluster } from "../../../postgres-cluster.ts";
 import { BATCH_MS_MAX, type Clients, type Leftover } from "../leftover.ts";
-import type { Rollout } from "../rollout.ts";
 
 const QUEUE = "lost-receives";
 const FIFO_QUEUE = "lost-receives.fifo";
@@ -18,13 +17,12 @@ interface SqsMessages {
 }
 
 export class LostReceives implements Leftover {
-  readonly claim = "a lost receive of a job that 0.9.0 has stored can be reported or repeated";
+  readonly claim = "a lost receive of a job that the old release has stored can be reported or repeated";
   #fifoUrl = "";
 
   constructor(
     private readonly clients: Clients,
     private readonly cluster: PostgresCluster,
-    private readonly rollout: Rollout,
     private readonly sqsPorts: readonly number[],
   ) {}
 
@@ -40,31 +38,28 @@ export class LostReceives implements Leftover {
   }
 
   async add(): Promise<void> {
-    const [nodeId] = this.rollout.idsOf("new");
-    if (nodeId === undefined || this.rollout.idsOf("old").length === 0) return;
-    const receipt = await this.#receiveAndReportLoss(nodeId);
-    deepStrictEqual((await this.clients.old.queue(QUEUE).settle({ ack: [receipt] })).stale, [], "the report has ended the lease");
-
-    const [first, repeat] = await this.#receiveTwiceFromSqs(nodeId, 0);
-    deepStrictEqual([first.length, repeat], [1, []]);
-    await this.#callSqs(nodeId, "DeleteMessage", { QueueUrl: this.#fifoUrl, ReceiptHandle: first[0]?.ReceiptHandle });
-  }
-
-  async finish(): Promise<string[]> {
     const queue = this.clients.old.queue<number>(QUEUE);
     const { succeeded: nextNumber } = await queue.describe();
     await this.#receiveAndReportLoss(1);
-    const [again] = await queue.receive({ waitMs: 1000 * WAIT_SECONDS });
-    deepStrictEqual([again?.json(), again?.attempt], [nextNumber, 1]);
+    const again = await queue.receive({ max: 1, waitMs: 1000 * WAIT_SECONDS });
+    deepStrictEqual(
+      again.map((message) => [message.json(), message.attempt]),
+      [[nextNumber, 1]],
+    );
+    await queue.settle({ ack: again.map(({ receipt }) => receipt) });
 
-    const [first, repeat] = await this.#receiveTwiceFromSqs(1, WAIT_SECONDS);
+    const [first, repeat] = await this.#receiveTwiceFromSqs(1);
     strictEqual(first.length, 1);
     deepStrictEqual(repeat, first);
+    await this.#callSqs(1, "DeleteMessage", { QueueUrl: this.#fifoUrl, ReceiptHandle: first[0]?.ReceiptHandle });
+  }
+
+  async finish(): Promise<string[]> {
+    await this.add();
     return [];
   }
 
-  /** Returns the job's receipt. */
-  async #receiveAndReportLoss(nodeId: number): Promise<string> {
+  async #receiveAndReportLoss(nodeId: number): Promise<void> {
     const url = `http://127.0.0.1:${this.cluster.node(nodeId).ports.pico}/_sys/queues/${QUEUE}`;
     const headers = { "content-type": "application/json" };
     const requestId = crypto.randomUUID();
@@ -74,14 +69,12 @@ export class LostReceives implements Leftover {
     });
     strictEqual(messages.length, 1);
     await post(`${url}/settle`, headers, { lostRequests: [requestId] });
-    return messages[0]?.receipt ?? "";
   }
 
-  async #receiveTwiceFromSqs(nodeId: number, secondWaitSeconds: number) {
-    const request = { QueueUrl: this.#fifoUrl, ReceiveRequestAttemptId: crypto.randomUUID() };
-    const receive = async (WaitTimeSeconds: number) =>
-      (await this.#callSqs<SqsMessages>(nodeId, "ReceiveMessage", { ...request, WaitTimeSeconds })).Messages ?? [];
-    return [await receive(WAIT_SECONDS), await receive(secondWaitSeconds)] as const;
+  async #receiveTwiceFromSqs(nodeId: number) {
+    const request = { QueueUrl: this.#fifoUrl, ReceiveRequestAttemptId: crypto.randomUUID(), WaitTimeSeconds: WAIT_SECONDS };
+    const receive = async () => (await this.#callSqs<SqsMessages>(nodeId, "ReceiveMessage", request)).Messages ?? [];
+    return [await receive(), await receive()] as const;
   }
 
   #callSqs<Response>(nodeId: number, action: string, request: object): Promise<Response> {

@@ -4,11 +4,10 @@ import type { QueueMessage } from "../../../../../../src/client/index.ts";
 import { eventually } from "../../../../../support/eventually.ts";
 import { WAIT_MS_MAX } from "../application.ts";
 import { BATCH_MS_MAX, type Clients, type Leftover, problemsOfCounts, RunCounts } from "../leftover.ts";
-import type { Refusals } from "./refusals.ts";
 
 const QUEUE = "key-limits";
 const LARGE_KEY = "large";
-/** More than an upgraded cluster keeps in memory for one key. */
+/** More than a queue keeps in memory for one key. */
 const FIRST_JOB_COUNT = 1500;
 const LATER_JOB_COUNT = 100;
 const HOUR_MS = 3_600_000;
@@ -16,15 +15,12 @@ const KEY_RATE = { keyRateMax: 3, keyRatePeriodMs: HOUR_MS };
 const RECEIVE = { max: 100, waitMs: 1000, leaseMs: BATCH_MS_MAX };
 
 export class KeyLimits implements Leftover {
-  readonly claim = "a key whose backlog 0.9.0 has stored can be listed, paused, limited and drained in batches";
+  readonly claim = "a key whose backlog the old release has stored can be listed, paused, limited and drained in batches";
   readonly #runs = new RunCounts();
   #sentCount = 0;
   #ranCount = 0;
 
-  constructor(
-    private readonly clients: Clients,
-    private readonly refusals: Refusals,
-  ) {}
+  constructor(private readonly clients: Clients) {}
 
   async create(): Promise<void> {
     await this.clients.old.queue(QUEUE).create({ fair: true, keyConcurrencyMax: 1 });
@@ -32,9 +28,6 @@ export class KeyLimits implements Leftover {
 
   async add(): Promise<void> {
     await Promise.all(Array.from({ length: this.#sentCount === 0 ? FIRST_JOB_COUNT : LATER_JOB_COUNT }, () => this.#send(LARGE_KEY)));
-    await this.refusals.expect("a key's rate", (client) => client.queue(QUEUE).updateSettings(KEY_RATE));
-    await this.refusals.expect("a new queue with a key's rate", (client) => client.queue(`${QUEUE}-refused`).create(KEY_RATE));
-    await this.refusals.expect("a key's pause", (client) => client.queue(QUEUE).pauseKey(LARGE_KEY, HOUR_MS));
     // To find this job, the queue has to read past the whole backlog.
     await this.#send("small");
     await this.#expectOnly([LARGE_KEY, "small"]);

@@ -4,7 +4,6 @@ import type { PicoClient, QueueMessage } from "../../../../../../src/client/inde
 import { eventually } from "../../../../../support/eventually.ts";
 import { DEATH_MESSAGE } from "../application.ts";
 import { BATCH_MS_MAX, type Clients, type Leftover, problemsOfOutputs } from "../leftover.ts";
-import type { Refusals } from "./refusals.ts";
 
 const PARENTS = "failed-parents";
 const CHILDREN = "failed-children";
@@ -18,15 +17,12 @@ interface Parent {
 }
 
 export class FailedWorkflows implements Leftover {
-  readonly claim = "a dead workflow of 0.9.0 can be rerun from a step, or redriven with its child";
+  readonly claim = "a dead workflow of the old release can be rerun from a step, or redriven with its child";
   readonly #parents: Parent[] = [];
   /** How often each step of each parent has run. A step returns this number. */
   readonly #runCounts = new Map<string, number>();
 
-  constructor(
-    private readonly clients: Clients,
-    private readonly refusals: Refusals,
-  ) {}
+  constructor(private readonly clients: Clients) {}
 
   async create(): Promise<void> {
     for (const queue of [PARENTS, CHILDREN]) await this.clients.old.queue(queue).create({ attemptsMax: 1 });
@@ -40,8 +36,6 @@ export class FailedWorkflows implements Leftover {
     }
     const areAllDead = async (): Promise<boolean> => (await Array.fromAsync(queue.deadLetters())).length === this.#parents.length;
     await this.#whileWorking([this.clients.old], "fail", () => eventually("the parents are dead", areAllDead, BATCH_MS_MAX, POLL_MS));
-    const ref = this.#parents[0]?.ref ?? "";
-    await this.refusals.expect("a rerun", (client) => client.queue(PARENTS).job(ref).rerun({ from: "price" }));
   }
 
   async finish(): Promise<string[]> {
