@@ -29,7 +29,7 @@ import { KIB } from "../lib/units.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
 import { featureOf } from "./commands/command-format.ts";
-import { olderNodeError, olderNodeId } from "./commands/features.ts";
+import { olderNodeError, olderNodeId, supports } from "./commands/features.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
 import type { FenceMark, Proposer } from "./log/proposer.ts";
@@ -323,7 +323,7 @@ export class MetadataLog implements Metadata {
   /** Returns an error if another live node's build does not support the command, since reading it would stop that node. */
   #checkPeerSupport(command: Command): PicoError | null {
     const feature = featureOf(command);
-    if (feature === undefined) return null;
+    if (feature === undefined || supports(this.#state, feature)) return null;
     const nodeId = olderNodeId(this.#state, feature, this.#membership?.name.nodeId);
     return nodeId === null ? null : olderNodeError(feature, nodeId);
   }

@@ -30,7 +30,6 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import { KIB, MIB } from "../../lib/units.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
-import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
@@ -227,11 +226,9 @@ export class Uploader {
     const { metadata, clusterId, clock, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
     const { streams } = source;
     const sourceBytes = bytesOf(source);
-    // `pico backup` uploads the WALs of a log that it does not raise, and the release that wrote them must be able to start on the copy.
-    const hasCurrentFormat = supports(metadata.view, "compression");
     // Appends and reads run between slices.
     const slices = new TimeSlicer(clock, null, true);
-    const compressor = hasCurrentFormat ? this.#compressorFor(slices) : null;
+    const compressor = this.#compressorFor(slices);
     // An upload is due at the size that suits the disk, so one that is a little late should still make a single object.
     const fittingBytes = 2 * (this.#deps.space?.objectBytesMax("objects") ?? OBJECT_BYTES_TARGET);
     const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : this.#storer.budgets.objectBytes);
@@ -239,7 +236,7 @@ export class Uploader {
       new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.spares.allocate, compressor });
     const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices, objects };
     const busyBytesMin = dedicatedBytesMin / this.#storedShare;
-    const mayDedicate = hasCurrentFormat && sourceBytes >= busyBytesMin;
+    const mayDedicate = sourceBytes >= busyBytesMin;
     const closedStreams: number[] = [];
     for (const streamId of Float64Array.from(streams.keys()).sort()) {
       const changes = streams.get(streamId);

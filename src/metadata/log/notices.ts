@@ -1,4 +1,4 @@
-/** A *notice* is an empty hidden stream that states a fact by its name. Every node finds it in its view, and older releases ignore it. */
+/** A *notice* is an empty hidden stream that states a fact by its name. Every node finds it in its view. */
 import { unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "./metadata.ts";
 

@@ -81,8 +81,6 @@ export class OldNodeWatch {
 
 /** Call after registering. Fences the old nodes that have registered just ahead of the row that raised the log. */
 export async function fenceLateOldNodes(deps: OldNodeWatchDeps & Pick<NodeContext, "metadata">): Promise<void> {
-  // The node of `pico open` leaves the log as it is.
-  if (isBelowFloor(deps.metadata.view)) return;
   // Registering has already fenced the only node whose death a lock can prove.
   for (const fence of await new OldNodeWatch(deps, async () => false).awaitSilence()) {
     const { victim } = fence;

@@ -1,14 +1,15 @@
 /**
  * Registers a node. One command starts the new incarnation and fences the previous one. Registration therefore comes after
  * verifying that the database and the stores belong together, and that the previous process is dead or has stopped sending
- * heartbeats. The same log row fences the nodes from below the floor, and raises the log (`old-nodes.ts`).
+ * heartbeats. The same log row fences the nodes from below the floor (`old-nodes.ts`), and raises the log (`metadata/log/log-version.ts`).
  */
 
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { Addresses, Command, Outcome } from "../../metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
-import { commandsToRaiseLog, isBelowFloor } from "../../metadata/commands/floor.ts";
+import { isBelowFloor } from "../../metadata/commands/floor.ts";
+import { commandsToRaiseLog } from "../../metadata/log/log-version.ts";
 import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
 import { awaitHeartbeatStall, predecessorAliveError, probeAddressOf } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
@@ -69,13 +70,10 @@ export async function registerNode(
   const keptSlots = () => (isNodeIdAutomatic ? [] : persistedSlots(metadata.view, nodeId, slots));
   // A row raises the log even if its commands are rejected, as they are with a --node-epoch that is too low.
   const isEpochTooLow = settings.nodeEpoch !== null && replaces !== null && settings.nodeEpoch <= replaces;
-  const mayRaiseLog = !isEpochTooLow && settings.isOpenedBackup !== true;
-  const peerFences = mayRaiseLog ? oldFences.filter(({ victim }) => victim.nodeId !== nodeId) : [];
+  const peerFences = isEpochTooLow ? [] : oldFences.filter(({ victim }) => victim.nodeId !== nodeId);
   const upgrade = peerFences.map(({ victim }): Command => ({ type: "fence", victim }));
-  const staying = [...metadata.view.unendedRegistrations()].filter(
-    (peer) => peer.state === "live" && peer.name.nodeId !== nodeId && !isBelowFloor(peer),
-  );
-  if (mayRaiseLog) upgrade.push(...commandsToRaiseLog(metadata.view, staying));
+  const isLeaving = (entry: RegistrationEntry): boolean => entry.name.nodeId === nodeId || isBelowFloor(entry);
+  if (!isEpochTooLow) upgrade.push(...commandsToRaiseLog(metadata.view, isLeaving));
   const register = (node: RegistrationName) =>
     metadata.register(
       {

@@ -1,7 +1,7 @@
 /** The checks before a node registers. They find every obstacle first, and then refuse the start once, or log what it accepts. */
 import { sameRegistration } from "../../domain/identity/registration.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { isBelowFloor } from "../../metadata/commands/floor.ts";
+import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { findStoreObstacles, hasWalLocation, startRefusal } from "../consistency/consistency-check.ts";
 import { acceptMissingObjects } from "../consistency/missing-objects.ts";
@@ -33,9 +33,9 @@ export async function checkStart(deps: RegistrationDeps, oldNodes: OldNodeWatch)
     ...(await findUnsharedStores(deps)),
   ];
   // An ordinary start leaves this to the recovery, so that it reads the WAL only once. A hole is then its only obstacle.
-  // That would be too late after a node from below the floor, because registering shuts its release out.
+  // That would be too late after a node of an older release, because registering may shut that release out.
   const predecessor = metadata.view.currentRegistration(nodeId);
-  const followsOldNode = predecessor !== null && isBelowFloor(predecessor);
+  const followsOldNode = predecessor !== null && predecessor.commandVersion < COMMAND_VERSION;
   const hasOtherObstacle = obstacles.some(({ kind }) => kind !== "late_objects");
   if (acceptsMissing || hasOtherObstacle || followsOldNode) obstacles.push(...(await findLostSegments(deps)));
   if (!acceptsMissing && obstacles.length > 0) throw startRefusal(obstacles);

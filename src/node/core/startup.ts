@@ -6,7 +6,7 @@
  * ```
  *
  * - Registering fences the previous incarnation. Only fenced registrations are recovered.
- * - Registering also raises the log to the floor. No node from below the floor is live when the recovery begins (`old-nodes.ts`).
+ * - Registering also raises the log's command version. No node from below the floor is live when the recovery begins (`old-nodes.ts`).
  * - A loss that the operator accepts is announced to the readers, and its remains are kept, before the recovery discards anything.
  * - The registration is mirrored before anything is acknowledged, so that a restore fences this incarnation too.
  * - Previous incarnations are recovered before the WAL starts: their files may fill the disk, and are deleted once uploaded.

@@ -1,9 +1,7 @@
 /** The version gate that follows from the `since` of a setting. An older node would keep such a setting, but not obey it. */
 
-import type { Clock } from "../../lib/clock.ts";
 import { type FeatureDefinition, requireFeature } from "../../metadata/commands/features.ts";
 import { FLOOR_VERSION } from "../../metadata/commands/floor.ts";
-import { enableFeature, type FeatureSource } from "../../metadata/log/enable-feature.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Setting } from "../../wire/setting.ts";
 
@@ -14,13 +12,6 @@ export function featureOfSettings(settings: readonly Setting[]): FeatureDefiniti
     if (since > (newest?.since ?? FLOOR_VERSION)) newest = { since, label: `the setting ${name}` };
   }
   return newest;
-}
-
-/** Call it before storing `values`, which are given by name. It is `enableFeature` for those that are neither null nor the default. */
-export function enableSettings(metadata: FeatureSource, settings: readonly Setting[], values: object, clock: Clock): Promise<void> | null {
-  const used = settings.filter((setting) => ![undefined, null, setting.default].includes(Reflect.get(values, setting.name)));
-  const feature = featureOfSettings(used);
-  return feature === null ? null : enableFeature(metadata, feature, clock);
 }
 
 /** Call it before storing `values`, which are given by name. It is `requireFeature` for those that are neither null nor the default. */

@@ -1,6 +1,7 @@
 /** The races of a start on a log below the floor. `test/e2e/compatibility/upgrades.test.ts` runs the real releases. */
 import { expect, test } from "bun:test";
 import { generateToken } from "../../../src/domain/auth/token-format.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import { FLOOR_VERSION } from "../../../src/metadata/commands/floor.ts";
 import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
@@ -12,7 +13,7 @@ import { SeededRandom } from "../../support/seeded-random.ts";
 
 const { failoverTimeoutMs } = coreSettings();
 const OLD_VERSION = 2;
-const REFUSAL = { code: "incompatible", message: expect.stringMatching(/upgrade all nodes to 0\.9\.0 first.* or stop all nodes/) };
+const REFUSAL = { code: "incompatible", message: expect.stringMatching(/upgrade all nodes to 0\.10\.0 first.* or stop all nodes/) };
 
 /** The node registers as an old release does, and has one record in its WAL, in the stream `/<nodeId>`. */
 async function startOld(group: NodeGroup, nodeId: number): Promise<NodeCore> {
@@ -22,8 +23,12 @@ async function startOld(group: NodeGroup, nodeId: number): Promise<NodeCore> {
   metadata.register = (command, counter) => register({ ...command, commandVersion: OLD_VERSION }, counter);
   // An old release does not look for old nodes when it starts.
   metadata.view.unendedRegistrations = () => [];
+  const startLoops = metadata.start.bind(metadata);
+  metadata.start = (sources) => {
+    delete metadata.view.unendedRegistrations;
+    startLoops(sources);
+  };
   await settled(core.start(NO_ADDRESSES));
-  delete metadata.view.unendedRegistrations;
   await create(core, `/${nodeId}`, ["kept"]);
   return core;
 }
@@ -64,17 +69,6 @@ function logHead({ database }: NodeGroup): number {
   return database.statements.readLog(0, 1).head;
 }
 
-test("a new cluster is at the floor from its first row, and no higher", async () => {
-  using group = new NodeGroup();
-  const { view } = (await group.start(1)).metadata;
-  expect([view.appliedIndex, view.commandVersion]).toEqual([1, FLOOR_VERSION]);
-});
-
-test("the node of pico open does not raise the log", async () => {
-  using group = new NodeGroup();
-  expect((await group.start(1, { isOpenedBackup: true })).metadata.view.commandVersion).toBe(1);
-});
-
 test.each([1, 2, 3])("node %d is refused beside a running old node, and changes nothing even with --accept-missing", async (nodeId) => {
   using group = new NodeGroup();
   await crashOld(group, 1);
@@ -99,7 +93,7 @@ test.each([1, 4])("node %d fences all crashed old nodes after one timeout, and r
   expect(await resultOf(group, node.start(NO_ADDRESSES))).toBe("started");
   const { view } = node.metadata;
   expect(Math.floor((view.registration(nameOf(node)).registeredAtMs - startedAtMs) / failoverTimeoutMs)).toBe(1);
-  expect([view.commandVersion, view.tokenCount, [...view.unendedRegistrations()].length]).toEqual([FLOOR_VERSION, 1, 1]);
+  expect([view.commandVersion, view.tokenCount, [...view.unendedRegistrations()].length]).toEqual([COMMAND_VERSION, 1, 1]);
   for (const name of ["/1", "/2", "/3"]) expect(await bodies(node, name)).toEqual(["kept"]);
 });
 
@@ -107,7 +101,7 @@ test("a lock proves the death of the node's own old run, so no time has to pass"
   using group = new NodeGroup();
   await crashOld(group, 1);
   const node = await group.start(1);
-  expect([node.metadata.view.commandVersion, await bodies(node, "/1")]).toEqual([FLOOR_VERSION, ["kept"]]);
+  expect([node.metadata.view.commandVersion, await bodies(node, "/1")]).toEqual([COMMAND_VERSION, ["kept"]]);
 });
 
 test("a lock proves nothing about another node", async () => {
@@ -186,7 +180,7 @@ test("an old node that registers just ahead of the raise is awaited, fenced and 
   const late = await startOld(group, 2);
   oldStarted.resolve();
   await group.clock.advance(2000);
-  expect([node.metadata.view.commandVersion, node.isReady]).toEqual([FLOOR_VERSION, false]);
+  expect([node.metadata.view.commandVersion, node.isReady]).toEqual([COMMAND_VERSION, false]);
   // A real one stops when it reads the row that it cannot decode.
   late.abandon();
 

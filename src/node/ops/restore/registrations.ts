@@ -12,8 +12,8 @@ import { randomHex } from "../../../lib/random.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
 import { COMMAND_VERSION } from "../../../metadata/commands/features.ts";
-import { commandsToRaiseLog } from "../../../metadata/commands/floor.ts";
 import type { CommandOf } from "../../../metadata/commands/outcome.ts";
+import { commandsToRaiseLog } from "../../../metadata/log/log-version.ts";
 import { postNotice } from "../../../metadata/log/notices.ts";
 import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/persisted-slots.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
@@ -82,7 +82,6 @@ export async function registerRestore(
 ): Promise<{ readonly self: RegistrationName; readonly kept: readonly string[] }> {
   const wals = [...metadata.view.unendedRegistrations()].map(({ name }) => name);
   const self = await fenceAll(options, metadata);
-  await raiseLog(metadata);
   const post = (notice: string): Promise<void> => postNoticeAsRestore(metadata, notice);
   // The mirror has no heartbeats, so nothing shows whether each WAL is complete, or whether the bucket is an earlier copy.
   await post(lossNoticeName(self));
@@ -105,7 +104,7 @@ export async function postNoticeAsRestore(metadata: MetadataLog, name: string): 
 
 type WalName = Pick<CommandOf<"register">, "wal">;
 
-/** Registers the restore, fences every other registration, and returns its own. */
+/** Registers the restore, fences every other registration, and raises the log's command version. Returns its own registration. */
 export async function fenceAll(
   options: Pick<RestoreOptions, "nodeId" | "clock"> & WalName,
   metadata: MetadataLog,
@@ -120,12 +119,8 @@ export async function fenceAll(
     // Its database is gone, so a process still running on it is no longer part of this cluster.
     assertApplied("fence", await metadata.propose({ type: "fence", victim: name }, [{ victim: name, counter: null }]).outcome);
   }
+  for (const raise of commandsToRaiseLog(metadata.view)) await propose(metadata, raise);
   return self;
-}
-
-/** Call after `fenceAll`. No node has ever run on the restored database, so there are no heartbeats to watch. */
-export async function raiseLog(metadata: MetadataLog): Promise<void> {
-  for (const command of commandsToRaiseLog(metadata.view, [])) await propose(metadata, command);
 }
 
 /** Returns a command that raises the next ids above all assigned ones, including those assigned by lost commands. */

@@ -34,7 +34,7 @@ import {
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
 import { describeRetention, matchesType } from "../../streams/service/settings-match.ts";
-import { enableSettings } from "../../streams/setting-gate.ts";
+import { requireSettings } from "../../streams/setting-gate.ts";
 import { notFound } from "../../streams/stream-service.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-service.ts";
@@ -79,7 +79,7 @@ export class TopicLifecycle {
     const count = "partitions" in shape ? shape.partitions : shape.minSegments;
     const scaling = "partitions" in shape ? null : { ...DEFAULT_POLICY, ...shape };
     if (view.topics.byName(name) === null && view.streamByName(name) === null && (scaling !== null || count > 1)) {
-      if (options !== undefined) await enableSettings(metadata, OPTION_SETTINGS, options, this.deps.clock);
+      if (options !== undefined) requireSettings(view, OPTION_SETTINGS, options);
       const outcome = await this.#addSegments(`topic ${name}`, count, (segments) => {
         const fields = { name, contentType, retention, scaling, segments };
         return this.#propose(
@@ -127,10 +127,9 @@ export class TopicLifecycle {
   }
 
   async setOptions(name: string, { options = {}, retention }: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null> {
-    const { metadata, clock } = this.deps;
     if (Object.keys(options).length === 0) return null;
     await this.reviewChange(name, { options, retention });
-    await enableSettings(metadata, OPTION_SETTINGS, options, clock);
+    requireSettings(this.deps.metadata.view, OPTION_SETTINGS, options);
     const outcome = await this.#propose({ type: "set_options", scopeId: this.#scopeOf(name).scopeId, options, retention }, name);
     if (outcome.applied) return this.#scopeOf(name).settings;
     if (outcome.code === "topic_state") throw elasticNotCompacted();

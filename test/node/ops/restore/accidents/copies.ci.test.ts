@@ -5,6 +5,8 @@
 import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { dirname, join } from "node:path";
+import * as floor from "../../../../../src/metadata/commands/floor.ts";
+import * as logVersion from "../../../../../src/metadata/log/log-version.ts";
 import { MetadataLog } from "../../../../../src/metadata/metadata-log.ts";
 import { bucketConfigFromUri } from "../../../../../src/node/config/bucket-config.ts";
 import { setupIn } from "../../../../../src/node/ops/backup/core/setup.ts";
@@ -268,16 +270,17 @@ describe("a copy that has taken over the files of an original that is gone", () 
   test("needs no claim after an upgrade, if an earlier release has run on it", async () => {
     await using world = await World.create();
     const { register } = MetadataLog.prototype;
-    // It leaves out the command that raises the log.
     using asOldRelease = spyOn(MetadataLog.prototype, "register").mockImplementation(function (command, counter) {
       return register.call(this, { ...command, commandVersion: 11 }, counter);
     });
+    using withoutFloor = spyOn(floor, "isBelowFloor").mockReturnValue(false);
+    using withoutRaise = spyOn(logVersion, "commandsToRaiseLog").mockReturnValue([]);
     const original = await startOriginal(world);
     const copy = new Application(await FORMS["a data directory"](original.cluster, { files: original.cluster.locations.files }));
     await original.cluster.close();
     const old = await copy.cluster.open(1);
     await world.finish(old.start(NO_ADDRESSES).then(() => old.stop()));
-    asOldRelease.mockRestore();
+    for (const spy of [asOldRelease, withoutFloor, withoutRaise]) spy.mockRestore();
     await copy.cluster.start();
     await copy.append("new");
     await copy.flush("/t");

@@ -4,6 +4,7 @@
  */
 import { expect, spyOn } from "bun:test";
 import * as floor from "../../../../../src/metadata/commands/floor.ts";
+import * as logVersion from "../../../../../src/metadata/log/log-version.ts";
 import { MetadataLog } from "../../../../../src/metadata/metadata-log.ts";
 import { SurvivorSearch } from "../../../../../src/services/queues/restore/lost-periods.ts";
 import { REACTION_MS } from "./damage.ts";
@@ -24,7 +25,7 @@ export function asRelease080() {
       return register.call(this, { ...command, commandVersion: 14 }, ...rest);
     }),
     spyOn(floor, "isBelowFloor").mockImplementation(({ commandVersion }) => commandVersion < 14),
-    spyOn(floor, "commandsToRaiseLog").mockImplementation((view) => (view.commandVersion < 14 ? [{ type: "enable_version_14" }] : [])),
+    spyOn(logVersion, "commandsToRaiseLog").mockImplementation((view) => (view.commandVersion < 14 ? [{ type: "enable_version_14" }] : [])),
     withoutSurvivorSearch(),
   ];
   const mockRestore = () => {
