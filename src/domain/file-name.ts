@@ -1,5 +1,5 @@
 /**
- * The file name of a payload. It is stored in an ordinary header of the record, so it needs no format of its own, and older nodes,
+ * The file name of a payload. It is stored in an ordinary header of the record, so it needs no format of its own, and
  * exports and Kafka consumers keep it. Writers choose it, so it must pass `toSafeFileName` before it names anything.
  */
 export const FILE_NAME_HEADER = "pico-file-name";

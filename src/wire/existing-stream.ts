@@ -1,6 +1,6 @@
 /** What a `PUT` does if its stream or topic exists with other settings. Both protocols share this. */
 
-/** With this in its query, the request succeeds, and the response has the settings as they are. Servers up to 0.8.0 ignore it. */
+/** With this in its query, the request succeeds, and the response has the settings as they are. */
 export const KEEP_EXISTING = { parameter: "existing", value: "keep" } as const;
 
 /** Ends the message of the conflict. The clients, including the Python one, and the command line replace it with their own remedy. */

@@ -137,7 +137,7 @@ export function withTransactions(
   return finishedTransactions === undefined || finishedTransactions.size === 0 ? extended : { ...extended, finishedTransactions };
 }
 
-/** Adds the members that differ from their defaults, so that a stream without Kafka records keeps an older version. */
+/** Adds the members that differ from their defaults, so that a stream without Kafka records keeps a shorter version. */
 export function withKafkaState(state: TailState, maxCreateTimeMs: number, kafkaProducers = NO_KAFKA_PRODUCERS): TailState {
   const timed = maxCreateTimeMs === state.lastTimestampMs ? state : { ...state, maxCreateTimeMs };
   return kafkaProducers.size === 0 ? timed : { ...timed, kafkaProducers };

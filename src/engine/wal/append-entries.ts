@@ -7,14 +7,7 @@
 import type { WritePurpose } from "../../io/disk/budget.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { KafkaStamp } from "../records/kafka-producers.ts";
-import {
-  BATCH_BYTES_TARGET,
-  type NewRecords,
-  PackedBatch,
-  PackedRecords,
-  RECORD_FRAMING_BYTES,
-  WrappedBatch,
-} from "../records/packed-records.ts";
+import { BATCH_BYTES_TARGET, type NewRecords, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
 import { gapBatch } from "../records/sparse-batch-writer.ts";
@@ -58,19 +51,6 @@ export interface AppendRun {
   readonly timestampMs: number;
   /** Empty if the run only ends a gap. */
   readonly records: NewRecords;
-}
-
-/** The lowest version of a WAL segment that can hold the append. */
-export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
-  const { records } = append;
-  if (append.producer?.isSender === true) return 7;
-  if (append.gapEnd !== undefined || append.runs !== undefined) return 6;
-  if (append.transaction !== undefined || tail.isTransactional) return 5;
-  if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
-  const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
-  if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
-  if (append.hasReferences === true) return 3;
-  return append.producer?.partitionCount === undefined ? 1 : 2;
 }
 
 /** Estimates the size of the append's entries, without a tail state. */

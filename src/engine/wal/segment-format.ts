@@ -6,7 +6,7 @@
  *     0     8  checksum64 of the rest: bytes [8, end)
  *     8     4  magic "PICW"
  *    12     2  version: 1; 2 allows partition counts (`entry.ts`), 3 payload references, 4 create times and Kafka producers,
- *                5 wrapped batches and transactions, 6 gaps, 7 the senders of queues
+ *                5 wrapped batches and transactions, 6 gaps, 7 the senders of queues. A segment is written with the highest, a tombstone with 1
  *    14     1  kind: 1 segment, 2 tombstone
  *    15     1  reserved, 0
  *    16     4  node id, signed
@@ -70,8 +70,8 @@ export function reserveSegmentHeader(out: ByteWriter): void {
 }
 
 /** Fills the reserved header in front of the body that is already in `bytes`. */
-export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks, version = 1): void {
-  writeHeader(bytes, version, KIND_SEGMENT, marks);
+export function encodeSegmentHeader(bytes: Uint8Array, marks: SegmentMarks): void {
+  writeHeader(bytes, VERSION_MAX, KIND_SEGMENT, marks);
 }
 
 /** Encodes the tombstone that `takenBy` writes at `marks.number`. */

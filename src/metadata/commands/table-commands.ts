@@ -3,9 +3,17 @@ import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../..
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
 import { type Codec, enumeration, flag, list, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
 
-/** The types of command version 9. The others need version 10. */
-export const FIRST_TYPE_CODES = { string: 1, long: 2, double: 3, boolean: 4, timestamp: 5, json: 6 };
-const columnKind = enumeration<ColumnKind>("column type", { ...FIRST_TYPE_CODES, decimal: 7, date: 8, timestamp_ntz: 9 });
+const columnKind = enumeration<ColumnKind>("column type", {
+  string: 1,
+  long: 2,
+  double: 3,
+  boolean: 4,
+  timestamp: 5,
+  json: 6,
+  decimal: 7,
+  date: 8,
+  timestamp_ntz: 9,
+});
 
 /** A decimal's code is followed by its u8 precision and its u8 scale. */
 const columnType: Codec<ColumnType> = {

@@ -44,7 +44,7 @@ export const CLUSTER_ARTIFACTS = {
     (await firstKey(stores, markerPrefix(stores.clusterId))) ?? firstKey(stores, nodeMarkerPrefix(stores.clusterId)),
 } as const;
 
-/** Exists while a restore fills the store. Nodes of 0.4.0 and earlier releases ignore the keys below `probe/`. */
+/** Exists while a restore fills the store. */
 export function restoreClaimKey(clusterId: string): string {
   return `${clusterId}/probe/restore`;
 }

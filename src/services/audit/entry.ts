@@ -5,7 +5,7 @@ export interface AuditEntry {
   readonly atMs: number;
   readonly act: ActName;
   readonly name: string;
-  /** For an act on a queue, its source at that time. It decides which tokens see the act. Nodes of 0.9.0 leave it out. */
+  /** For an act on a queue, its source at that time. It decides which tokens see the act. */
   readonly queueSource?: string;
   readonly detail: string | null;
   /** The records that the stream, topic or queue held before the act. Null for another target, or if they could not be counted. */

@@ -6,7 +6,7 @@ export const RECENT_ACTS_MAX = 200;
 /** A row that stands for several acts shows the latest of them. */
 export interface RecentAct extends AuditEntry {
   readonly count: number;
-  /** Set if those acts do not all have the same `name`. A node of 0.9.0 leaves it out. */
+  /** Set if those acts do not all have the same `name`. */
   readonly hasSeveralTargets?: true;
   /** Shared by the rows of the same act on targets of a similar size and in the same folder. */
   readonly kind: string;

@@ -20,7 +20,7 @@ const UNREAD_MEMBERS: readonly { readonly rest: RegExp; readonly reason: Omissio
 ];
 const REST_BYTES_MAX = 16;
 
-/** An older node would reject a cursor that counts more reasons, so these jobs share the nearest ones. */
+/** These jobs count under the nearest reasons, with explanations of their own. */
 export const JOB_BODY_EXPLANATIONS: Partial<Record<OmissionReason, string>> = {
   payload: "the job's body was not kept, as for a payload or a body above 1 MiB; search by id, key or header",
   framed: "the body is binary, and a finished job's is not decoded; search by id, key or header",

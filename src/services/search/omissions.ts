@@ -14,8 +14,6 @@ export const OMISSION_REASONS = [
   "open_transaction",
   "unreadable_field",
   "unreadable_value",
-  // Only servers up to 0.7.0 count it. It keeps its place in the cursor.
-  "older_node",
 ] as const;
 export type OmissionReason = (typeof OMISSION_REASONS)[number];
 export type OmissionCounts = Partial<Record<OmissionReason, number>>;
@@ -38,12 +36,11 @@ const EXPLANATIONS: Readonly<Record<OmissionReason, string>> = {
   unreadable_field: "a field cannot be read as the number or time that the condition has; to look for its text, use ~ instead",
   unreadable_value:
     "a field is a number or a time, but the condition's value is not; write it as in .total = 1250.75 and .at >= 2030-01-31T12:00:00Z",
-  older_node: "a node of 0.4.0 compares values as that version did, and can miss matches; search again once every node is upgraded",
 };
 
 /** Whether the records with this reason are among those that a search counts as `skipped`. */
 export function isSkipped(reason: OmissionReason): boolean {
-  return reason !== "open_transaction" && reason !== "older_node";
+  return reason !== "open_transaction";
 }
 
 export function explainOmission(reason: OmissionReason): string {
@@ -55,7 +52,6 @@ export function listOmissions(counts: OmissionCounts, ownExplanations: Partial<t
     const count = counts[reason] ?? 0;
     if (count === 0) return [];
     const records = `${count.toLocaleString("en-US")} ${count === 1 ? "record" : "records"}`;
-    if (reason === "older_node") return [{ reason, count, message: `searched up to ${records} by older rules: ${EXPLANATIONS[reason]}` }];
     // The records behind an open transaction may yet be aborted, and are not counted one by one.
     const message = `skipped ${reason === "open_transaction" ? "up to " : ""}${records}: ${ownExplanations[reason] ?? EXPLANATIONS[reason]}`;
     return [{ reason, count, message }];

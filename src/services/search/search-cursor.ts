@@ -20,6 +20,8 @@ export interface SearchState {
 }
 
 const FIELDS = ["total", "partitionCount", "searched", "skipped", "rank", "streamId", "offset", "end"] as const;
+/** A cursor has one count more than there are reasons, because a node of 0.10.0 continues no other. A new reason can take that place. */
+const COUNT_PLACES = 10;
 const NUMBER = /^\d{1,15}$/;
 
 export function startingState(total: number, partitionCount: number): SearchState {
@@ -28,18 +30,18 @@ export function startingState(total: number, partitionCount: number): SearchStat
 
 export function encodeCursor(state: SearchState): string {
   const counts = OMISSION_REASONS.map((reason) => state.omissions[reason] ?? 0);
-  return [...FIELDS.map((field) => state[field]), ...counts].join("-");
+  const unused = Array<number>(COUNT_PLACES - counts.length).fill(0);
+  return [...FIELDS.map((field) => state[field]), ...counts, ...unused].join("-");
 }
 
 /** Throws `bad_request`. */
 export function decodeCursor(cursor: string): SearchState {
   const parts = cursor.split("-");
-  const hasKnownLength = parts.length === FIELDS.length || parts.length === FIELDS.length + OMISSION_REASONS.length;
-  if (!hasKnownLength || !parts.every((part) => NUMBER.test(part))) {
+  if (parts.length !== FIELDS.length + COUNT_PLACES || !parts.every((part) => NUMBER.test(part))) {
     throw invalidField("parameter", "cursor", "the next field of a response", cursor);
   }
   const state = startingState(0, 1);
   for (const field of FIELDS) state[field] = Number(parts.shift());
-  for (const reason of OMISSION_REASONS) state.omissions[reason] = Number(parts.shift() ?? 0);
+  for (const reason of OMISSION_REASONS) state.omissions[reason] = Number(parts.shift());
   return state;
 }

@@ -49,32 +49,15 @@ describe("merging modelled objects, beside the planner of 0.4.0", () => {
     }
   });
 
-  test("an upgrade rewrites nothing that 0.4.0 has merged, and neither does a return to 0.4.0 once a flood is over", () => {
+  test("an upgrade rewrites nothing that 0.4.0 has merged", () => {
     for (const name of ["1,000 partitions", "3,000 partitions", "1,000 partitions, uploads in 13 objects"] as const) {
-      const load = { ...LOADS[name], uploadCount: 64 + 16 };
-      for (const [before, after] of [
-        ["released", "current"],
-        ["current", "released"],
-      ] as const) {
-        const model = new StoreModel(before);
-        feed(model, load);
-        model.run(HOUR_MS);
-        const { rewrittenBytes } = model;
-        model.planner = after;
-        model.run(HOUR_MS);
-        expect(model.rewrittenBytes).toBe(rewrittenBytes);
-      }
+      const model = new StoreModel("released");
+      feed(model, { ...LOADS[name], uploadCount: 64 + 16 });
+      model.run(HOUR_MS);
+      const { rewrittenBytes } = model;
+      model.planner = "current";
+      model.run(HOUR_MS);
+      expect(model.rewrittenBytes).toBe(rewrittenBytes);
     }
-  });
-
-  test("planners that take turns rewrite no more than 0.4.0 alone", () => {
-    const load = { ...LOADS["1,000 partitions"], uploadCount: 25 };
-    const alone = new StoreModel("released");
-    const mixed = new StoreModel("current");
-    for (let turn = 0; turn < 12; turn++) {
-      mixed.planner = turn % 2 === 0 ? "current" : "released";
-      for (const model of [alone, mixed]) feed(model, load);
-    }
-    expect(mixed.rewritesPerByte).toBeLessThanOrEqual(1.1 * alone.rewritesPerByte);
   });
 });

@@ -1,4 +1,4 @@
-/** The planner of 0.4.0 with its default limits, as the baseline of the model and as the other node of a mixed cluster. */
+/** The planner of 0.4.0 with its default limits, as the baseline of the model. */
 import type { MergePlan } from "../../../src/engine/merging/plan.ts";
 import { MIB } from "../../../src/lib/units.ts";
 import type { ObjectSummary } from "../../../src/metadata/commands/command.ts";

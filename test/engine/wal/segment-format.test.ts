@@ -13,7 +13,7 @@ import {
 } from "../../../src/engine/wal/segment-format.ts";
 import { ByteWriter, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { GOLDEN_BODY, GOLDEN_MARKS, GOLDEN_TAKER } from "./golden/write-wal.ts";
+import { GOLDEN_BODY, GOLDEN_MARKS, GOLDEN_TAKER, withFirstVersion } from "./golden/write-wal.ts";
 
 const goldenDirectory = join(import.meta.dir, "golden");
 
@@ -59,7 +59,8 @@ test("a stored tombstone names its writer and has a fixed size", () => {
 });
 
 test("encoding reproduces the golden bytes", () => {
-  expect(encode(utf8Encoder.encode(GOLDEN_BODY))).toEqual(golden("wal-segment-whole"));
+  const segment = encode(utf8Encoder.encode(GOLDEN_BODY));
+  expect([segment[13], withFirstVersion(segment)]).toEqual([7, golden("wal-segment-whole")]);
   expect(encodeTombstone(GOLDEN_MARKS, GOLDEN_TAKER)).toEqual(golden("wal-segment-tombstone"));
 });
 

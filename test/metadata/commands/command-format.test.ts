@@ -308,9 +308,29 @@ function codeOf(run: () => unknown): string {
   return "none";
 }
 
+/** The numbers that are only read, each with the one under which the same fields are written now. */
+const WRITTEN_NUMBERS: Record<string, string> = {
+  "96": "60",
+  aa: "97",
+  af: "78",
+  b0: "7a",
+  b1: "79",
+  c8: "78",
+  c9: "7a",
+  ca: "79",
+  d2: "78",
+  d3: "7a",
+  d4: "79",
+};
+
+function writtenFormOf(bytes: string): string {
+  return bytes.replace(/^../, (number) => WRITTEN_NUMBERS[number] ?? number);
+}
+
 for (const [command, bytes] of golden) {
   test(`${command.type} matches its golden bytes`, () => {
-    expect(encodeCommand(command).toHex()).toBe(bytes);
+    expect(decodeBatch(encodeBatch([Uint8Array.fromHex(bytes)]), "row 1").commands).toEqual([command]);
+    expect(encodeCommand(command).toHex()).toBe(writtenFormOf(bytes));
   });
 }
 
@@ -345,10 +365,11 @@ test("a batch requires only the highest version among its commands, so older bui
     [196],
     [197],
     [198],
+    [199],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;
-    expect([command.type, payloadOf([command])[0]]).toEqual([command.type, version]);
+    expect([command.type, encodeBatch([Uint8Array.fromHex(bytes)])[0]]).toEqual([command.type, version]);
   }
 });
 

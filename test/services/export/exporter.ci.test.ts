@@ -90,12 +90,6 @@ async function setUp({ fileBytes = 1_000_000, wallMs = Date.UTC(2030, 0, 1, 12) 
       const restarted = { ...deps, settings: { ...deps.settings, acceptsMissing: losesWal } };
       stage.core = await startMemoryCore(clock, restarted);
     },
-    async highestWalVersion() {
-      const page = await settled(deps.store.list("", { after: null, limit: 1000 }));
-      const walKeys = page.objects.map(({ key }) => key).filter((key) => key.includes("/wal/"));
-      const segments = await settled(Promise.all(walKeys.map((key) => deps.store.read(key))));
-      return Math.max(...segments.map((segment) => segment?.[13] ?? 0));
-    },
     retainedFrom(name = "/s") {
       const { view } = stage.core.metadata;
       return retainedRangeOf(view, view.streamByName(name)?.streamId ?? 0)?.start;
@@ -417,7 +411,6 @@ test.each(["a", ""])("new records are exported after the loss of exported ones t
   await stage.append("bc");
   await stage.flush();
   expect(stage.store.files()).toEqual([`${uploaded}xyz`, "bc"]);
-  expect(await stage.highestWalVersion()).toBe(6);
   expect(statusAfterLoss).toMatchObject({ lagRecords: 0, error: null });
 
   // The gap is read from the log cache, from a replayed WAL, and from a data object.

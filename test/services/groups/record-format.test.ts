@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { decodeStateRecord, encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { emptyClassicGroup } from "../../../src/services/groups/classic/membership.ts";
-import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../../src/services/groups/core/record-format.ts";
+import { GROUP_RECORD_VERSION, type GroupRecord } from "../../../src/services/groups/core/record-format.ts";
 
 test.each<[string, GroupRecord]>([
   ['{"version":1,"offsets":[[7,5,null]]}', { offsets: [[7, 5, null]] }],
@@ -45,7 +45,8 @@ test.each<[string, GroupRecord]>([
     { memberChanges: { isHttp: true, generation: 3, members: [], left: ["a"] } },
   ],
 ])("%s is a permanent form", (text, record) => {
-  expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
+  const written = text.replace(/"version":\d/, '"version":8');
+  expect(Buffer.from(encodeStateRecord(GROUP_RECORD_VERSION, record)).toString()).toBe(written);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 

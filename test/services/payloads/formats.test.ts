@@ -64,7 +64,7 @@ test("a merge keeps the mark on references and on no other record", () => {
   ]);
 });
 
-test("WAL segments and data objects get their new versions only with a reference", async () => {
+test("a data object gets a later version only with a reference", async () => {
   await using cluster = new PayloadCluster();
   const node = await cluster.start();
   await node.create("/s");
@@ -72,16 +72,15 @@ test("WAL segments and data objects get their new versions only with a reference
     const key = (await cluster.store.keys(prefix)).findLast((found) => !known.includes(found));
     return (await cluster.store.read(key ?? "none")) ?? new Uint8Array(0);
   };
-  const versionsAfter = async (write: () => Promise<unknown>): Promise<readonly number[]> => {
+  const versionAfter = async (write: () => Promise<unknown>): Promise<number | undefined> => {
     const known = await cluster.store.keys();
     await write();
-    const segment = await newest("c/wal/", known);
     await node.core.engine.uploadNow();
     const object = await newest("c/data/", known);
     expect(decodeFooter(object, "test").footer.recordCount).toBe(1);
-    return [segment[13] ?? 0, object.at(-13) ?? 0];
+    return object.at(-13);
   };
-  expect(await versionsAfter(() => node.appendBatch("/s", [{ key: "k", body: "inline" }]))).toEqual([1, 1]);
+  expect(await versionAfter(() => node.appendBatch("/s", [{ key: "k", body: "inline" }]))).toBe(1);
   // A reference alone needs an object of version 2, but its block is also compressed.
-  expect(await versionsAfter(() => node.store("/s", "large"))).toEqual([3, 4]);
+  expect(await versionAfter(() => node.store("/s", "large"))).toBe(4);
 });

@@ -151,9 +151,8 @@ test("says that it stopped at an open transaction", async () => {
   expect(await find()).toMatchObject({ records: { length: 3 }, omissions: [] });
 });
 
-test("a cursor carries the omissions, and one of 0.4.0 is read without them", () => {
+test("a cursor carries the omissions", () => {
   const state = { ...startingState(9, 2), offset: 5, omissions: { payload: 3 } };
-  expect(decodeCursor("9-2-0-0-0-0-5-0")).toMatchObject({ total: 9, offset: 5, omissions: { payload: 0 } });
   expect(decodeCursor(encodeCursor(state))).toMatchObject(state);
 });
 

@@ -9,7 +9,7 @@ import { type Exchange, queryOf } from "../server/exchange.ts";
 import { readProducer, readU64 } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
 
-/** The producer ids that the clients and `pico queue send` pick at random. Released senders can be recognized only by these. */
+/** The producer ids that the clients and `pico queue send` pick at random. A sender is recognized by these. */
 const SHARED_PRODUCER_ID = /^(?:queue-sender-\d{1,4}|pico-append-\d{1,4}-keyed)$/;
 /** Saves each send a second parse of its query. */
 const NAMES_QUEUE = new RegExp(`(?:^|&)${QUEUE_PARAMETER}=`);

@@ -15,7 +15,6 @@ const FAMILY = {
   isInternal: true,
   // For a client, this is a reserved name like any other.
   locate: ({ rawPath, forwarded }: Exchange) => (forwarded === null ? null : { path: rawPath }),
-  isOtherMethodReserved: true,
   parameters: {},
 } as const;
 

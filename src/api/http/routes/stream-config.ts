@@ -47,7 +47,7 @@ export function notAConfigRequest(): PicoError {
   return new PicoError("not_found", "use GET or PATCH /_streams/{name} to read or change a stream's configuration", { what: "path" });
 }
 
-const FAMILY = { listeners: ["pico", "durableStreams"], isOtherMethodReserved: true, parameters: { name: STREAM_NAME } } as const;
+const FAMILY = { listeners: ["pico", "durableStreams"], parameters: { name: STREAM_NAME } } as const;
 const INVALID_NAME = invalid('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8');
 const ON_OWNER = { 307: REDIRECT, 404: NOT_FOUND, 410: GONE };
 
@@ -252,8 +252,7 @@ async function readPatch(
 /** A configuration can be sent back as it is, so the fields that only report something are accepted and ignored. */
 function isEchoed(field: string, value: unknown, kafkaTopic: string | null): boolean {
   if (field !== "kafkaTopic") return field === "filesStatus" || (field === "partitions" && value === null);
-  // An earlier version always had null here.
-  if (value === null || value === kafkaTopic) return true;
+  if (value === kafkaTopic) return true;
   throw invalidMember(field, `${JSON.stringify(kafkaTopic)} or left out, because it follows from the stream's name`, value);
 }
 

@@ -58,7 +58,7 @@ const EXAMPLE: TopicLayout = {
   decisions: [{ atMs: SPLIT_AT_MS, action: "split", outcome: "done", segments: [0], children: [1, 2], reason: REASON }],
 };
 
-const FAMILY = { listeners: ["pico", "durableStreams"], isOtherMethodReserved: true, parameters: { name: STREAM_NAME } } as const;
+const FAMILY = { listeners: ["pico", "durableStreams"], parameters: { name: STREAM_NAME } } as const;
 
 const route = routeOf(FAMILY);
 

@@ -16,6 +16,8 @@ const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
   registered: true,
   appliedIndex: 12,
   streamCount: 1,
+  plainStreamCount: 1,
+  jobOutputCount: 0,
   topicCount: 0,
   segmentCount: 0,
   objectCount: 3,

@@ -12,7 +12,7 @@ export interface TailSummary {
   readonly isClosed: boolean;
   /** Present if the stream is not open, and has records in or behind an open transaction. */
   readonly isHeldBack?: true;
-  /** The end of all records, if the stream is open and a transaction holds some back. A node of 0.9.0 leaves it out. */
+  /** The end of all records, if the stream is open and a transaction holds some back. */
   readonly highWatermark?: number;
   /** The stored size, if it was requested. */
   readonly sizeBytes?: number;

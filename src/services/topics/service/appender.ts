@@ -203,7 +203,7 @@ export class TopicAppender {
     if (expected < partitions) {
       if ((await this.#wasRoutedOver(request, topic, expected, hashes)) === true) return topic;
       const mayBeOnItsWay = retryAgeMs !== undefined && this.#hasOutgrown(topic, expected, retryAgeMs + GROWTH_LAG_MS);
-      // A node up to 0.6.0 ignores the expected number, so the earlier attempt may have used the current one instead.
+      // Another attempt with this stamp may have been routed over the current number instead.
       if (mayBeOnItsWay && (await this.#wasRoutedOver(request, topic, partitions, hashes)) === false) return topic;
     }
     const message = `topic ${name} has ${partitions} partitions, not the expected ${expected}; repeat the append with that number`;

@@ -24,7 +24,12 @@ function segment(body: string, marks: SegmentMarks = GOLDEN_MARKS): Uint8Array {
   out.bytes(utf8Encoder.encode(body));
   const bytes = out.copy();
   encodeSegmentHeader(bytes, marks);
-  return bytes;
+  return withFirstVersion(bytes);
+}
+
+/** The golden segments have version 1, which must stay readable. It differs from the highest only in this number. */
+export function withFirstVersion(bytes: Uint8Array): Uint8Array {
+  return changed(bytes, 13, 1, true);
 }
 
 /** Returns a copy with one byte changed. `rechecked` recomputes the checksum. */

@@ -42,8 +42,6 @@ export interface FamilyOptions<Parameters extends PathParameters = PathParameter
   readonly locate?: (exchange: Exchange, context: ProtocolContext | null) => { readonly path: string; readonly root?: string } | null;
   /** The 404 and the `Allow` header for a path that `locate` accepts and no route has. @default it is treated like a stream's name */
   readonly unknownPath?: { readonly message: string; readonly allow: string };
-  /** If true, a method that the path does not have gets the error for a reserved name instead of 405. */
-  readonly isOtherMethodReserved?: boolean;
   /** If true, a request with `Authorization` is forwarded to the owner, because the client would drop that header in a redirect. */
   readonly forwardsTokens?: boolean;
   /** The error code of a 503 in the Pico protocol. @default unavailable */

@@ -8,8 +8,8 @@
  * | `mirror/snapshot/<time>/…` | a generation's image, as rows in the format of a mirrored snapshot, whose manifest is written last |
  *
  * The image has the rows `info` (JSON), `log` (a mirrored chunk), `state/<key>`, `wal/<node id>/<epoch>/<number>`, `table/<key>`, and
- * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep`, `losses`, `restoredAtMs` and `siblings` of `info`
- * are optional, and 0.4.0 ignores them. So is `isKeepDefault`, which 0.6.0 ignores.
+ * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep`, `isKeepDefault`, `losses`, `restoredAtMs` and
+ * `siblings` of `info` are optional.
  */
 
 import type { RegistrationName } from "../../../../domain/identity/registration.ts";
@@ -68,7 +68,7 @@ export interface Image {
   readonly filesRoot: string;
   /** How many generations the archive keeps. @default 1 */
   readonly keep?: number | undefined;
-  /** Nobody has chosen `keep`. It is then stored only for older releases, which would otherwise keep one generation. */
+  /** Nobody has chosen `keep`. An image without both members was written to keep one generation. */
   readonly isKeepDefault?: true | undefined;
   /** @default none */
   readonly losses?: readonly Loss[] | undefined;
