@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from types import SimpleNamespace
@@ -237,12 +238,12 @@ class TestATaskThatRaises:
         result = run(declared, error)
         assert (result.return_value, len(result.errors), calls) == ("RUNNING", attempts - 1, [1, attempts])
 
-    def test_has_no_traceback_in_its_output_with_hide_errors(self, configure, pico, name, run, declared):
-        configure(queue_settings={"hide_errors": True})
+    def test_has_its_traceback_in_its_result_but_not_in_its_output_stream(self, pico, name, run, declared):
         result = run(declared, "ValueError")
-        hidden = "the queue hides errors, so see the worker's log"
-        assert [(each.exception_class, each.traceback) for each in result.errors] == [(ValueError, hidden)]
-        assert "declined" in pico.queue(name).job(result.id).describe().error
+        assert [(each.exception_class, "declined" in each.traceback) for each in result.errors] == [(ValueError, True)]
+        with urllib.request.urlopen(pico.signed_url(pico.queue(name).job(result.id).output_stream()).url.partition("?")[0]) as response:
+            events = response.read().decode()
+        assert ("the queue hides errors" in events, "declined" in events) == (True, False)
 
     def test_gives_on_error_its_own_exception(self, name, declared):
         declared.using(queue_name=name).enqueue("ValueError")

@@ -49,7 +49,7 @@ def test_describe_returns_the_settings_that_were_given(pico, name, method):
         key_rate_period=2,
         history_max=0,
         output_ttl=600,
-        hide_errors=True,
+        hide_errors=False,
         source=f"/{name}-source",
         start="now",
         trim=False,

@@ -6,7 +6,7 @@ import { element, ignoringRepeats, setText } from "../dom.js";
 import { errorMessage } from "../requests.js";
 import { updateQueue } from "./api.js";
 
-const WHEN_HIDDEN = "The output of a job that dies says only that it has failed. Its dead letter has the whole error.";
+const WHEN_HIDDEN = "A signed URL of a job that dies says only that it has failed. Those who may view the queue get the whole error.";
 const WHEN_SHOWN = "Anyone with a signed URL of a job's output can read the job's error and its stack.";
 
 /** `refresh` reloads the queue after a change. Returns `{ node, show(queue) }`. */

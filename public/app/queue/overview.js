@@ -131,7 +131,7 @@ function settingTags(queue) {
     queue.protected && "protected",
     ordered && "ordered by key",
     queue.fair && "fair",
-    queue.hideErrors && "errors hidden",
+    !queue.hideErrors && "errors shown",
     describeKeyRate(queue),
     `lease ${formatDuration(leaseMs)}`,
     attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),

@@ -23,7 +23,10 @@ const QUANTITIES = {
   size: { parse: parseSize, format: formatSize, syntax: "bytes or a number with a unit", example: "10MiB" },
 } as const;
 
-/** The help shows `defaultText` if it is given, and otherwise each setting's own default. With it, a boolean can also be turned off. */
+/**
+ * The help shows `defaultText` if it is given, and otherwise each setting's own default. With it, a boolean can also be turned off,
+ * as can one that is on by default.
+ */
 export function settingFlags(settings: readonly Setting[], defaultText?: string | null): readonly FlagDefinition[] {
   return settingsWith("flag", settings).flatMap((setting) => {
     const { flag, description, ifNull, default: fallback } = setting;
@@ -32,7 +35,17 @@ export function settingFlags(settings: readonly Setting[], defaultText?: string 
     const placeholder = placeholderOf(setting);
     if (placeholder === null) {
       const on = defineCallFlag(flag.name, null, help, null);
-      return defaultText === undefined ? on : [on, defineCallFlag(negationOf(flag.name), null, `undo ${flag.name}`, null)];
+      return defaultText === undefined && fallback !== true
+        ? on
+        : [
+            on,
+            defineCallFlag(
+              negationOf(flag.name),
+              null,
+              fallback === true ? `turn off ${flag.name}, which is on by default` : `undo ${flag.name}`,
+              null,
+            ),
+          ];
     }
     const ownDefault = fallback === undefined ? null : format(setting, fallback);
     return defineCallFlag(flag.name, placeholder, help, defaultText === undefined ? ownDefault : defaultText);

@@ -20,6 +20,7 @@ import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { isTypePath } from "../schemas/type-names.ts";
+import { pageWithoutErrors } from "../streams/output-errors.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
 import { decodeForFilter } from "./decoded-record.ts";
@@ -61,6 +62,8 @@ interface SearchRequest {
   readonly untilMs: number | null;
   readonly matchesMax: number;
   readonly cursor: string | undefined;
+  /** Searches the output of a job as if it lacked the workers' errors, so that no condition can reveal them either. */
+  readonly hidesErrors?: boolean;
 }
 
 type Match = { readonly segmentId?: number; readonly record: StoredRecord };
@@ -178,10 +181,11 @@ export class Search {
   }
 
   /** Filters one page. */
-  *#scan(entry: StreamEntry, { terms, sinceMs, untilMs, offset, end, bytesMax, matchesMax }: ScanRequest): Job<Scan> {
+  *#scan(entry: StreamEntry, { terms, sinceMs, untilMs, offset, end, bytesMax, matchesMax, hidesErrors }: ScanRequest): Job<Scan> {
     const isStart = end === 0 || offset < entry.startOffset;
     const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
-    const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
+    const stored = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
+    const page = hidesErrors === true ? pageWithoutErrors(stored) : stored;
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const omissions: OmissionCounts = {};
     const scan: Scan = { ...range, matches: [], skipped: 0, omissions, readBytes: 0, matchBytes: 0 };

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { ERROR_CODES } from "../../../src/api/kafka/wire/errors.ts";
 import { kafkaNameOf } from "../../../src/wire/kafka-name.ts";
 import { ok, statusOf } from "../../services/auth/secure-cluster.ts";
+import { JobsQueue, sendTo } from "../../services/queues/results/storage/outputs-in-every-place.ts";
 import { addResults } from "../../services/queues/service/outputs/results.ts";
 import { eventually } from "../../support/eventually.ts";
 import { ConsumerClient } from "./groups/consumer-client.ts";
@@ -69,3 +70,20 @@ test("a consumer's pattern gets earlier and later outputs, also of a later queue
   await addResults(node.http, "texts", 1);
   expect([(await listedOutputs("texts")).length, await listedOutputs("other")]).toEqual([2, []]);
 }, 60_000);
+
+test("Fetch hides a worker's error, unless the queue shows its errors", async () => {
+  const queue = new JobsQueue(sendTo(node.http.pico));
+  await queue.call("PUT", "", {});
+  const { ref, receipt } = await queue.start("order");
+  const { stream } = await queue.call("PUT", `/messages/${ref}/output`);
+  await queue.call("POST", "/settle", { reject: [{ receipt, error: "secret" }] });
+  await queue.call("GET", `/messages/${ref}/output`);
+  const fetchError = async () => {
+    const topics = [{ topic: kafkaNameOf(stream), partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 10_000 }] }];
+    const { responses } = await client.request("Fetch", 12, { maxWaitMs: 0, minBytes: 0, maxBytes: 10_000, topics });
+    return /"error":"(.*?)"/.exec(Buffer.concat([responses[0].partitions[0].records].flat()).toString())?.[1];
+  };
+  expect(await fetchError()).toBe("the job has failed");
+  await queue.call("PATCH", "", { hideErrors: false });
+  expect(await fetchError()).toBe("secret");
+});

@@ -30,7 +30,7 @@ async function startApplication(command: readonly string[]) {
   const node = resources.use(await MemoryNode.start(REQUIRES_TOKENS));
   const root = Caller.root(node);
   const imports = root.client.queue("imports");
-  await imports.ensure({ hideErrors: true, attemptsMax: 1 });
+  await imports.ensure({ attemptsMax: 1 });
   await root.client.queue("chunks").ensure({ attemptsMax: 1 });
   const refusals: string[] = [];
   const proxy = Bun.serve({

@@ -255,7 +255,7 @@ describeInBrowser("a documented page that shows a dead job", () => {
       if (browser === null) throw new Error("Chromium is not installed");
       const page = await browser.newPage();
       page.setDefaultTimeout(60_000);
-      await queue.ensure({ hideErrors: true });
+      await queue.ensure();
       const showDeadJob = async (): Promise<void> => {
         ref = await queue.send("order", { output: true });
         await failJobs();

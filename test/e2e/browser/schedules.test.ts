@@ -23,9 +23,9 @@ describeInBrowser("schedules and limits", () => {
       await page.getByLabel("Jobs at a time").fill("4");
       await click("Save");
       await page.getByText("Across all workers: 4 at a time.").waitFor();
-      await click("Hide errors");
-      await page.getByText("says only that it has failed").waitFor();
-      expect(await queue.describe()).toMatchObject({ hideErrors: true, paused: true, concurrencyMax: 4, rateMax: null });
+      await click("Show errors");
+      await page.getByText("can read the job's error").waitFor();
+      expect(await queue.describe()).toMatchObject({ hideErrors: false, paused: true, concurrencyMax: 4, rateMax: null });
 
       await page.getByRole("link", { name: "Schedules" }).click();
       await click("Add schedule");

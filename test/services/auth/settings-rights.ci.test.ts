@@ -49,7 +49,7 @@ describe("a queue", () => {
     { setting: "trim", to: false },
     { setting: "historyMax", to: 5 },
     { setting: "outputTtlMs", to: 600_000 },
-    { setting: "hideErrors", to: true },
+    { setting: "hideErrors", to: false },
     { setting: "finishedJobs", to: "/finished", also: ["append"] },
     { setting: "concurrencyMax", to: 5 },
     { setting: "keyConcurrencyMax", to: 5 },

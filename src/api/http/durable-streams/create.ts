@@ -1,5 +1,6 @@
 /** `PUT {stream}`: create and fork (Durable Streams protocol, sections 5.1 and 4.2). */
 
+import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
@@ -24,7 +25,10 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   const { headers } = exchange;
   checkFields(durableStreamsCreateHeaders, headers);
   const fork = readFork(exchange);
-  if (fork !== null) await context.queues.revealOutput(fork.sourceName, "read");
+  if (fork !== null && isJobOutputName(fork.sourceName)) {
+    await context.queues.authorizedBy(exchange.grant).requireErrorsOf(fork.sourceName, "fork");
+    await context.queues.revealOutput(fork.sourceName, "read");
+  }
   let contentType = readContentType(headers, fork !== null);
   // Pass the type to the create too, so that a concurrent change cannot put the body into a stream of another type.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);

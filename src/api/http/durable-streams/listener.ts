@@ -14,7 +14,7 @@ import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { withHandovers } from "../pipeline/handover-protocol.ts";
-import { revealJobOutput } from "../pipeline/job-outputs.ts";
+import { contextForRead, revealJobOutput } from "../pipeline/job-outputs.ts";
 import { createOrKeep } from "../pipeline/keep-existing.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
@@ -143,7 +143,7 @@ function dispatch(protocol: StreamProtocol, exchange: Exchange, name: string): M
     case "POST":
       return appendToDurableStream(context, exchange, name);
     case "GET":
-      return readDurableStream(context, exchange, name);
+      return readDurableStream(contextForRead(context, exchange, name), exchange, name);
     case "HEAD":
       return headOfDurableStream(context, exchange, name);
     case "PUT":
@@ -166,7 +166,8 @@ function create(protocol: StreamProtocol, exchange: Exchange, name: string): Pro
 
 async function dispatchCommitted(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
   checkTarget(exchange, name);
-  if (exchange.method === "GET") return markCommitted(await readCommittedDurableStream(context, exchange, name));
+  if (exchange.method === "GET")
+    return markCommitted(await readCommittedDurableStream(contextForRead(context, exchange, name), exchange, name));
   return markCommitted(headResponse(exchange, await context.committed.head(name)));
 }
 

@@ -118,6 +118,22 @@ export class QueueAccess {
     return grant === null || (grant.covers(source) && (!queue.startsWith("/") || grant.covers(queue)));
   }
 
+  /**
+   * Whether the token may view the queue, and so gets the workers' errors in its output streams. Without auth, nothing tells the page of a
+   * signed URL from an operator, so only the queue's own routes have them.
+   */
+  maySeeErrors(queue: string, source: string): boolean {
+    return this.grant !== null && this.maySeeJobs && this.isListed(queue, source);
+  }
+
+  /** Without auth, anyone may view the queue, so there is nothing to refuse. */
+  refuseHiddenErrors(output: string, purpose: string): void {
+    if (this.grant === null) return;
+    throw this.grant.refusal(
+      `cannot ${purpose} ${output}, which would show the errors of its job; use a token that may view the job's queue`,
+    );
+  }
+
   allows(permission: Permission, name: string): boolean {
     return this.grant === null || (this.grant.allows(permission) && this.grant.covers(name));
   }

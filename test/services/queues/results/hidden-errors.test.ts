@@ -1,8 +1,9 @@
-/** With `hideErrors`, no worker's error reaches the output stream of a job, which a signed URL can read. */
+/** No worker's error reaches a reader of a job's output stream who may not view the queue, such as the holder of a signed URL. */
 import { expect, test } from "bun:test";
 import { PermanentError, PicoClient } from "../../../../src/client/index.ts";
+import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
-import { AUTH, ROOT, statusOf } from "../../auth/secure-cluster.ts";
+import { AUTH, issue, ok, ROOT, send, statusOf } from "../../auth/secure-cluster.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { JobsQueue, sendTo } from "./storage/outputs-in-every-place.ts";
@@ -15,9 +16,10 @@ async function endOf(queue: JobRequests, ref: string) {
 }
 
 test.each([
+  [undefined, HIDDEN],
   [true, HIDDEN],
   [false, WHOLE],
-])("with hideErrors %p, a retry adds no event, and each death adds %j", async (hideErrors, event) => {
+])("with hideErrors %p, a retry adds no event, and a reader without a token gets %j for each death", async (hideErrors, event) => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { hideErrors, attemptsMax: 2, backoffMs: 0 });
   const ref = await queue.post({ output: true });
@@ -36,7 +38,7 @@ test.each([
 
 test("the report of a failed Django task keeps its exception's class, and loses its traceback", async () => {
   await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster, { hideErrors: true });
+  const queue = await JobRequests.create(cluster);
   const ref = await queue.post({ output: true });
   const stream = await queue.openOutput(ref);
   const failed = { event: "failed", at: 1.5, exception: "builtins.KeyError", traceback: 'File "tasks.py"\nKeyError: password' };
@@ -44,11 +46,12 @@ test("the report of a failed Django task keeps its exception's class, and loses 
   await queue.call("POST", `/messages/${ref}/output`, { receipt: (await queue.receiveOne()).receipt, progress: [failed, own] });
   const values = (await queue.eventsOf(stream)).flatMap(({ value }) => value ?? []);
   expect(values).toEqual([{ ...failed, traceback: "the queue hides errors, so see the worker's log" }, own]);
+  expect((await queue.call("GET", `/messages/${ref}/output?from=0`)).events.map(({ value }) => value)).toEqual([failed, own]);
 });
 
 test("the event that is added after a crash has no error", async () => {
   await using cluster = new PayloadCluster();
-  let queue = await JobRequests.create(cluster, { hideErrors: true });
+  let queue = await JobRequests.create(cluster);
   const ref = await queue.post({ output: true });
   const stream = await queue.openOutput(ref);
   const { streams } = queue.node.core;
@@ -63,7 +66,7 @@ test("the event that is added after a crash has no error", async () => {
 test("an output that has left the queue's memory before it is opened has no error", async () => {
   await using node = await MemoryNode.start();
   const queue = new JobsQueue(sendTo(node.pico));
-  await queue.call("PUT", "", { hideErrors: true });
+  await queue.call("PUT", "", {});
   const { ref, events } = await queue.exceedBudget();
   const { stream } = await queue.call("PUT", `/messages/${ref}/output`);
   expect(await queue.eventsOf(stream)).toEqual([events[0], HIDDEN]);
@@ -74,7 +77,7 @@ test.each(['{"picoResultError":"bad"}', '{"picoResultError": "bad"}'])("the repo
   await using node = await MemoryNode.start();
   const send = sendTo(node.pico);
   const queue = new JobsQueue(send);
-  await queue.call("PUT", "", { hideErrors: true });
+  await queue.call("PUT", "", {});
   const { ref, receipt } = await queue.start("child");
   await send(`/_sys/queues/jobs/messages/${ref}/output`, { method: "POST", body: `{"receipt":"${receipt}","progress":["bad",${text}]}` });
   const { stream } = await queue.call("PUT", `/messages/${ref}/output`);
@@ -86,7 +89,7 @@ test("result has the whole error, and the token of a signed URL reaches no route
   await using node = await MemoryNode.start({ auth: AUTH });
   const client = new PicoClient({ url: node.pico, token: ROOT });
   const queue = client.queue("jobs");
-  await queue.create({ hideErrors: true });
+  await queue.create();
   const ref = await queue.send(1, { output: true });
   const job = queue.job(ref);
   const stream = await job.outputStream();
@@ -101,4 +104,100 @@ test("result has the whole error, and the token of a signed URL reaches no route
   for (const route of routes) expect([route, await statusOf(token, `${node.pico}/_sys/queues/jobs${route}`)]).toEqual([route, 403]);
   expect(await statusOf(token, `${node.pico}/_sys/queues/jobs/results`, { method: "POST", body: { requests: [{ ref }] } })).toBe(403);
   expect(await statusOf(token, `${node.pico}/jobs/dead`)).toBe(403);
+});
+
+test("a change of the setting applies to earlier events, and the outputs of a deleted queue stay hidden", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const ref = await queue.post({ output: true });
+  const stream = await queue.openOutput(ref);
+  await queue.rejectAll();
+  expect(await endOf(queue, ref)).toEqual(WHOLE);
+  await queue.call("PATCH", "", { hideErrors: false });
+  expect(await queue.eventsOf(stream)).toEqual([WHOLE]);
+  await queue.call("PATCH", "", { hideErrors: true });
+  expect(await queue.eventsOf(stream)).toEqual([HIDDEN]);
+  expect((await cluster.during(queue.fetch("DELETE", "?keepSource=true"))).ok).toBe(true);
+  expect((await queue.eventsOf(stream))[0]).toEqual(HIDDEN);
+});
+
+test("beside an older node, which hides nothing from readers, errors are not stored", async () => {
+  await using cluster = new PayloadCluster();
+  await cluster.start(2, COMMAND_VERSION - 1);
+  const queue = await JobRequests.create(cluster);
+  const ref = await queue.post({ output: true });
+  await queue.openOutput(ref);
+  await queue.rejectAll();
+  await endOf(queue, ref);
+  expect(await queue.call("GET", `/messages/${ref}/output?from=0`)).toMatchObject({ events: [HIDDEN], end: WHOLE });
+});
+
+/** Returns a job's output with two errors among its events, and tokens that may and may not view its queue. */
+async function startWithErrors(node: MemoryNode) {
+  const queue = new JobsQueue(sendTo(node.pico, ROOT));
+  await queue.call("PUT", "", {});
+  const job = await queue.start("order");
+  const { stream } = await queue.call("PUT", `/messages/${job.ref}/output`);
+  const traceback = { event: "failed", at: 1.5, exception: "builtins.KeyError", traceback: "secret traceback" };
+  // The response to an unbounded read has the errors in a later page than its first.
+  for (let count = 0; count < 3; count++) await queue.report(job, { progress: ["x".repeat(300_000)] });
+  await queue.report(job, { progress: ["before", traceback, "after"] });
+  await queue.call("POST", "/settle", { reject: [{ receipt: job.receipt, error: "secret error" }] });
+  await queue.call("GET", `/messages/${job.ref}/output`);
+  const audiences = ["pico", "durable_streams"] as const;
+  const ops = ["read", "create"] as const;
+  const viewer = await issue(node, { ops: ["view"], audiences, streams: [{ exact: "/jobs" }, { prefix: "/jobs/output/" }] });
+  const outsider = await issue(node, { ops, audiences, streams: [{ prefix: "/jobs/output/" }, { prefix: "/mine/" }] });
+  return { stream, viewer, outsider };
+}
+
+/** An event stream does not end, so this reads only up to the job's death. */
+async function readUntilDead(response: Response): Promise<string> {
+  let text = "";
+  for await (const part of response.body.pipeThrough(new TextDecoderStream())) {
+    text += part;
+    if (/dead[^}]*\}/.test(text)) break;
+  }
+  return text;
+}
+
+test("every way to read the stream hides the errors from a token that may not view the queue, and from no other", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const { stream, viewer, outsider } = await startWithErrors(node);
+  const picoQueries = [
+    "seq=3",
+    "seq=3&format=raw",
+    "seq=3&format=binary",
+    "seq=3&decode=true",
+    "seq=3&turns=true",
+    "last=4",
+    "seq=0&bytes=0",
+  ];
+  const urls = [
+    ...[...picoQueries, "seq=3&live=long-poll", "seq=0&live=sse"].map((query) => `${node.pico}${stream}?${query}`),
+    ...["offset=-1", "last=4&live=long-poll", "offset=-1&live=sse"].map((query) => `${node.durableStreams}${stream}?${query}`),
+  ];
+  for (const url of urls) {
+    const seenBy = async (token: string) => (await readUntilDead(await send(token, url))).match(/secret \w+|before|after|has failed/g);
+    expect([url, await seenBy(viewer)]).toEqual([url, ["before", "secret traceback", "after", "secret error"]]);
+    expect([url, await seenBy(outsider)]).toEqual([url, ["before", "after", "has failed"]]);
+  }
+});
+
+test("neither a search, a cached page, a fork nor another queue reveals the errors", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const { stream, viewer, outsider } = await startWithErrors(node);
+  const matchCountOf = async (token: string) => (await ok(token, `${node.pico}/_sys/search${stream}?text=secret`)).records.length;
+  expect([await matchCountOf(viewer), await matchCountOf(outsider)]).toEqual([2, 0]);
+
+  const page = `${node.pico}${stream}?seq=4&count=1`;
+  const etag = (await send(viewer, page)).headers.get("etag");
+  expect(await statusOf(outsider, page, { headers: { "if-none-match": etag } })).toBe(200);
+
+  const fork = { method: "PUT", headers: { "stream-forked-from": stream, "content-type": "application/json" } };
+  await expect(ok(outsider, `${node.durableStreams}/mine/fork`, fork)).rejects.toThrow(/403 .*cannot fork .* errors of its job/);
+  await ok(ROOT, `${node.durableStreams}/mine/fork`, fork);
+  const queue = { method: "PUT", body: { source: stream } };
+  await expect(ok(outsider, `${node.pico}/_sys/queues/mine`, queue)).rejects.toThrow(/403 .*cannot create a queue on/);
+  await ok(ROOT, `${node.pico}/_sys/queues/mine`, queue);
 });

@@ -44,7 +44,7 @@ class ManagingMethods(QueueBase):
             key_rate_period: 1 s by default.
             history_max: For how many jobs of each outcome the queue remembers how they ended, 1,000 by default.
             output_ttl: The progress and result of a job that has ended expire after this long without use, a day by default.
-            hide_errors: Keeps errors out of the output streams of jobs, whose signed URLs end users may get. `result` still has them.
+            hide_errors: Hides errors in the output streams of jobs from those who may not view the queue. True by default.
             source: The stream or topic that holds the jobs, `/{name}` by default.
             start: With `now`, the records that the source already has are skipped.
             trim: Removes finished jobs from the source. It is the default if the queue creates its source.

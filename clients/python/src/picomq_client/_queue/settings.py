@@ -41,7 +41,7 @@ class QueueSettings:
     key_rate_period: float = field(default=1, metadata=DURATION)
     history_max: int = 1000
     output_ttl: float = field(default=86_400, metadata=DURATION)
-    hide_errors: bool = False
+    hide_errors: bool = True
     source: str = field(default="", metadata=STREAM)
     start: Literal["oldest", "now"] = "oldest"
     trim: bool = True

@@ -67,7 +67,7 @@ export class JobsQueue {
 
   /** Creates the queue, and returns the jobs of `EXPECTED`. Each has the name of its output's `stream`, which only "followed" has opened. */
   async fill(isPacked: () => Promise<boolean>) {
-    await this.call("PUT", "", { leaseMs: 3_600_000, trim: true });
+    await this.call("PUT", "", { leaseMs: 3_600_000, trim: true, hideErrors: false });
     const jobs = {};
     for (const name of Object.keys(EXPECTED)) {
       jobs[name] = await this.start(name);

@@ -17,7 +17,7 @@ SENDS_PER_CHILD_MAX = 3
 CONCURRENT_LOOKUPS_MAX = 8
 #: After a lost response, a send may return a stand-in for the reference.
 STAND_IN_ENDINGS = ("-0-0-0", "-0-0-1")
-#: The error of a `dead` event in a queue with `hide_errors`.
+#: The error of a `dead` event that was stored without its error, as 0.10.0 did for `hide_errors`.
 HIDDEN_ERROR = "the job has failed"
 
 

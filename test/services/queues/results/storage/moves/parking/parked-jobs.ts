@@ -7,7 +7,7 @@ import { outputStreams, streamOf, UPKEEP_MS } from "../../../../service/outputs/
 export const TTL_MS = 2 * HOUR_MS;
 /** Longer than any test. */
 export const LONG_MS = 12 * HOUR_MS;
-export const SETTINGS = { leaseMs: LONG_MS, outputTtlMs: TTL_MS };
+export const SETTINGS = { leaseMs: LONG_MS, outputTtlMs: TTL_MS, hideErrors: false };
 /** Older records are parked. */
 export const INLINE_MS_MAX = 600_000;
 

@@ -272,7 +272,7 @@ test.each([
     "?keepSource=true",
     [
       [PROGRESS, { type: "removed" }],
-      [PROGRESS, DEAD],
+      [PROGRESS, { type: "dead" }],
     ],
   ],
 ])("a queue that is deleted %s leaves no parked records, even after a crash", async (_how, query, outputs) => {
