@@ -20,7 +20,8 @@ function defineCalls(clock: ManualClock, { metadata, router, holds, peers }: Nod
 
 test("a call with `since` is refused only if the stream's owner is older", async () => {
   await using cluster = new PayloadCluster();
-  const nodes = [await cluster.start(1), await cluster.start(2, COMMAND_VERSION - 1), await cluster.start(3)];
+  const older = await cluster.start(2, COMMAND_VERSION - 1);
+  const nodes = [await cluster.start(1), older, await cluster.start(3)];
   const [calls] = nodes.map(({ core }) => defineCalls(cluster.clock, core));
   for (const [index, node] of nodes.entries()) await node.create(`/of-${index + 1}`);
   await nodes[0].core.metadata.catchUp();

@@ -47,7 +47,12 @@ export function notAConfigRequest(): PicoError {
   return new PicoError("not_found", "use GET or PATCH /_streams/{name} to read or change a stream's configuration", { what: "path" });
 }
 
-const FAMILY = { listeners: ["pico", "durableStreams"], parameters: { name: STREAM_NAME } } as const;
+const FAMILY = {
+  listeners: ["pico", "durableStreams"],
+  // In the Pico protocol, a PUT is an attempt to create a stream under a reserved name, and gets 400.
+  locate: ({ method, rawPath }: Exchange) => (method === "PUT" ? null : { path: rawPath }),
+  parameters: { name: STREAM_NAME },
+} as const;
 const INVALID_NAME = invalid('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8');
 const ON_OWNER = { 307: REDIRECT, 404: NOT_FOUND, 410: GONE };
 

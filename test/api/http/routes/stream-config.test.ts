@@ -155,3 +155,10 @@ test("the Allow header of OPTIONS depends on the path", async () => {
   expect([await allowOf("/"), await allowOf("/_streams/s")]).toEqual(["GET, HEAD, OPTIONS", "GET, HEAD, PATCH, POST, OPTIONS"]);
   expect(await allowOf("/_sys/topics/s")).toBe("GET, HEAD, POST, OPTIONS");
 });
+
+test("a method that the path does not have gets 405, except that PUT tries to create a reserved name", async () => {
+  const { pico } = await serve();
+  const statusOf = async (method: string, path: string) => (await fetch(new URL(path, pico), { method })).status;
+  expect([await statusOf("DELETE", "/_streams/s"), await statusOf("DELETE", "/_sys/topics/s")]).toEqual([405, 405]);
+  expect(await statusOf("PUT", "/_streams/s")).toBe(400);
+});
