@@ -107,7 +107,17 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   };
   const hints = new AppendHints(name, values);
   const open = () => stream.openLines(options);
-  const run = new AppendRun({ input: self.input, encoding, fromLine, key, allowsEmptyRecords: isPico, hints, acks, open });
+  const run = new AppendRun({
+    input: self.input,
+    encoding,
+    fromLine,
+    key,
+    allowsEmptyRecords: isPico,
+    refusesCarriageReturnEndings: true,
+    hints,
+    acks,
+    open,
+  });
   const exitCode = await runUntilInterrupted(self, run, stopping, () => acks.progress.clear());
   if (exitCode === 0) acks.finish();
   return exitCode;

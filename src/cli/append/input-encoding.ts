@@ -50,7 +50,6 @@ export class InputDecoder {
 
   /** Returns a line or a value as valid UTF-8. `subject` names it in an error, and `line` is where to resume. Throws `InvalidInput`. */
   toUtf8(bytes: Uint8Array, subject: string, line: number): Uint8Array {
-    this.refuseNul(bytes, subject, line);
     if (this.encoding === "windows-1252") return this.#convertWindows1252(bytes, subject, line);
     if (isUtf8(bytes)) return bytes;
     const problem = `${subject} is not UTF-8`;

@@ -4,6 +4,7 @@
  */
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/errors/stream-error.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { CARRIAGE_RETURN } from "../../lib/encoding/ascii.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { KIB } from "../../lib/units.ts";
@@ -43,6 +44,8 @@ export interface AppendRunOptions extends InputOptions {
   /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
   readonly allowsEmptyRecords: boolean;
   readonly acks: Pick<AppendAcks, "count" | "next" | "recordRead">;
+  /** Whether to refuse text that has carriage returns but no line feed, as Excel's "CSV (Macintosh)" does. @default false */
+  readonly refusesCarriageReturnEndings?: boolean;
   /** Changes a line before it is used, or returns null to skip it. */
   readonly cleanLine?: (line: Uint8Array) => Uint8Array | null;
   /** Called for the first line, so empty input sends no request. */
@@ -87,7 +90,10 @@ export class AppendRun {
       for (;;) {
         const count = await this.#read(buffer);
         this.#options.acks.recordRead(count);
-        for (const line of this.#lines.split(buffer.subarray(0, count))) await this.#write(line);
+        for (const line of this.#lines.split(buffer.subarray(0, count))) {
+          const isWholeInput = count === 0 && this.#lines.number === 1;
+          await this.#write(line, { isWholeInput });
+        }
         if (count === 0) break;
         this.#advanceResumeLine();
         this.#watch();
@@ -117,10 +123,11 @@ export class AppendRun {
   }
 
   /** Still writes after an interrupt, which only stops reading. A failed producer rejects the line itself. */
-  async #write(given: Uint8Array): Promise<void> {
+  async #write(given: Uint8Array, { isWholeInput }: { readonly isWholeInput: boolean }): Promise<void> {
     const line = this.#options.cleanLine === undefined ? given : this.#options.cleanLine(given);
     if (line === null) return;
     this.#producer ??= await this.#open(line);
+    if (isWholeInput && this.#json === null && this.#options.refusesCarriageReturnEndings === true) refuseCarriageReturnEndings(line);
     const lastLine = this.#lines.number;
     const firstLine = this.#json?.openLine ?? lastLine;
     const record = this.#json === null ? line : this.#json.add(line, lastLine);
@@ -235,6 +242,12 @@ export class AppendRun {
     const { acks, hints } = this.#options;
     return acks.count === 0 ? "" : `; to resume: ${hints.resume(this.#resumeLine)}`;
   }
+}
+
+function refuseCarriageReturnEndings(input: Uint8Array): void {
+  if (!input.subarray(0, -1).includes(CARRIAGE_RETURN)) return;
+  const remedy = "convert them with tr '\\r' '\\n', or end the input with a line feed to make it one record";
+  throw new InputFailed(`the input has carriage returns but no line feed; ${remedy}`);
 }
 
 /** A recreated stream does not know the producer, so it expects sequence 0. */

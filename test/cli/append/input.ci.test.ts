@@ -137,10 +137,24 @@ test("compressed input is named, and the suggested command appends the text", as
   expect(await file.records()).toEqual(["a", "b"]);
 });
 
-test("a text stream keeps blank lines and unbalanced brackets, and NULs with the suggested command", async () => {
+test("a text stream keeps blank lines, unbalanced brackets and NULs", async () => {
   await using file = await prepare("pico", "text/plain", "{\n\nfirst\0second\0\n");
-  const { message, hint } = await file.append();
-  expect(message).toContain("line 3 has a NUL byte");
-  expect((await file.shell(hint)).exitCode).toBe(0);
+  expect((await file.append()).exitCode).toBe(0);
   expect(await file.records()).toEqual(["{", "", "first\0second\0"]);
+});
+
+test("a NUL in the first line is kept with the suggested command", async () => {
+  await using file = await prepare("pico", "text/plain", "first\0second\n");
+  const { message, hint } = await file.append();
+  expect(message).toContain("line 1 has a NUL byte");
+  expect((await file.shell(hint)).exitCode).toBe(0);
+  expect(await file.records()).toEqual(["first\0second"]);
+});
+
+test("lines that end in carriage returns alone do not become one record, unless a line feed ends it", async () => {
+  await using file = await prepare("pico", "text/plain", "one\rtwo\r");
+  expect(await file.append()).toMatchObject({ exitCode: 1, message: expect.stringContaining("has carriage returns but no line feed") });
+  file.save("one\rtwo\n");
+  expect((await file.append()).exitCode).toBe(0);
+  expect(await file.records()).toEqual(["one\rtwo"]);
 });

@@ -115,7 +115,8 @@ describe("CSV", () => {
 
   test.each([
     ["Users", "name\nAda\nBob"],
-    ["Name", "\nAda\nBob\nCy"],
+    ["name", "\nAda\nBob\nCy"],
+    ["Email", "\nada@example.com\nbob@example.com"],
     ["Amount", "\nNA\n1\n2"],
     ["#tag", "news\n#sport"],
     ["# depth", "1.5\n2.5"],
@@ -128,6 +129,20 @@ describe("CSV", () => {
     expect(records).toEqual(values.map((value) => `null ${JSON.stringify({ [name]: value })}`));
     expect(errors).toContain(`took line 1 as the header: "${name}";`);
     expect((await importFile("a.csv", content, "--header-line 1")).errors).not.toContain("took line");
+  });
+
+  test.each([
+    ["a title above one column of words", "Monthly report\n\nFull Name\nAda Smith\nBob Jones\n", 3, '{"Full Name":"Ada Smith"}'],
+    ["comments above one column of words", "# Exported: Monday\n# Source: shop\nName\nAda\nBob\n", 3, '{"Name":"Ada"}'],
+    ["a row that groups the columns", "Item,,Price\nname,size,eur\ntea,1,2\nrum,3,4\n", 2, '{"name":"tea","size":"1","eur":"2"}'],
+  ])("a file with %s is refused until the header is chosen", async (_, content, line, body) => {
+    expect(await importFile("a.csv", content)).toEqual(rejected(`choose with --header-line 1 or --header-line ${line}`));
+    expect((await importFile("a.csv", content, `--header-line ${line}`)).records).toEqual([`null ${body}`, expect.any(String)]);
+    expect((await importFile("a.csv", content, "--header-line 1")).exitCode).toBe(0);
+  });
+
+  test("a NUL byte that pads a cell is kept", async () => {
+    expect((await importFile("a.csv", "name\nAda\0\0\n")).records).toEqual([String.raw`null {"name":"Ada\u0000\u0000"}`]);
   });
 
   test.each([
@@ -284,6 +299,17 @@ describe("Parquet", () => {
   ])("nothing is appended if %s", async (message, content, flags = "") => {
     expect(await importFile("a.parquet", content, flags)).toEqual(rejected(`pico: a.parquet: ${message}`));
   });
+});
+
+test.each(["", " "])("a JSON document is one record, wherever the sample of its layout ends in a character (%#)", async (padding) => {
+  const text = `{${padding}"text":"${"é".repeat(100_000)}"}`;
+  expect(await importFile("a.json", text)).toMatchObject({ exitCode: 0, records: [`null ${text}`] });
+});
+
+test.each(['{"name":"Zoë"}', '[{"name":"Zoë"}]'])("%s in Windows-1252 is imported with --encoding, which the error names", async (text) => {
+  const bytes = Buffer.from(text, "latin1");
+  expect(await importFile("a.json", bytes)).toEqual(rejected("use --encoding windows-1252"));
+  expect((await importFile("a.json", bytes, "--encoding windows-1252")).records).toEqual(['null {"name":"Zoë"}']);
 });
 
 describe("operands", () => {

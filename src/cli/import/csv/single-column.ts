@@ -32,6 +32,11 @@ export function isComment(row: CsvRow): boolean {
   return COMMENT.test(textOf(row));
 }
 
+export function isLikeName(row: CsvRow): boolean {
+  const text = textOf(row);
+  return !MISSING_CELL.test(text) && (COLUMN_NAME.test(text) || WORDS.test(text));
+}
+
 /** Whether the row has the form of a name, and none of the rows below it has that form. */
 function standsOut(row: CsvRow, below: readonly CsvRow[]): boolean {
   if (MISSING_CELL.test(textOf(row))) return false;
