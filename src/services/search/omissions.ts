@@ -38,11 +38,6 @@ const EXPLANATIONS: Readonly<Record<OmissionReason, string>> = {
     "a field is a number or a time, but the condition's value is not; write it as in .total = 1250.75 and .at >= 2030-01-31T12:00:00Z",
 };
 
-/** Whether the records with this reason are among those that a search counts as `skipped`. */
-export function isSkipped(reason: OmissionReason): boolean {
-  return reason !== "open_transaction";
-}
-
 export function explainOmission(reason: OmissionReason): string {
   return EXPLANATIONS[reason];
 }
