@@ -1,5 +1,4 @@
 import type { Compression } from "./compression.ts";
-import type { InputEncoding } from "./input-encoding.ts";
 
 /** How a second run gets past invalid input. */
 export type InputRemedy =
@@ -8,7 +7,7 @@ export type InputRemedy =
   /** It is not known where the record that starts on `line` ends, so it has to be corrected. */
   | { readonly kind: "correct"; readonly line: number }
   /** The input is in `encoding`, at least from `line` on. */
-  | { readonly kind: "decode"; readonly line: number; readonly encoding: InputEncoding }
+  | { readonly kind: "decode"; readonly line: number; readonly encoding: "utf-8" | "windows-1252" }
   /** From `line` on, the input is not in any encoding that `--encoding` could name. */
   | { readonly kind: "convert"; readonly line: number }
   /** `line` has a NUL byte. Either the encoding is wrong, or the byte is meant. */

@@ -73,6 +73,7 @@ describeInBrowser("dead letters", () => {
       expect(await page.locator(".job-preview").allTextContents()).toEqual(["order 333", "order 22", "order 1"]);
       await addLetter("mail", `no mailbox 4 ${HOSTILE}`, { body: "late" });
       await page.getByRole("link", { name: "Dead (5)" }).waitFor();
+      const batch = page.waitForRequest("**/retries");
       await button(page, "Redrive 3 matching").click();
       await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
       await page.getByText("Redrove 3 dead letters.").waitFor();
