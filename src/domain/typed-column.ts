@@ -16,7 +16,7 @@ export const DECIMAL_PRECISION_MAX = 38;
 export const DEFAULT_DECIMAL = "decimal(38,9)";
 export const LONG_DIGITS = 19;
 /** A double holds every number of this many digits. */
-const DOUBLE_DIGITS = 15;
+export const DOUBLE_DIGITS = 15;
 
 /** A column of Parquet files or a table, filled from one field of each record's body. */
 export interface TypedColumn {
@@ -24,6 +24,8 @@ export interface TypedColumn {
   readonly type: ColumnType;
   /** The field, with a dot between the levels of nested objects: `user.id`. */
   readonly path: string;
+  /** For a column of numbers: the server widens its type when a number does not fit, which would otherwise be null. @default false */
+  readonly autoWiden?: boolean;
 }
 
 export function kindOf(type: ColumnType): ColumnKind {

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { COLUMNS } from "../../src/services/export/formats/columns.ts";
+import { COLUMNS } from "../../src/domain/standard-columns.ts";
 import { RUNTIME_SETTINGS } from "../support/clean-environment.ts";
 import { serveNode } from "../support/command.ts";
 import { CURRENT_PROGRAM_IN_SHELL } from "../support/pico-program.ts";

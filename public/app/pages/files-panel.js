@@ -72,9 +72,9 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
 }
 
 /** Returns none if the files are in the node's memory, where no engine can reach them. */
-function queriesOf({ files, filesStatus: { location, table } }, { cluster, denials }) {
+function queriesOf({ files, filesStatus: { location, table, prefixedColumns } }, { cluster, denials }) {
   if (location.startsWith("mem://")) return [];
-  if (table === undefined) return [["DuckDB", duckDbQuery(files, location)]];
+  if (table === undefined) return [["DuckDB", duckDbQuery(files, location, prefixedColumns)]];
   // A table's queries wait for the listener's address, unless the token may not read it.
   if (cluster === null && !denials.has("cluster")) return [];
   return tableQueries({ table, location }, cluster?.advertisedAddress ?? "http://127.0.0.1:4437", session.token !== null);

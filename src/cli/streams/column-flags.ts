@@ -3,7 +3,7 @@ import { ifDenied } from "../../client/http/denied.ts";
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
 import { isWidened, type TypedColumn } from "../../domain/typed-column.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { describeReplacedValues, readColumns } from "../../services/export/formats/column-list.ts";
+import { describeReplacedValues, readColumns, withExistingNames } from "../../services/export/formats/column-list.ts";
 import { COLUMN_SETTINGS } from "../../wire/stream-settings.ts";
 import type { ClientSettings } from "../connection/client-flags.ts";
 import { openTopic } from "../connection/open-stream.ts";
@@ -55,7 +55,8 @@ export async function changedColumns(
   const kept = current.filter((column) => !droppedNames.includes(column.name));
   const isTable = (others.files === undefined ? files : others.files) === "iceberg";
   const request = { current, kept, isTable, isBackfill: others.backfill === true };
-  const { columns: additions, notes } = added === "auto" ? await chooseColumns(connection, name, request) : { columns: added, notes: [] };
+  const { columns: chosen, notes } = added === "auto" ? await chooseColumns(connection, name, request) : { columns: added, notes: [] };
+  const additions = withExistingNames(chosen, kept);
   for (const note of notes) self.errors.write(`pico: ${toPlainLine(note)}\n`);
   for (const { name: column, path } of additions) {
     const other = kept.find((existing) => existing.name === column && existing.path !== path);

@@ -100,8 +100,10 @@ export const CREATE_COMMAND: CommandDetails = {
     if (updates && later.files === "parquet" && (await isTable(settings, name))) delete later.files;
     const columns =
       columnChange === null ? {} : { columns: await changedColumns(settings, name, { ...columnChange, keepsWidened: updates }, self) };
-    if (Object.keys(later).length > 0 || columnChange !== null) await openTopic(settings, name).updateSettings({ ...later, ...columns });
-    printColumnNames(self, columns.columns);
+    if (Object.keys(later).length > 0 || columnChange !== null) {
+      const changed = await openTopic(settings, name).updateSettings({ ...later, ...columns });
+      if (columnChange !== null) printColumnNames(self, changed.columns);
+    }
     const hasUnchosenType = values.text("--content-type") === null && isDefaultType(created.contentType ?? contentType);
     if (hasFiles && given.files !== "iceberg" && hasUnchosenType) warnAboutDefaultType(self, name);
     noteRetention(self, name, given, given);

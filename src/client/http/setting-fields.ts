@@ -50,6 +50,7 @@ export function readFilesSettings(document: SettingsDocument): FilesSettings {
       error: typeof status.error === "string" ? status.error : null,
       ...(isObject(status.misfits) ? { misfits: status.misfits as Record<string, number> } : {}),
       ...(Array.isArray(status.columnNotes) ? { columnNotes: status.columnNotes } : {}),
+      ...(Array.isArray(status.prefixedColumns) ? { prefixedColumns: status.prefixedColumns } : {}),
       ...(isObject(status.backfill) ? { backfill: status.backfill as NonNullable<FilesStatus["backfill"]> } : {}),
       ...(Array.isArray(status.table) ? { table: status.table } : {}),
       ...(typeof status.warning === "string" ? { warning: status.warning } : {}),

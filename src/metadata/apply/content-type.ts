@@ -9,7 +9,7 @@ import { isDefaultType } from "../../lib/encoding/mime.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { ApplyContext } from "./context.ts";
-import { streamsOfScope } from "./files.ts";
+import { streamsOfScope } from "./table-scope.ts";
 
 export function applySetContentType({ state }: ApplyContext, { scopeId, contentType }: CommandOf<"set_content_type">): Outcome {
   const entries = streamsOfScope(state, scopeId);

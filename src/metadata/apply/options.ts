@@ -10,7 +10,7 @@ import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, withRetention } from "../commands/retention.ts";
 import { isCompacted, withOptions } from "../commands/stream-options.ts";
 import type { ApplyContext } from "./context.ts";
-import { streamsOfScope } from "./files.ts";
+import { streamsOfScope } from "./table-scope.ts";
 
 /** Any live registration can propose it. Takes time in proportion to the number of segments. */
 export function applySetOptions({ state }: ApplyContext, { scopeId, options, retention }: CommandOf<"set_options">): Outcome {

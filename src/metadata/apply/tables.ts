@@ -1,89 +1,27 @@
 /**
- * Applies the commands for typed columns and Iceberg tables.
+ * Applies the commands for Iceberg tables, and for files with typed columns.
  *
  * Invariants:
  * - A file starts to wait in the command that moves the watermark past its records, and stops in the command that points the table to
  *   a version that has it. So each record below the watermark is in the table or in one waiting file.
  * - The version increases by one with each commit.
- * - The type of a column id never changes.
  * - A backfill's `remainingRecords` is at least the number of rows in stale files, whether those are in the table or waiting.
  */
 import type { Outcome } from "../commands/command.ts";
-import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
+import type { Misfits } from "../commands/table-commands.ts";
 import { isTableProgress, NO_PROGRESS, scopeIdOf } from "../state/file-export.ts";
-import {
-  type Backfill,
-  type ColumnSet,
-  type FormerColumns,
-  type FormerFields,
-  isStaleFile,
-  NO_COLUMNS,
-  type StoredColumn,
-  type TablePointer,
-} from "../state/table-export.ts";
+import { type Backfill, isStaleFile, type StoredColumn, type TablePointer, withFilesDue } from "../state/table-export.ts";
+import type { MetadataState } from "../tables/state.ts";
+import { finishWidening } from "./columns.ts";
 import type { ApplyContext } from "./context.ts";
-import { finishedFile, streamsOfScope } from "./files.ts";
+import { finishedFile } from "./files.ts";
 import { exportedStream, isRejection } from "./stream.ts";
-import { changeTableExport, isDeletedScope, tableExportOf } from "./table-scope.ts";
+import { changeTableExport, streamsOfScope, tableExportOf } from "./table-scope.ts";
 
 /** A file waits for those of other segments for this share of the interval, so that they need only one snapshot. */
 const COMMIT_DELAY_SHARE = 1 / 5;
 const COMMIT_DELAY_MS_MAX = 60_000;
-/** For each column. More than one is needed only if its type changes again before a backfill has finished. */
-const FORMER_COLUMNS_MAX = 8;
-/** For each column. More than one is needed only if its field changes again before the next file. */
-const FORMER_FIELDS_MAX = 4;
-
-export function applySetColumns(
-  { state, atMs }: ApplyContext,
-  { type, scopeId, columns }: CommandOf<"set_columns" | "start_backfill">,
-): Outcome {
-  const scope = tableExportOf(state, scopeId);
-  if (scope === null || isDeletedScope(scope)) return rejected("unknown_stream");
-  const before = scope.columns ?? NO_COLUMNS;
-  const isBackfill = type === "start_backfill";
-  let { nextColumnId } = before;
-  const list: StoredColumn[] = [];
-  for (const column of columns) {
-    const named = before.list.find(({ name }) => name === column.name);
-    const known = isBackfill && (named?.type !== column.type || named.path !== column.path) ? undefined : named;
-    if (known !== undefined && known.type !== column.type) return rejected("topic_state");
-    // A backfill counts the misfits of all rows again.
-    list.push({ id: known?.id ?? nextColumnId++, ...column, misfitCount: isBackfill ? 0 : (known?.misfitCount ?? 0) });
-  }
-  changeTableExport(state, scopeId, { columns: { schemaId: before.schemaId + 1, nextColumnId, list } });
-  if (supports(state, "formerColumns")) {
-    const isExported = streamsOfScope(state, scopeId).some(({ files }) => files?.format);
-    const formerFields = isExported ? list.flatMap((column) => formerFieldsOf(column, before, scope.formerFields ?? [], atMs)) : [];
-    if (formerFields.length > 0 || scope.formerFields !== undefined) changeTableExport(state, scopeId, { formerFields });
-  }
-  if (isBackfill && scope.table !== undefined) {
-    const backfill = { id: before.schemaId + 1, doneRecords: 0, remainingRecords: null, staleVersion: scope.table.version, error: null };
-    changeTableExport(state, scopeId, { backfill, table: withFilesDue(scope.table) });
-    const formerColumns = list.flatMap((column) => formerColumnsOf(column, before, scope.formerColumns ?? []));
-    if (formerColumns.length > 0 && supports(state, "formerColumns")) changeTableExport(state, scopeId, { formerColumns });
-  }
-  return done();
-}
-
-/** A column that gets another field has none, because its values may have come from the wrong one. */
-function formerColumnsOf(column: StoredColumn, before: ColumnSet, known: FormerColumns): FormerColumns {
-  const previous = before.list.find(({ name, path }) => name === column.name && path === column.path);
-  if (previous === undefined) return [];
-  const older = known.filter(({ successorId }) => successorId === previous.id);
-  if (previous.id === column.id) return older;
-  return [previous, ...older].slice(0, FORMER_COLUMNS_MAX).map(({ id, type }) => ({ id, type, successorId: column.id }));
-}
-
-function formerFieldsOf({ id, name, path }: StoredColumn, before: ColumnSet, known: FormerFields, atMs: number): FormerFields {
-  const previous = before.list.find((column) => column.name === name);
-  if (previous === undefined) return [];
-  const older = known.filter((field) => field.name === name);
-  if (previous.path === path) return older;
-  const isReplaced = previous.id !== id;
-  return isReplaced ? [] : [...older, { name, path: previous.path, untilMs: atMs }].slice(-FORMER_FIELDS_MAX);
-}
 
 export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"finish_typed_file">): Outcome {
   const { state, atMs } = context;
@@ -97,13 +35,12 @@ export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"
   const { plan, exportedOffset, intervalMs } = entry.files;
   if (entry.finalExport !== undefined) state.noteTableFlush(scopeId);
   if (plan === null) return done();
-  const { columns, table, backfill } = scope;
+  const { table, backfill } = scope;
   const recordCount = plan.to - exportedOffset;
   // A file that was begun before a backfill can arrive at any time, and then reopens it.
   const isStale = command.isTable && backfill !== undefined && isStaleFile(plan.key, backfill);
   if (isStale) changeTableExport(state, scopeId, { backfill: addRemaining(backfill, recordCount) });
-  else if (columns !== undefined && command.misfits.length > 0)
-    changeTableExport(state, scopeId, { columns: withMisfits(columns, command) });
+  else addMisfits(state, scopeId, command.misfits);
   if (table === undefined || !command.isTable) return done();
   const dueAtMs = isStale ? 0 : atMs + Math.min(Math.floor(intervalMs * COMMIT_DELAY_SHARE), COMMIT_DELAY_MS_MAX);
   const waiting = [...table.waiting, { key: plan.key, recordCount, dueAtMs }];
@@ -111,9 +48,15 @@ export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"
   return done();
 }
 
-function withMisfits(columns: ColumnSet, { misfits }: Pick<CommandOf<"finish_typed_file">, "misfits">): ColumnSet {
+function addMisfits(state: MetadataState, scopeId: number, misfits: readonly Misfits[]): void {
+  const { columns, widening } = tableExportOf(state, scopeId) ?? {};
+  if (columns === undefined || misfits.length === 0) return;
   const countOf = (id: number) => misfits.find(({ columnId }) => columnId === id)?.count ?? 0;
-  return { ...columns, list: columns.list.map((column) => ({ ...column, misfitCount: column.misfitCount + countOf(column.id) })) };
+  const counted = (column: StoredColumn): StoredColumn => ({ ...column, misfitCount: column.misfitCount + countOf(column.id) });
+  changeTableExport(state, scopeId, {
+    columns: { ...columns, list: columns.list.map(counted) },
+    ...(widening && { widening: { ...widening, pending: widening.pending.map(counted) } }),
+  });
 }
 
 /** Any live registration can propose it, because only one metadata file can have that version. */
@@ -123,13 +66,15 @@ export function applyCommitTable(context: ApplyContext, command: CommandOf<"comm
   return updateTable(context, scopeId, (table) => {
     const count = table.waiting.findIndex(({ key }) => key === lastKey) + 1;
     if (table.tableId !== tableId || table.version + 1 !== version || (lastKey !== null && count === 0)) return null;
-    const { backfill, columns = NO_COLUMNS } = tableExportOf(state, scopeId) ?? {};
+    const { backfill } = tableExportOf(state, scopeId) ?? {};
     if (backfill !== undefined && table.waiting.slice(0, count).some(({ key }) => isStaleFile(key, backfill))) {
       changeTableExport(state, scopeId, { backfill: { ...backfill, staleVersion: version } });
     } else if (command.type === "commit_backfill" && command.filled.backfillId === backfill?.id) {
       const { recordCount } = command.filled;
       const advanced = { ...addRemaining(backfill, -recordCount), doneRecords: backfill.doneRecords + recordCount, error: null };
-      changeTableExport(state, scopeId, { backfill: advanced, columns: withMisfits(columns, command.filled) });
+      changeTableExport(state, scopeId, { backfill: advanced });
+      addMisfits(state, scopeId, command.filled.misfits);
+      finishWidening(state, scopeId);
     }
     return { tableId, version, schemaId, waiting: table.waiting.slice(count), error: null };
   });
@@ -138,10 +83,6 @@ export function applyCommitTable(context: ApplyContext, command: CommandOf<"comm
 export function applyFlushTable(context: ApplyContext, { scopeId }: CommandOf<"flush_table">): Outcome {
   context.state.noteTableFlush(scopeId);
   return updateTable(context, scopeId, withFilesDue);
-}
-
-function withFilesDue(table: TablePointer): TablePointer {
-  return { ...table, waiting: table.waiting.map((file) => ({ ...file, dueAtMs: 0 })) };
 }
 
 function addRemaining(backfill: Backfill, count: number): Backfill {
@@ -154,6 +95,7 @@ export function applyCountBackfill({ state }: ApplyContext, command: CommandOf<"
   const waiting = table.waiting.filter(({ key }) => isStaleFile(key, backfill));
   const remainingRecords = waiting.reduce((sum, { recordCount }) => sum + recordCount, command.remainingRecords);
   changeTableExport(state, command.scopeId, { backfill: { ...backfill, remainingRecords, error: null } });
+  finishWidening(state, command.scopeId);
   return done();
 }
 
@@ -178,6 +120,7 @@ export function applyForgetTable({ state }: ApplyContext, { scopeId, tableId }: 
     else state.putStream({ ...entry, otherFiles: { isTable: true, ...NO_PROGRESS } });
   }
   changeTableExport(state, scopeId, { table: null });
+  finishWidening(state, scopeId);
   return done();
 }
 

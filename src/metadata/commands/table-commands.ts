@@ -69,6 +69,16 @@ export const TABLE_COMMANDS = {
   commit_backfill: { number: 173, since: 10, fields: { ...COMMIT_FIELDS, filled: FilledRows } },
   /** Lets every node show why the backfill is waiting. */
   fail_backfill: { number: 174, since: 10, fields: { scopeId: varint, backfillId: varint, reason: text } },
+  /** Like `set_columns` or `start_backfill`, for a list in which a column has `autoWiden`. */
+  set_widening_columns: {
+    number: 180,
+    since: 17,
+    fields: { scopeId: varint, columns: list(struct({ ...COLUMN_FIELDS, autoWiden: flag })), isBackfill: flag },
+  },
+  /** Gives columns with `autoWiden` wider types: at once for plain files, and at the end of a backfill for a table. */
+  widen_columns: { number: 181, since: 17, fields: { scopeId: varint, columns: list(struct({ columnId: varint, type: columnType })) } },
+  /** Precedes the encoding of the first plain Parquet file. */
+  freeze_column_names: { number: 182, since: 17, fields: { scopeId: varint } },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

@@ -19,9 +19,10 @@ import { Semaphore } from "../../lib/async/semaphore.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
 import { MIB } from "../../lib/units.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
-import { tableExportOf } from "../../metadata/apply/table-scope.ts";
+import { isDeletedScope, tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { ExportFormat, FileCommand, FilePlan } from "../../metadata/commands/file-commands.ts";
 import type { Misfits, TableCommand } from "../../metadata/commands/table-commands.ts";
 import { sourceName } from "../../metadata/live-entry.ts";
@@ -29,9 +30,10 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
-import { backfillMark, NO_COLUMNS } from "../../metadata/state/table-export.ts";
+import { backfillMark, type TableExport } from "../../metadata/state/table-export.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
+import { columnsOfNewFile } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
 import { type RecordSource, readForExport } from "./final-records.ts";
 import type { FileColumn } from "./formats/column-extractor.ts";
@@ -43,6 +45,7 @@ import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
 import type { MarkRecorder } from "./notes/stored-marks.ts";
 import { findTable } from "./table-lookup.ts";
+import { widenColumns } from "./widening.ts";
 
 const PAGE_BYTES = 512 * 1024;
 /** Bounds the time that a page of tiny records takes to collect. */
@@ -56,6 +59,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 
 export interface FileWriterDeps {
   readonly clusterId: string;
+  readonly log: Logger;
   readonly metadata: Pick<Metadata, "view" | "propose"> & { readonly clusterIdentity: string };
   readonly engine: RecordSource;
   readonly random: Random;
@@ -87,6 +91,7 @@ export interface WrittenFile {
 }
 
 interface EncodedFile extends WrittenFile {
+  readonly columns: readonly FileColumn[];
   readonly marks: readonly ColumnMarks[];
   readonly chunks: Uint8Array[];
   readonly sizeBytes: number;
@@ -97,7 +102,7 @@ interface EncodeOptions extends Pick<FileOptions, "format" | "endMs" | "bytesMax
   readonly recordBytesMax: number;
 }
 
-/** The stream has moved, been deleted or had its export changed. The view tells what to do instead. */
+/** The stream has moved or been deleted, its export has changed, or it waits for a wider column. The view tells what to do instead. */
 export class Superseded extends Error {}
 
 export class FileWriter {
@@ -118,11 +123,18 @@ export class FileWriter {
     const { format, from, end, firstTimestampMs } = range;
     const { streamId } = entry;
     this.deps.store.assertWritable?.();
+    const scopeId = scopeIdOf(entry);
+    if (format === "parquet" && this.#exportOf(entry).standardNames?.isFrozen === false) {
+      await this.propose({ type: "freeze_column_names", scopeId });
+    }
+    if (format === "iceberg" && this.#canWiden(entry) && this.#exportOf(entry).widening?.pending.length) throw new Superseded();
     const key = this.#keyOf(entry, range);
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
     const bytesMax = isTyped ? Math.min(this.fileBytes, this.#budgets.typedFileBytes) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
+      const name = sourceName(this.deps.metadata.view, entry);
+      if (this.#canWiden(entry) && (await widenColumns(this.deps, { scopeId, name }, file.columns, file.marks))) throw new Superseded();
       const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : file.sizeBytes };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
@@ -139,7 +151,8 @@ export class FileWriter {
     const { metadata, store, random } = this.deps;
     if (format !== "iceberg") {
       const source = `${metadata.clusterIdentity.slice(0, IDENTITY_DIGITS)}-${entry.streamId}`;
-      return filePath({ streamName: sourceName(metadata.view, entry), source, firstOffset: from, firstTimestampMs, format });
+      const prefixed = format === "jsonl" ? [] : this.#prefixedOf(entry);
+      return filePath({ streamName: sourceName(metadata.view, entry), source, firstOffset: from, firstTimestampMs, format, prefixed });
     }
     const table = findTable(metadata, store, scopeIdOf(entry));
     if (table === null) throw new Superseded();
@@ -167,9 +180,22 @@ export class FileWriter {
     for (const { count } of misfits) this.counts.misfits += count;
   }
 
+  /** The columns of a deleted stream no longer change, so its last files must not wait for that. */
+  #canWiden(entry: StreamEntry): boolean {
+    const scope = tableExportOf(this.deps.metadata.view, scopeIdOf(entry));
+    return scope !== null && !isDeletedScope(scope);
+  }
+
+  #exportOf(entry: StreamEntry): TableExport {
+    return tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? {};
+  }
+
   #columnsOf(entry: StreamEntry): readonly FileColumn[] {
-    const { columns = NO_COLUMNS, formerFields = [] } = tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? {};
-    return columns.list.map((column) => ({ ...column, formerFields: formerFields.filter(({ name }) => name === column.name) }));
+    return columnsOfNewFile(this.#exportOf(entry));
+  }
+
+  #prefixedOf(entry: StreamEntry): readonly string[] {
+    return this.#exportOf(entry).standardNames?.prefixed ?? [];
   }
 
   /** Throws `Superseded` if the command is rejected. */
@@ -216,6 +242,7 @@ export class FileWriter {
       contentType: framedParts.includes("body") ? "application/json" : entry.settings.contentType,
       segment,
       columns: this.#columnsOf(entry),
+      prefixed: this.#prefixedOf(entry),
       payloadPrefix: payloadsPrefix(clusterId),
     };
     const builder = await openBuilder(options, schemas.lookUpFor(scopeIdOf(entry)));
@@ -236,7 +263,7 @@ export class FileWriter {
       }
       const { chunks: rest, sha256, misfits, marks } = await builder.finish();
       chunks.push(...rest);
-      return { to, misfits, marks, chunks, sizeBytes: sizeOf(chunks), sha256 };
+      return { to, misfits, columns: options.columns, marks, chunks, sizeBytes: sizeOf(chunks), sha256 };
     };
     try {
       const file = await priority.encodeNewRows(encodePages);

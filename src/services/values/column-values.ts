@@ -3,7 +3,14 @@
  * A text that could mean two things is not converted.
  */
 
-import { type ColumnKind, type ColumnType, DECIMAL_PRECISION_MAX, decimalDigitsOf, kindOf } from "../../domain/typed-column.ts";
+import {
+  type ColumnKind,
+  type ColumnType,
+  DECIMAL_PRECISION_MAX,
+  DOUBLE_DIGITS,
+  decimalDigitsOf,
+  kindOf,
+} from "../../domain/typed-column.ts";
 import { hasHalfSurrogate, unquote } from "../../lib/encoding/json-text.ts";
 import { quoteNotFinite } from "./json-body.ts";
 
@@ -11,6 +18,8 @@ import { quoteNotFinite } from "./json-body.ts";
 export type ColumnValue = string | bigint | number | boolean;
 
 const LONG_MAX = 2n ** 63n - 1n;
+/** The most digits with which programs print a double. */
+const PRINTED_DOUBLE_DIGITS = 17;
 const DAY_MICROSECONDS = 86_400_000_000n;
 const INTEGER = /^[+-]?\d{1,40}$/;
 export const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
@@ -63,6 +72,16 @@ export function holdsExactly(type: ColumnType, json: string): boolean {
   if (type === "timestamp") return DATE_TIME.test(text) ? !FINER_THAN_MICROSECONDS.test(text) : hasSameDigits(text, String(value));
   // A large double prints with zeros in place of its last digits.
   return type !== "double" || hasSameDigits(text, String(INTEGER.test(text) ? BigInt(value) : value));
+}
+
+/** Like `holdsExactly`, but also accepts a number that was printed from a double, such as 19.989999999999998 for 19.99. */
+export function isKeptAsDouble(json: string): boolean {
+  if (json.length <= DOUBLE_DIGITS) return true;
+  const number = digitsOf(unquote(json));
+  if (number === null) return false;
+  const { digits, point } = number;
+  const looksFloating = /[eE]/.test(json) || (digits.length > point && point < DOUBLE_DIGITS);
+  return (looksFloating && digits.length <= PRINTED_DOUBLE_DIGITS) || holdsExactly("double", json);
 }
 
 /** Whether the value is an empty cell, which stands for null unless a column holds text. */

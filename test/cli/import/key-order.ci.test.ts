@@ -1,6 +1,6 @@
 /** An import of exported files keeps the order of a key that has moved between partitions. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { RECORD_COLUMNS } from "../../../src/services/export/formats/columns.ts";
+import { RECORD_COLUMNS } from "../../../src/domain/standard-columns.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(60_000);

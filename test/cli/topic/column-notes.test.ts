@@ -61,7 +61,7 @@ test("a deploy keeps a column that has been widened, and any other request for t
 test("each command names the columns that are not called like their fields, and stdout stays as it was", async () => {
   const columns = "date:date,n:long,user.id:long,2fa:boolean,buyer=name:string";
   const notes =
-    "pico: query the field date as body_date, because the export reserves the name date for itself\n" +
+    "pico: the column date has your field, so directories of plain files start with pico_date=\n" +
     "pico: query the fields user.id as user_id, 2fa as body_2fa\n";
   expect(await pico(`create /named --content-type application/json --files parquet --columns ${columns}`)).toBe(`${notes}created=true\n`);
   for (const line of ["topic describe /named", "topic set /named --columns date:date"]) {
@@ -71,5 +71,17 @@ test("each command names the columns that are not called like their fields, and 
   }
   await pico("create /chosen --content-type application/json");
   await pico("append /chosen", { input: '{"Key":"a"}\n' });
-  expect(await pico("topic set /chosen --files parquet --columns auto")).toContain("pico: query the field Key as body_Key, because");
+  expect(await pico("topic set /chosen --files parquet --columns auto")).toContain("so query the standard column as pico_key\n");
+});
+
+test("a field that comes after the first plain file gets another name, which later commands keep", async () => {
+  await pico("create /begun --content-type application/json --files parquet");
+  await pico("append /begun", { input: '{"key":"a"}\n' });
+  await pico("topic flush /begun");
+  const note = "pico: query the field key as body_key, because this export already uses the name key for itself\n";
+  expect(await pico("topic set /begun --columns auto")).toContain(note);
+  expect(await pico("topic set /begun --columns key:string")).toBe(note);
+  expect(await pico("create /begun --update --files parquet --columns key:string")).toContain(note);
+  const { columns } = await new PicoClient({ url: node.pico }).topic("/begun").settings();
+  expect(columns).toEqual([{ name: "body_key", type: "string", path: "key" }]);
 });

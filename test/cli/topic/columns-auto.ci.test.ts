@@ -26,14 +26,26 @@ async function misfitsOf(name: string): Promise<unknown> {
   return (await topic.settings()).filesStatus?.misfits;
 }
 
-test("after a schema has widened, auto names the columns, and with a backfill widens those that lose nothing", async () => {
+/** Makes a table from an order, and then appends one with a wider schema. */
+async function widenSchema(name: string, columns: string): Promise<void> {
   const first = registry.add(avroRecord("Order", { weight: "int", price: decimal(6, 2), total: decimal(64, 2) }));
   const second = registry.add(avroRecord("Order", { weight: "double", price: decimal(12, 2), total: decimal(64, 2) }));
-  await succeed("create /orders --value-format registry");
-  await append("/orders", framed(first, 1, 1, [100], 1, [100]));
-  const { output } = await succeed("topic set /orders --files iceberg --columns auto");
+  await succeed(`create ${name} --value-format registry`);
+  await append(name, framed(first, 1, 1, [100], 1, [100]));
+  const { output } = await succeed(`topic set ${name} --files iceberg --columns ${columns}`);
   expect(output).toContain("columns=weight:long,price:decimal(6,2),total:decimal(38,2)\n");
-  await append("/orders", framed(second, new Uint8Array(Float64Array.of(1.5).buffer), 4, [1, 0, 0, 0], 1, [100]));
+  await append(name, framed(second, new Uint8Array(Float64Array.of(1.5).buffer), 4, [1, 0, 0, 0], 1, [100]));
+}
+
+test("the columns that auto has taken from a schema widen by themselves", async () => {
+  await widenSchema("/guessed", "auto");
+  expect(await misfitsOf("/guessed")).toEqual({ weight: 0, price: 0, total: 0 });
+  const { output } = await succeed("topic describe /guessed");
+  expect(output).toContain("columns=weight:decimal(38,9),price:decimal(38,9),total:decimal(38,2)\n");
+});
+
+test("after a schema has widened, auto names the stated columns, and with a backfill widens those that lose nothing", async () => {
+  await widenSchema("/orders", "weight:long,price:decimal(6,2),total:decimal(38,2)");
   expect(await misfitsOf("/orders")).toEqual({ weight: 1, price: 1, total: 0 });
 
   const named = await succeed("topic set /orders --columns auto");

@@ -29,3 +29,18 @@ describe.each([12, 13] as const)("in a log of command version %d", (version) => 
     expect([formerFields.length, formerColumns.length]).toEqual(version === 13 ? [1, 1] : [0, 0]);
   });
 });
+
+test.each([16, 17] as const)(
+  "a typed column takes a standard name only from version 17, in an export that began in version %d",
+  (version) => {
+    const fixture = new StateFixture();
+    const { firstStreamId: scopeId } = fixture.register(NODE);
+    fixture.run(NODE, { type: `enable_version_${version}` });
+    fixture.create(NODE, scopeId, "/s");
+    fixture.run(NODE, { type: "set_files", scopeId, change: { format: "iceberg" } });
+    expect(fixture.stream(scopeId).standardNames !== undefined).toBe(version === 17);
+    fixture.run(NODE, { type: "enable_version_17" });
+    const { applied } = fixture.run(NODE, { type: "set_columns", scopeId, columns: [{ name: "key", path: "key", type: "long" }] });
+    expect([applied, fixture.stream(scopeId).standardNames?.prefixed]).toEqual(version === 17 ? [true, ["key"]] : [false, undefined]);
+  },
+);

@@ -46,4 +46,13 @@ test("a stream with an export has a row of version 4, and of version 5 with a ta
   const withFields = { kind: "stream", entry: { ...withTable.entry, formerFields: [{ name: "a", path: "b", untilMs: 9 }] } };
   expect(encodeRowValue(withFields).toHex()).toBe(`${tableHex.slice(0, -2)}2401016101620900`);
   expect(decodeRow("s7", encodeRowValue(withFields))).toEqual(withFields);
+
+  const withNames = { kind: "stream", entry: { ...withTable.entry, standardNames: { prefixed: ["key"], isFrozen: true } } };
+  expect(encodeRowValue(withNames).toHex()).toBe(`${tableHex.slice(0, -2)}2501036b65790100`);
+  expect(decodeRow("s7", encodeRowValue(withNames))).toEqual(withNames);
+
+  const pending = [{ id: 102, name: "a", type: "double", path: "b", misfitCount: 0 }];
+  const withWidening = { kind: "stream", entry: { ...withTable.entry, widening: { columnIds: [101, 102], pending } } };
+  expect(encodeRowValue(withWidening).toHex()).toBe(`${tableHex.slice(0, -2)}26026566016601610301620000`);
+  expect(decodeRow("s7", encodeRowValue(withWidening))).toEqual(withWidening);
 });

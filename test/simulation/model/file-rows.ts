@@ -1,8 +1,8 @@
 /** Reads an exported file back into records, by the rules in docs/guides/files.md. */
 
+import { COLUMNS } from "../../../src/domain/standard-columns.ts";
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
-import { COLUMNS } from "../../../src/services/export/formats/columns.ts";
 import { loadParquet } from "../../../src/services/export/formats/load-encoder.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
 

@@ -51,6 +51,11 @@ const FILES_MEMBERS = {
         columnNotes: t.Optional(
           t.Array(ColumnNote, { description: "Only if a typed column has misfits, or has guessed the unit of a time" }),
         ),
+        prefixedColumns: t.Optional(
+          t.Array(t.String(), {
+            description: "Only if typed columns have taken standard names: the standard columns that are called `pico_NAME` instead",
+          }),
+        ),
         backfill: t.Optional(
           t.Object(
             {

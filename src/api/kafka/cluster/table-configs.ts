@@ -7,10 +7,9 @@
 
 import type { TypedColumn } from "../../../domain/typed-column.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { streamsOfScope } from "../../../metadata/apply/files.ts";
-import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import { streamsOfScope, tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { formatColumns, readColumns } from "../../../services/export/formats/column-list.ts";
+import { formatColumns, readColumns, withExistingNames } from "../../../services/export/formats/column-list.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { byName, describeType, parseText, type SettingValue, storedValue } from "../../../wire/setting.ts";
 import { FILES_SETTINGS, FORMAT_SETTINGS, type SettingsChange, type StoredSections, toChange } from "../../../wire/stream-settings.ts";
@@ -62,8 +61,10 @@ export function withPresentValues(stored: Partial<StoredSections>, view: View, s
     options[INERT_PREFIX + setting.config] = storedValue(setting, { options, files: streamsOfScope(view, scopeId)[0]?.files }) ?? "";
   }
   const text = options[INERT_PREFIX + COLUMNS];
-  const columns = formatColumns(tableExportOf(view, scopeId)?.columns?.list ?? []);
+  const current = tableExportOf(view, scopeId)?.columns?.list ?? [];
+  const columns = formatColumns(current);
   // Tools compare the text with their own, so it keeps its spelling while it means the same.
-  if (text !== undefined && formatColumns(readColumns(text || null)) !== columns) options[INERT_PREFIX + COLUMNS] = columns;
+  if (text !== undefined && formatColumns(withExistingNames(readColumns(text || null), current)) !== columns)
+    options[INERT_PREFIX + COLUMNS] = columns;
   return { ...stored, options };
 }

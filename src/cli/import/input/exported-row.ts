@@ -1,22 +1,26 @@
 /** Turns a row of an exported file back into its record. Other programs may have filtered or rewritten the file. */
+
+import { type Column, exportedName, prefixedAmong, RECORD_COLUMNS, STANDARD_NAMES } from "../../../domain/standard-columns.ts";
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isObject } from "../../../lib/encoding/json-value.ts";
-import { COLUMNS, type Column, RECORD_COLUMNS } from "../../../services/export/formats/columns.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import type { FileRow, RowPosition } from "./reader.ts";
-
-/** A query engine adds `date` from the directory's name. */
-const KNOWN_COLUMNS: ReadonlySet<string> = new Set([...COLUMNS, "date"]);
 
 /** Returns a cell as its bytes or as JSON text. A missing column is `"null"`. */
 export type CellOf = (column: Column) => Uint8Array | string;
 
-/** Whether these are the columns of an export. Throws if it has further columns, whose values an import would lose. */
-export function isExport(columns: readonly string[], subject: string): boolean {
-  if (!RECORD_COLUMNS.every((column) => columns.includes(column))) return false;
-  const extra = columns.find((column) => !KNOWN_COLUMNS.has(column));
-  if (extra === undefined) return true;
+/** Returns what a standard column is called in one file. */
+export type NameOf = (column: Column) => string;
+
+/** Returns null unless these are the columns of an export. Throws if it has further columns, whose values an import would lose. */
+export function findExportNames(columns: readonly string[], subject: string): NameOf | null {
+  const prefixed = prefixedAmong(columns);
+  const nameOf: NameOf = (column) => exportedName(column, prefixed);
+  if (!RECORD_COLUMNS.every((column) => columns.includes(nameOf(column)))) return null;
+  const known = STANDARD_NAMES.map((name) => exportedName(name, prefixed));
+  const extra = columns.find((column) => !known.includes(column));
+  if (extra === undefined) return nameOf;
   throw new InvalidFile(
     `${subject} has the columns of an export and also ${JSON.stringify(extra)}, which is not part of a record; remove it`,
   );

@@ -37,6 +37,8 @@ export interface FilesStatus {
   readonly misfits?: Readonly<Record<string, number>>;
   /** Present if a typed column has misfits, or has guessed the unit of a time. */
   readonly columnNotes?: readonly ColumnNote[];
+  /** Present if typed columns have taken standard names: the standard columns that are called `pico_NAME` instead. */
+  readonly prefixedColumns?: readonly string[];
   /** Present while a backfill runs: the rows that it has rewritten, and those that are left, or null until they are counted. */
   readonly backfill?: {
     readonly doneRecords: number;
@@ -63,7 +65,7 @@ export interface FilesSettings {
 /** The changes to the export as files that `updateSettings` accepts. An absent member keeps its value. */
 export interface FilesChanges {
   /** Replaces the typed columns, so one that is left out is dropped. `path` defaults to the name. A type changes only with `backfill`. */
-  readonly columns?: readonly { readonly name: string; readonly type: ColumnType; readonly path?: string }[] | null;
+  readonly columns?: readonly (Omit<TypedColumn, "path"> & { readonly path?: string })[] | null;
   /** Fills the typed columns of all rows that the table already has, in the background. */
   readonly backfill?: boolean;
   /** Turns files on or changes their format. Null turns them off. */

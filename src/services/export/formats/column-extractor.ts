@@ -5,7 +5,7 @@ import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
 import { jsonOfValue } from "../../values/column-json.ts";
-import { type ColumnValue, type Converter, converterOf, isBlank } from "../../values/column-values.ts";
+import { type ColumnValue, type Converter, converterOf, isBlank, isKeptAsDouble } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
 import { addMarksOfTime, type ColumnMarks, type Mark, marksOfMisfit } from "./column-marks.ts";
@@ -169,8 +169,13 @@ function hasContent(text: string, range: FieldRange): boolean {
   return hasValue(text, range) && !isBlank(text.slice(range.start, range.end));
 }
 
-function valueIn(text: string, { convert, column: { type }, marks }: Slot, { start, end, isIrregular }: FieldRange): ColumnValue | null {
+function valueIn(
+  text: string,
+  { convert, column: { type, autoWiden }, marks }: Slot,
+  { start, end, isIrregular }: FieldRange,
+): ColumnValue | null {
   const value = (isIrregular ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
+  if (type === "double" && autoWiden && !isKeptAsDouble(text.slice(start, end))) return null;
   if (type === "timestamp" && value !== null) addMarksOfTime(marks, text, start, end);
   return value;
 }

@@ -1,44 +1,64 @@
 /** Checks a list of typed columns as users give it: as objects, or as text such as `page:string,buyer=user.id:long`. */
 
-import { COLUMN_KINDS, DECIMAL_PRECISION_MAX, parseColumnType, TYPED_COLUMNS_MAX, type TypedColumn } from "../../../domain/typed-column.ts";
+import { standardNameLike } from "../../../domain/standard-columns.ts";
+import {
+  COLUMN_KINDS,
+  DECIMAL_PRECISION_MAX,
+  isNumberType,
+  parseColumnType,
+  TYPED_COLUMNS_MAX,
+  type TypedColumn,
+} from "../../../domain/typed-column.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { shellQuote } from "../../../lib/shell-quote.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
-import { COLUMNS } from "./columns.ts";
 
 const NAME = /^\p{L}[\p{L}\p{M}\p{N}_]{0,127}$/u;
 /** Leaves room for a number at the end of a name. */
 const STEM_LENGTH_MAX = 120;
 export const PATH_BYTES_MAX = 256;
-/** Engines also make columns of the directories of plain files, and of a table's partitions. */
-const RESERVED_NAMES: readonly string[] = [...COLUMNS, "date", "timestamp_day"];
+/** Iceberg lets no column have the name of a table's partition. */
+const PARTITION_NAME = "timestamp_day";
 const TYPES_TEXT = `${COLUMN_KINDS.join(", ")}, or decimal(PRECISION,SCALE) with at most ${DECIMAL_PRECISION_MAX} digits`;
 /** Any comma but that of `decimal(12,2)`. */
 const SEPARATOR = /,(?! *\d+ *\) *(?:,|$))/;
 
-/** Returns the name that a field's column gets unless one is given: `user_id` for `user.id`, and `body_key` for `key`. */
+/** Returns the name that a field's column gets unless one is given: `user_id` for `user.id`, and `body_2fa` for `2fa`. */
 export function defaultColumnName(path: string): string {
   const name = path.replace(/[^\p{L}\p{M}\p{N}_]+/gu, "_").replace(/^_+/, "");
-  return RESERVED_NAMES.includes(name.toLowerCase()) || !/^\p{L}/u.test(name) ? `body_${name}` : name;
+  return name.toLowerCase() === PARTITION_NAME || !/^\p{L}/u.test(name) ? bodyColumnName(name) : name;
+}
+
+/** Returns the name for a column that cannot have that of its field. */
+export function bodyColumnName(name: string): string {
+  return `body_${name}`;
+}
+
+/** Lets `key:string` go on meaning the column `body_key`, where the field already has that. The list would otherwise drop it. */
+export function withExistingNames(columns: readonly TypedColumn[], current: readonly TypedColumn[]): TypedColumn[] {
+  const isIn = (list: readonly TypedColumn[], name: string): boolean => list.some((column) => column.name === name);
+  return columns.map((column) => {
+    if (!hasStandardNameByDefault(column) || isIn(current, column.name)) return column;
+    const existing = current.find((other) => other.path === column.path && hasLeftStandardName(other) && !isIn(columns, other.name));
+    return { ...column, name: existing?.name ?? column.name };
+  });
+}
+
+function hasStandardNameByDefault({ name, path }: TypedColumn): boolean {
+  return standardNameLike(name) !== null && name === defaultColumnName(path);
+}
+
+/** Whether the column is called like `body_key` or `body_key_2`, because a standard column has kept the name of its field. */
+export function hasLeftStandardName({ name, path }: TypedColumn): boolean {
+  const wanted = defaultColumnName(path);
+  return standardNameLike(wanted) !== null && name.replace(/_\d+$/, "") === bodyColumnName(wanted);
 }
 
 /** Returns the text that `readColumns` reads back, unless a path has a character of that syntax. */
 export function formatColumns(columns: readonly TypedColumn[]): string {
   return columns.map(({ name, type, path }) => `${name === defaultColumnName(path) ? "" : `${name}=`}${path}:${type}`).join(",");
-}
-
-/** Returns notes with the names that `formatColumns` leaves out although they differ from their fields. */
-export function describeDefaultNames(columns: readonly TypedColumn[]): string[] {
-  const renamed = columns.filter(({ name, path }) => name !== path && name === defaultColumnName(path));
-  // A query that uses a reserved name gets no error, so each of those has a note of its own.
-  const reserved = renamed.filter(({ path }) => RESERVED_NAMES.includes(path.toLowerCase()));
-  const others = renamed.filter((column) => !reserved.includes(column)).map(({ name, path }) => `${path} as ${name}`);
-  return [
-    ...reserved.map(({ name, path }) => `query the field ${path} as ${name}, because the export reserves the name ${path} for itself`),
-    ...(others.length === 0 ? [] : [`query the ${others.length === 1 ? "field" : "fields"} ${others.join(", ")}`]),
-  ];
 }
 
 /** Returns the flag that sets this column, for a shell. Only JSON can express a path with a comma, or with a space at either end. */
@@ -84,9 +104,9 @@ function parseColumn(text: string): object {
 
 function readColumn(item: unknown): TypedColumn {
   const shape =
-    'a column must have a "type", a "name" or a "path", and nothing else, as in {"name":"buyer","type":"long","path":"user.id"}';
+    'a column must have a "type", a "name" or a "path", and nothing else but "autoWiden", as in {"name":"buyer","type":"long","path":"user.id"}';
   if (!isObject(item)) throw invalid(shape);
-  const { name: givenName, type: givenType, path: givenPath, ...others } = item;
+  const { name: givenName, type: givenType, path: givenPath, autoWiden = false, ...others } = item;
   const path = givenPath ?? givenName;
   if (typeof path !== "string" || typeof givenType !== "string" || Object.keys(others).length > 0) throw invalid(shape);
   const shown = quoteInput(path);
@@ -98,8 +118,9 @@ function readColumn(item: unknown): TypedColumn {
   if (typeof name !== "string" || !NAME.test(name)) {
     throw invalid(`the name of column ${shown} must be a letter and at most 127 letters, digits and underscores`);
   }
-  if (RESERVED_NAMES.includes(name.toLowerCase())) throw invalid(`every file has a column ${quoteInput(name)}; choose another name`);
-  return { name, type, path };
+  if (name.toLowerCase() === PARTITION_NAME) throw invalid(`a table's partition has the name ${quoteInput(name)}; choose another name`);
+  if (typeof autoWiden !== "boolean") throw invalid(`autoWiden of column ${shown} must be true or false`);
+  return { name, type, path, ...(autoWiden && isNumberType(type) && { autoWiden }) };
 }
 
 function invalid(message: string): PicoError {

@@ -1,5 +1,6 @@
 /** Proposes typed columns from a sample of bodies. A field gets the most specific type that changes none of its values. */
 
+import { STANDARD_NAMES, withPrefix } from "../../../domain/standard-columns.ts";
 import {
   type ColumnType,
   commonNumberType,
@@ -28,6 +29,7 @@ const NAME_LENGTH_MAX = 120;
 /** A number is taken for a time only if its name says so too, and has no other unit, because ids and durations are in the same range. */
 const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|created|updated)(?:[^a-z]?(?:(ms|us|ns)|s|millis|utc))?$/;
 const DURATION_NAME = /(?:^|[^a-z])(?:cpu|elapsed|duration|latency|response|total|wait)[^a-z]?time/;
+const ID_NAME = /(?:^|[^a-z])id$/;
 /** A number such as 2026033103 or 2603310359, which spells a date and an hour, and would also pass for seconds since 1970. */
 const CALENDAR_DIGITS = /^(?:19\d\d|20\d\d|2\d)(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])(?:[01]\d|2[0-3])/;
 /** Stands for the bare `NaN` that Python writes, for example for a missing value of any type in pandas. */
@@ -73,11 +75,15 @@ export function scaleOf(values: readonly string[]): number {
   return numbers.reduce((most, { digits, point }) => Math.max(most, digits.length - point), 0);
 }
 
-/** Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas. */
+/**
+ * Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas. Only a table is rewritten when a
+ * column widens. Plain files then differ in their types, so for those, whole numbers get a type that also holds fractions.
+ */
 export function proposeColumns(
   bodies: readonly Uint8Array[],
   existing: readonly TypedColumn[],
   schemaFields: readonly DeclaredField[] = [],
+  { isTable }: { readonly isTable: boolean } = { isTable: true },
 ): ColumnProposal {
   const texts = objectsOf(bodies);
   const declared = Map.groupBy(schemaFields, ({ path }) => path);
@@ -97,7 +103,7 @@ export function proposeColumns(
   });
   const paths = new Set(all.map(([path]) => path));
   const chosen = new Set(byImportance(fields, paths).slice(0, TYPED_COLUMNS_MAX - existing.length));
-  const names = new Set(existing.map(({ name }) => name.toLowerCase()));
+  const names = new Set([...existing.map(({ name }) => name.toLowerCase()), ...STANDARD_NAMES.map(withPrefix)]);
   // The name `id` belongs to the field `id`, even one that gets no column, rather than to `ID` or `_id`.
   const owners = new Map([...paths].map((path) => [path.toLowerCase(), paths.has(path.toLowerCase()) ? path.toLowerCase() : path]));
   const isTaken = (name: string, path: string): boolean => names.has(name) || (owners.get(name) ?? path) !== path;
@@ -108,7 +114,7 @@ export function proposeColumns(
       let name = stem;
       for (let number = 2; isTaken(name.toLowerCase(), path); number++) name = `${stem}_${number}`;
       names.add(name.toLowerCase());
-      return { name, type: declaredTypeOf(declared.get(path) ?? [], values) ?? typeOf(path, values), path };
+      return { name, type: declaredTypeOf(declared.get(path) ?? [], values) ?? typeOf(path, values, isTable), path };
     });
   // An object that is null in the sample is not missing if its own fields are known.
   const knownPaths = [...declared.keys(), ...existing.map(({ path }) => path)];
@@ -199,29 +205,32 @@ function keepsValue(type: ColumnType, json: string): boolean {
   return holdsExactly(type, json);
 }
 
-function typeOf(path: string, sample: readonly string[]): ColumnType {
+function typeOf(path: string, sample: readonly string[], isTable: boolean): ColumnType {
   const values = sample.filter((json) => json !== NOT_FINITE && !isBlank(json));
   const hasNotFinite = sample.includes(NOT_FINITE);
   if (values.length === 0) return hasNotFinite ? "double" : "string";
   if (values.some((json) => json[0] === "{" || json[0] === "[")) return "json";
   if (values.every((json) => holdsExactly("boolean", json))) return "boolean";
-  const candidates = [...timeTypesOf(path, values), ...numberTypesOf(values, hasNotFinite)];
+  const name = path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
+  const wholeType = isTable || ID_NAME.test(name) ? "long" : DEFAULT_DECIMAL;
+  const candidates = [...timeTypesOf(name, values), ...numberTypesOf(values, hasNotFinite, wholeType)];
   return candidates.find((type) => values.every((json) => holdsExactly(type, json))) ?? "string";
 }
 
 /** A string of digits stays a string, because it may be a code such as 007. */
-function timeTypesOf(path: string, values: readonly string[]): ColumnType[] {
+function timeTypesOf(name: string, values: readonly string[]): ColumnType[] {
   const numbers = values.filter((json) => digitsOf(unquote(json)) !== null);
   if (numbers.length === 0) return ["timestamp", "timestamp_ntz", "date"];
-  const name = path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
   const timeName = DURATION_NAME.test(name) ? null : TIME_NAME.exec(name);
   const isEpoch = timeName !== null && numbers.every((json) => json[0] !== '"' && parseEpoch(json, timeName[1]) !== null);
   return isEpoch && !numbers.every((json) => CALENDAR_DIGITS.test(json)) ? ["timestamp"] : [];
 }
 
-function numberTypesOf(values: readonly string[], hasNotFinite: boolean): ColumnType[] {
+function numberTypesOf(values: readonly string[], hasNotFinite: boolean, wholeType: ColumnType): ColumnType[] {
   if (values.some((json) => digitsOf(json) === null)) return [];
   // An integer beyond 64 bits is an id, and becomes a string.
-  if (!hasNotFinite && values.every((json) => /^-?\d+$/.test(json))) return ["long"];
+  if (!hasNotFinite && values.every((json) => /^-?\d+$/.test(json))) {
+    return values.every((json) => holdsExactly("long", json)) ? [wholeType] : [];
+  }
   return ["double", "long", DEFAULT_DECIMAL, decimalType(DECIMAL_PRECISION_MAX, scaleOf(values)) ?? "string"];
 }

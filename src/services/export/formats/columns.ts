@@ -12,21 +12,6 @@ import { isPortableJson } from "../../../lib/encoding/json-text.ts";
 import { isJsonMime, mimeOf } from "../../../lib/encoding/mime.ts";
 import type { ColumnValue } from "../../values/column-values.ts";
 
-/** The columns that hold what was appended. A file that has them all is an export. */
-export const RECORD_COLUMNS = ["key", "key_binary", "headers", "value", "value_binary"] as const;
-/** A new column goes last, for programs that read columns by position. */
-export const COLUMNS = [
-  "segment",
-  "seq",
-  "timestamp",
-  ...RECORD_COLUMNS,
-  "payload_key",
-  "payload_size",
-  "payload_sha256",
-  "event_time",
-] as const;
-export type Column = (typeof COLUMNS)[number];
-
 export interface FileRecord extends StoredRecord {
   /** Present if the record refers to a payload in the object store. */
   readonly payload?: FilePayload;

@@ -11,6 +11,8 @@ export interface EncoderOptions {
   readonly segment: number;
   /** Only Parquet has them. @default none */
   readonly columns?: readonly FileColumn[];
+  /** The standard columns that have the prefix in a Parquet file. @default none */
+  readonly prefixed?: readonly string[];
   /** The typed columns get only the `typedValues` of the records, and nothing from their bodies. @default false */
   readonly isCopy?: boolean;
 }

@@ -1,8 +1,9 @@
 /** The Parquet types of the columns. */
 import type { SchemaElement } from "hyparquet";
+import { COLUMNS, type Column, exportedName } from "../../../domain/standard-columns.ts";
 import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../../domain/typed-column.ts";
 import type { FileColumn } from "./column-extractor.ts";
-import { COLUMNS, type ValueType } from "./columns.ts";
+import type { ValueType } from "./columns.ts";
 
 type ElementType = Omit<SchemaElement, "name">;
 
@@ -36,27 +37,40 @@ const COLUMN_ELEMENTS: Readonly<Record<Exclude<ColumnKind, "decimal" | "json">, 
 };
 
 /** Table formats such as Iceberg find a column by its field id, so an id is never changed or reused. */
-export function schemaOf(valueType: ValueType, typed: readonly FileColumn[], jsonType: ValueType): SchemaElement[] {
+export function schemaOf(
+  valueType: ValueType,
+  typed: readonly FileColumn[],
+  jsonType: ValueType,
+  prefixed: readonly string[] = [],
+): SchemaElement[] {
+  const nameOf = (column: Column): string => exportedName(column, prefixed);
   return [
     { name: "record", num_children: COLUMNS.length + typed.length },
-    { name: "segment", field_id: 1, ...INTEGER },
-    { name: "seq", field_id: 2, ...INTEGER },
-    { name: "timestamp", field_id: 3, ...TIME },
-    { name: "key", field_id: 4, ...TEXT },
-    { name: "key_binary", field_id: 5, ...BINARY },
+    { name: nameOf("segment"), field_id: 1, ...INTEGER },
+    { name: nameOf("seq"), field_id: 2, ...INTEGER },
+    { name: nameOf("timestamp"), field_id: 3, ...TIME },
+    { name: nameOf("key"), field_id: 4, ...TEXT },
+    { name: nameOf("key_binary"), field_id: 5, ...BINARY },
     // A list, because a map would lose the order and repeated names.
-    { name: "headers", field_id: 6, repetition_type: "REQUIRED", num_children: 1, converted_type: "LIST", logical_type: { type: "LIST" } },
+    {
+      name: nameOf("headers"),
+      field_id: 6,
+      repetition_type: "REQUIRED",
+      num_children: 1,
+      converted_type: "LIST",
+      logical_type: { type: "LIST" },
+    },
     { name: "list", repetition_type: "REPEATED", num_children: 1 },
     { name: "element", field_id: 13, repetition_type: "REQUIRED", num_children: 3 },
     { name: "name", field_id: 14, ...TEXT, repetition_type: "REQUIRED" },
     { name: "value", field_id: 15, ...TEXT },
     { name: "value_binary", field_id: 16, ...BINARY },
-    { name: "value", field_id: 7, ...VALUE_TYPES[valueType] },
-    { name: "value_binary", field_id: 8, ...BINARY },
-    { name: "payload_key", field_id: 9, ...TEXT },
-    { name: "payload_size", field_id: 10, ...INTEGER, repetition_type: "OPTIONAL" },
-    { name: "payload_sha256", field_id: 11, ...TEXT },
-    { name: "event_time", field_id: 12, ...TIME, repetition_type: "OPTIONAL" },
+    { name: nameOf("value"), field_id: 7, ...VALUE_TYPES[valueType] },
+    { name: nameOf("value_binary"), field_id: 8, ...BINARY },
+    { name: nameOf("payload_key"), field_id: 9, ...TEXT },
+    { name: nameOf("payload_size"), field_id: 10, ...INTEGER, repetition_type: "OPTIONAL" },
+    { name: nameOf("payload_sha256"), field_id: 11, ...TEXT },
+    { name: nameOf("event_time"), field_id: 12, ...TIME, repetition_type: "OPTIONAL" },
     ...typed.map(({ id, name, type }) => ({ name, field_id: id, ...elementOf(type, jsonType) })),
   ];
 }

@@ -1,4 +1,5 @@
 /** The paths of exported files below their root: `<stream>/date=<UTC day>/<source>-<first offset>.<format>`. */
+import { exportedName, withPrefix } from "../../../domain/standard-columns.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
 
@@ -22,10 +23,18 @@ export interface FileIdentity {
   readonly firstOffset: number;
   readonly firstTimestampMs: number;
   readonly format: FileFormat;
+  /** The standard names that have the prefix. @default none */
+  readonly prefixed?: readonly string[];
 }
 
-export function filePath({ streamName, source, firstOffset, firstTimestampMs, format }: FileIdentity): string {
-  return `${streamDirectory(streamName)}/date=${dateOf(firstTimestampMs)}/${source}-${String(firstOffset).padStart(OFFSET_DIGITS, "0")}.${format}`;
+export function filePath({ streamName, source, firstOffset, firstTimestampMs, format, prefixed = [] }: FileIdentity): string {
+  const day = `${exportedName("date", prefixed)}=${dateOf(firstTimestampMs)}`;
+  return `${streamDirectory(streamName)}/${day}/${source}-${String(firstOffset).padStart(OFFSET_DIGITS, "0")}.${format}`;
+}
+
+/** Whether this is the name of a directory that has the files of one day. */
+export function isDayDirectory(name: string): boolean {
+  return name.startsWith("date=") || name.startsWith(`${withPrefix("date")}=`);
 }
 
 /** Returns the day in UTC, as in `2030-01-31`. */

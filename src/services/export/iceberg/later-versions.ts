@@ -7,10 +7,11 @@
 
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import type { ColumnSet, TablePointer } from "../../../metadata/state/table-export.ts";
+import type { TablePointer } from "../../../metadata/state/table-export.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import { encodeTableMetadata } from "./table-metadata.ts";
 import { keyOfUrl, metadataKey } from "./table-paths.ts";
+import type { TableColumns } from "./table-schema.ts";
 
 /** Returns the last version that must be discarded, or null if there is none. The result holds only if `pointer` is still current then. */
 export async function findLaterVersions(directory: TableDirectory, pointer: TablePointer): Promise<number | null> {
@@ -45,7 +46,7 @@ async function isNextVersion(directory: TableDirectory, { version, waiting }: Ta
 }
 
 /** Writes a version's metadata file again if it has been deleted, which is possible while the `last` version still has its snapshot. */
-export async function recreateVersion(directory: TableDirectory, version: number, last: number, columns: ColumnSet): Promise<void> {
+export async function recreateVersion(directory: TableDirectory, version: number, last: number, columns: TableColumns): Promise<void> {
   if (await directory.hasVersion(version)) return;
   const later = await directory.readVersion(last);
   const snapshots = later.snapshots.filter((snapshot) => snapshot["sequence-number"] <= version);

@@ -7,7 +7,7 @@
  * ```
  */
 import { type Random, randomHex } from "../../../lib/random.ts";
-import { DAY_MS, dateOf, IDENTITY_DIGITS, streamDirectory } from "../formats/paths.ts";
+import { DAY_MS, dateOf, IDENTITY_DIGITS, isDayDirectory, streamDirectory } from "../formats/paths.ts";
 
 export const TABLES_ROOT = "_iceberg";
 const NAME_RANDOM_BYTES = 8;
@@ -20,7 +20,7 @@ export function tableDirectory(streamName: string, clusterIdentity: string, tabl
 export function streamDirectoryOfKey(key: string): string | null {
   const [first = null, second = null] = key.split("/", 2);
   if (first === TABLES_ROOT) return second;
-  return second?.startsWith("date=") ? first : null;
+  return second !== null && isDayDirectory(second) ? first : null;
 }
 
 /** Returns the `tableDirectory` in the key of a table's file. */

@@ -4,6 +4,7 @@
  * People run a printed command without weighing it, and one stray value is enough to print it. So a note has a command only if the new
  * type holds every value of the current one unchanged.
  */
+import { exportedName } from "../../../domain/standard-columns.ts";
 import {
   type ColumnType,
   DECIMAL_PRECISION_MAX,
@@ -42,6 +43,8 @@ export interface ExportedColumns {
   /** A deleted stream gets no command, because its name may belong to a new one. */
   readonly isDeleted: boolean;
   readonly columns: readonly TypedColumn[];
+  /** The standard columns that have the prefix. */
+  readonly prefixed: readonly string[];
 }
 
 const UNIT_NAMES: Readonly<Record<TimeUnit, string>> = { s: "seconds", ms: "milliseconds", us: "microseconds", ns: "nanoseconds" };
@@ -51,14 +54,11 @@ const MISFIT_NAMES: readonly (readonly [Mark, string])[] = [
   ["other", "other values"],
   ["quoted", 'numbers in strings, of which "1.000" could mean one or a thousand'],
 ];
-const BODIES_KEPT = "their rows still have the whole body, in the column value";
 
-export const BODIES_NOTE: ColumnNote = {
-  column: null,
-  kind: "bodies",
-  message: `all typed columns are null for bodies that could not be read as JSON objects; ${BODIES_KEPT}`,
-  remedies: [],
-};
+export function bodiesNote(exported: ExportedColumns): ColumnNote {
+  const message = `all typed columns are null for bodies that could not be read as JSON objects; ${describeKeptBodies(exported)}`;
+  return { column: null, kind: "bodies", message, remedies: [] };
+}
 
 /** Returns null if the marks show no misfit of the column's own, or if the user has added the remedy as a second column. */
 export function misfitNote(exported: ExportedColumns, column: TypedColumn, marks: readonly Mark[]): ColumnNote | null {
@@ -67,18 +67,19 @@ export function misfitNote(exported: ExportedColumns, column: TypedColumn, marks
   if (misfits.length === 0) return null;
   const type = widerType(column.type, marks);
   if (type !== null && hasSecondColumn(exported, column, type)) return null;
-  const message = `${describeNulls(column)} (${misfits.join(" and ")}); ${BODIES_KEPT}`;
+  const message = `${describeNulls(column)} (${misfits.join(" and ")}); ${describeKeptBodies(exported)}`;
   const remedies = type === null || exported.isDeleted ? [] : remediesFor(exported, column, type);
   return { column: column.name, kind: "misfits", message, remedies };
 }
 
 /** For misfits that a release up to 0.8.0 has counted, which left no marks. */
-export function unmarkedMisfitNote({ name, isTable }: ExportedColumns, column: TypedColumn): ColumnNote {
+export function unmarkedMisfitNote(exported: ExportedColumns, column: TypedColumn): ColumnNote {
   const remedy = {
     purpose: "to rewrite all rows with the same types, and learn what did not fit",
-    command: setCommand(name, "--backfill"),
+    command: setCommand(exported.name, "--backfill"),
   };
-  return { column: column.name, kind: "misfits", message: `${describeNulls(column)}; ${BODIES_KEPT}`, remedies: isTable ? [remedy] : [] };
+  const message = `${describeNulls(column)}; ${describeKeptBodies(exported)}`;
+  return { column: column.name, kind: "misfits", message, remedies: exported.isTable ? [remedy] : [] };
 }
 
 /** Returns null unless the column has read a number as a time. */
@@ -87,6 +88,10 @@ export function timeUnitNote(column: TypedColumn, marks: readonly Mark[]): Colum
   if (units.length === 0) return null;
   const message = `the column ${column.name} (${column.type}) reads numbers as ${units.join(" or ")} since 1970`;
   return { column: column.name, kind: "timeUnit", message, remedies: [] };
+}
+
+function describeKeptBodies({ prefixed }: ExportedColumns): string {
+  return `their rows still have the whole body, in the column ${exportedName("value", prefixed)}`;
 }
 
 function describeNulls({ name, type }: TypedColumn): string {

@@ -5,15 +5,14 @@
  * at the same time. A column gets a new id with its new type, and so starts without marks.
  */
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { streamsOfScope } from "../../../metadata/apply/files.ts";
-import { isDeletedScope, tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import { isDeletedScope, streamsOfScope, tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { StreamOptions } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { originalName } from "../../../metadata/state/final-export.ts";
-import { isRunning, type StoredColumn } from "../../../metadata/state/table-export.ts";
+import { isRunning, type StoredColumn, widenedColumnsOf } from "../../../metadata/state/table-export.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { type ColumnMarks, essentialMarks, type Mark } from "../formats/column-marks.ts";
-import { BODIES_NOTE, type ColumnNote, type ExportedColumns, misfitNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
+import { bodiesNote, type ColumnNote, type ExportedColumns, misfitNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
 
 const OPTION_PREFIX = "column:";
 
@@ -46,7 +45,7 @@ export function columnNotesOf(view: View, scopeId: number): ColumnNote[] {
     return [mayHaveMisfits(column) ? misfitNote(scope, column, marks) : null, timeUnitNote(column, marks)];
   });
   const hasUnreadBodies = scope.columns.some((column) => mayHaveMisfits(column) && marksIn(scope.options, column.id).includes("body"));
-  return [...notes, hasUnreadBodies ? BODIES_NOTE : null].filter((note) => note !== null);
+  return [...notes, hasUnreadBodies ? bodiesNote(scope) : null].filter((note) => note !== null);
 }
 
 export class MarkRecorder {
@@ -91,7 +90,7 @@ export class MarkRecorder {
   #logNewNotes(scope: Scope, changes: readonly MarkChange[]): void {
     const { log } = this.deps;
     if (changes.some(({ after }) => after.includes("body")) && !changes.some(({ before }) => before.includes("body"))) {
-      log.warn("failed to read bodies for typed columns", logFieldsOf(scope.name, BODIES_NOTE));
+      log.warn("failed to read bodies for typed columns", logFieldsOf(scope.name, bodiesNote(scope)));
     }
     for (const { column, before, after } of changes) {
       const earlier = misfitNote(scope, column, before);
@@ -115,7 +114,8 @@ function findScope(view: View, scopeId: number): Scope | null {
     isTable,
     isDeleted: isDeletedScope(entry),
     isBackfilling: isTable && isRunning(entry.backfill),
-    columns: entry.columns.list,
+    columns: widenedColumnsOf(entry),
+    prefixed: entry.standardNames?.prefixed ?? [],
     options: entry.settings.options ?? {},
   };
 }

@@ -59,10 +59,10 @@ test.each([
   ["a topic's table", "/topic-table", "iceberg", "create /topic-table --partitions 3"],
   ["a stream's plain files", "/plain", "parquet", "create /plain"],
   ["a topic's plain files", "/topic-plain", "parquet", "create /topic-plain --partitions 3"],
-])("the printed command corrects the sum of %s, whose column auto has chosen too narrow", async (_, name, format, create) => {
+])("the printed command corrects the sum of %s, whose column is too narrow", async (_, name, format, create) => {
   await succeed(create);
   await append(name, "total", 260, 260);
-  await succeed(`topic set ${name} --files ${format} --columns auto`);
+  await succeed(`topic set ${name} --files ${format} --columns total:long`);
   expect(await flush(name)).toEqual([]);
   await append(name, "total", 19.99);
   const command = (await flush(name)).at(-1) ?? "";

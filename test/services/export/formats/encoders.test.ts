@@ -1,9 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { parquetMetadata, parquetReadObjects } from "hyparquet";
+import { COLUMNS } from "../../../../src/domain/standard-columns.ts";
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { FILE_FORMATS, type FileFormat } from "../../../../src/metadata/commands/file-commands.ts";
-import { COLUMNS, type FileRecord, fitsValueType, valueTypeOf } from "../../../../src/services/export/formats/columns.ts";
+import { type FileRecord, fitsValueType, valueTypeOf } from "../../../../src/services/export/formats/columns.ts";
 import { loadEncoder } from "../../../../src/services/export/formats/load-encoder.ts";
 import { JSON_BODIES, NOT_JSON_BODIES } from "../../../support/awkward-records.ts";
 

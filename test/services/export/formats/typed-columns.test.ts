@@ -128,7 +128,7 @@ describe("a list of columns", () => {
   test("gets names that engines accept, and can be written again", () => {
     const text = "user.id:long,timestamp:timestamp,@type:string,2fa:boolean,größe:double,buyer=og:user:string";
     const columns = readColumns(text);
-    expect(columns.map(({ name }) => name)).toEqual(["user_id", "body_timestamp", "type", "body_2fa", "größe", "buyer"]);
+    expect(columns.map(({ name }) => name)).toEqual(["user_id", "timestamp", "type", "body_2fa", "größe", "buyer"]);
     expect([formatColumns(columns), readColumns(columns)]).toEqual([text, columns]);
     expect(readColumns([{ name: "user.id", type: "long" }])).toEqual(columns.slice(0, 1));
   });
@@ -139,7 +139,8 @@ describe("a list of columns", () => {
     ["n:decimal(39,2)", "at most 38 digits"],
     ["n:decimal(2,3)", "unknown type"],
     ["a:long,A:long", 'two columns have the name "a"'],
-    ["seq=n:long", 'every file has a column "seq"'],
+    ["timestamp_day=n:long", 'partition has the name "timestamp_day"'],
+    [[{ name: "n", type: "long", autoWiden: "yes" }], "must be true or false"],
     ["a b=n:long", "must be a letter"],
     ["items[0]:long", "must be a plain path"],
     [":long", "must have 1 to 256 bytes"],
