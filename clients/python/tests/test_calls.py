@@ -428,32 +428,6 @@ def test_a_replay_does_not_encode_the_children_of_a_stored_call(node, queue, par
     assert (parent.result(0), len(injected)) == ([1, 2], 2)
 
 
-def refuse_calls(monkeypatch, code):
-    """Responds as a cluster with a node of 0.6.0 does."""
-    exchange = Routes.exchange_steps
-
-    def exchange_without_calls(routes, ref, body):
-        if b'"call"' in body:
-            raise PicoError("refused", code=code, is_temporary=code == "unavailable")
-        return {**exchange(routes, ref, body), "takesMarks": False}
-
-    monkeypatch.setattr(Routes, "exchange_steps", exchange_without_calls)
-
-
-def test_a_server_without_calls_stops_the_worker(queue, parent, children, monkeypatch):
-    refuse_calls(monkeypatch, "bad_request")
-    with pytest.raises(PicoError, match="does not support child jobs"):
-        queue.work(lambda job: job.call("bill", children, 1), until_empty=True)
-    assert (parent.describe().state, parent.describe().attempts, children.describe().ready) == ("ready", 0, 0)
-
-
-def test_an_upgrade_snoozes_the_job_and_sends_no_child(queue, parent, children, monkeypatch, caplog):
-    refuse_calls(monkeypatch, "unavailable")
-    deliver(queue, lambda job: job.call("bill", children, 1))
-    assert (parent.describe().error, parent.describe().attempts, children.describe().ready) == (None, 0, 0)
-    assert "snoozed for now" in caplog.text
-
-
 def test_a_mistake_makes_a_dead_letter_and_sends_no_child(node, queue, parent, children):
     for target, values, problem in [
         (children.name, [1], "in place of a queue"),

@@ -302,16 +302,6 @@ class TestAReusedConnection:
         assert result(send(queue, "succeed"))["pid"] != pid
 
 
-@pytest.mark.parametrize("kind", ["plain", in_long_run("async")])
-def test_the_pasted_hook_of_a_release_works_as_before(queue, start_command, kind):
-    start_command("scenarios", kind, 4, "--pasted-hook", settings=pool_of(1))
-    pid = result(send(queue, "succeed"))["pid"]
-    end_jobs_in_every_way(queue)
-    assert result(send(queue, "succeed"))["pid"] == pid
-    if kind == "plain":
-        assert result(send(queue, "step in a transaction")) == 1
-
-
 def test_the_order_of_an_atomic_step_outlasts_a_sleep(db, queue, start_command):
     script = f"""
 from picomq_client.django import DjangoJob

@@ -6,8 +6,7 @@ import threading
 
 import pytest
 
-from picomq_client import Client, PermanentError
-from support.proxy import PASS, respond
+from picomq_client import PermanentError
 from support.waiting import WAIT_SECONDS_MAX
 
 
@@ -68,11 +67,3 @@ def test_a_timeout_names_the_innermost_step_that_was_running(queue, monkeypatch)
     released.set()
     assert status.failed_step == "inner"
     assert status.error.startswith("TimeoutError: the handler timed out after 600 s")
-
-
-def test_a_node_that_rejects_the_name_gets_the_failure_without_it(queue, start_proxy):
-    rejection = respond(400, '{"error": "bad_request", "message": "each item of reject has an unknown member"}')
-    proxy = start_proxy(lambda request: rejection if '"failedStep"' in request.body else PASS)
-    job = queue.job(queue.send(None))
-    Client(proxy.url).queue(queue.name).work(nests, until_empty=True)
-    assert (job.describe().state, job.describe().failed_step) == ("dead", None)

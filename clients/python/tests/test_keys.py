@@ -89,7 +89,7 @@ def test_a_wrong_argument_is_refused_without_a_request(unreachable_queue, call, 
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_a_missing_queue_and_one_that_tracks_no_keys_are_mistaken_neither_for_an_old_server_nor_for_an_outage(pico, queue, call):
+def test_a_missing_queue_and_one_that_tracks_no_keys_are_not_mistaken_for_an_outage(pico, queue, call):
     for name, code in [(queue.name, "conflict"), (f"{queue.name}-missing", "not_found")]:
         with pytest.raises(PicoError) as caught:
             call(pico.queue(name))

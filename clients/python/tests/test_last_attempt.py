@@ -4,7 +4,7 @@ import pytest
 
 from picomq_client import Client, PermanentError, RetryLater
 from picomq_client._records import sent_id_of
-from picomq_client._worker.leases import Lease, Leases
+from picomq_client._worker.leases import Leases
 from support.proxy import LOSE_RESPONSE, PASS, respond
 
 
@@ -57,10 +57,6 @@ def test_a_permanent_error_makes_any_attempt_the_last(queue):
     assert run_until_dead(queue, refuse) == [(False, True)]
 
 
-def test_the_last_attempt_is_unknown_if_the_server_names_no_limit():
-    assert Lease("q", {"ref": "q-0-0-5", "receipt": "1", "leaseMs": 1000, "attempt": 9}).is_last_attempt() is None
-
-
 def test_a_job_keeps_its_id_after_it_is_moved_back_from_a_dead_letter_queue(pico, name):
     pico.queue(f"{name}-failed").create()
     queue = pico.queue(name)
@@ -110,20 +106,6 @@ def test_the_log_announces_no_dead_letter_if_a_failed_request_may_have_stored_th
     assert job.result() == "x" * 10_000
     assert "the job becomes a dead letter" not in caplog.text
     assert "ran out while its result was being written" in caplog.text
-
-
-def test_a_handler_may_store_its_own_values_under_the_names_of_newer_members(queue, caplog):
-    seen = []
-
-    def decorate(job):
-        job.id, job.is_last_attempt = 7, None
-        seen.append((job.id, job.is_last_attempt))
-        fail(job)
-
-    ref = queue.send(1, attempts_max=1)
-    queue.work(decorate, until_empty=True)
-    assert seen == [(7, None)]
-    assert caplog.messages == [f"queue {queue.name}: attempt 1 of job {ref} failed, and the job becomes a dead letter"]
 
 
 def test_only_a_dead_letter_takes_its_id_from_the_headers_of_one():

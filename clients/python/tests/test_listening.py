@@ -351,10 +351,10 @@ def batch_response(item):
     return respond(200, json.dumps({"responses": [item]}), content_type="application/json")
 
 
-WITHOUT_WAITING = {"status": "running", "stored": False, "steps": [], "next": 1, "more": False, "nowMs": 0, "takesMarks": True}
+WITHOUT_WAITING = {"status": "running", "stored": False, "steps": [], "next": 1, "more": False, "nowMs": 0}
 USELESS_RESPONSES = {
-    "a server of 0.8.0": batch_response({"status": "alone"}),
-    "a node of 0.8.0 behind a newer one": batch_response(WITHOUT_WAITING),
+    "a response that declines the item": batch_response({"status": "alone"}),
+    "an early response without records": batch_response(WITHOUT_WAITING),
     "more records that the read does not find": batch_response({**WITHOUT_WAITING, "more": True}),
     "an outage": respond(503),
     "a gateway's page": respond(200, "<html>"),

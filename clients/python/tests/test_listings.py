@@ -53,13 +53,6 @@ def test_a_redrive_whose_response_is_lost_or_late_is_repeated_without_doubling_a
     assert sorted((job.state, job.message.json()) for job in queue.jobs()) == [("ready", number) for number in range(3)]
 
 
-def test_a_redrive_works_on_a_server_that_rejects_its_id(queue, start_proxy):
-    send_dead_letters(queue, range(3))
-    proxy = start_proxy(first(1, respond(400, '{"error": "bad_request", "message": "unknown parameter id"}')))
-    assert Client(proxy.url).queue(queue.name).redrive() == 3
-    assert ["?id=" in request.path for request in proxy.requests] == [True, False]
-
-
 def test_list_queues_pages_through_the_names_with_a_prefix(pico, queue):
     names = [f"{queue.name} &é+{number}" for number in range(3)]
     for name in names:

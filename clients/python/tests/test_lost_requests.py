@@ -189,18 +189,18 @@ def test_ids_do_not_follow_the_programs_seed():
     assert len(ids) == 2
 
 
-def test_after_a_400_the_fields_are_left_out_for_a_minute():
-    server = Server()
-    server.fail(PicoError("reset", outcome_unknown=True))
-    assert server.send(RECEIVE, PicoError("unknown field", status=400), {}) == RECEIVE
-    assert server.send(RECEIVE) == RECEIVE
-    server.fields._old_server_until -= 60
-    assert server.send(RECEIVE).keys() == {*RECEIVE, "requestId"}
-
-
-def test_a_400_with_another_cause_is_raised_and_changes_nothing():
+def test_the_400_of_the_server_is_raised_and_changes_nothing():
     server = Server()
     lost = server.fail(PicoError("reset", outcome_unknown=True))
-    with pytest.raises(PicoError, match="second"):
-        server.send(RECEIVE, PicoError("first", status=400), PicoError("second", status=400))
+    with pytest.raises(PicoError, match="refused"):
+        server.send(RECEIVE, PicoError("refused", status=400))
     assert server.send(RECEIVE)["lostRequests"] == [lost]
+
+
+def test_the_400_of_a_gateway_is_temporary_only_once_a_request_has_passed_it():
+    server = Server()
+    before, after = (PicoError("bad request", status=400, outcome_unknown=True) for _ in range(2))
+    server.fail(before)
+    server.send(RECEIVE)
+    server.fail(after)
+    assert (before.is_temporary, after.is_temporary) == (False, True)

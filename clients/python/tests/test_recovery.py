@@ -129,15 +129,6 @@ def test_an_invalid_rerun_leaves_the_job_dead(dead):
     assert dead.describe().state == "dead"
 
 
-@pytest.mark.parametrize("method", ["redrive", "rerun"])
-def test_a_server_without_the_route_is_unsupported(start_proxy, queue, dead, method):
-    missing = respond(404, '{"error":"not_found","message":"no such route"}', cache_control="no-store")
-    proxy = start_proxy(lambda request: missing if f"/{method}" in request.path else PASS)
-    with pytest.raises(PicoError, match="upgrade it") as raised:
-        getattr(Client(proxy.url).queue(queue.name).job(dead.ref), method)()
-    assert raised.value.code == "unsupported"
-
-
 def test_a_retry_follows_an_old_reference_to_the_dead_replacement(queue, dead):
     ref = dead.rerun()
     deliver(queue, fail)

@@ -36,12 +36,10 @@ def test_discard_results_removes_only_those_before_the_time(queue):
         queue.job(ref).result()
 
 
-def test_discard_results_tells_an_older_server_from_a_missing_queue(queue, start_proxy):
-    proxy = start_proxy(first(1, respond(404, '{"error": "not_found", "message": "a queue has only /receive"}')))
-    for name, code in [(queue.name, "unsupported"), (f"{queue.name}-missing", "not_found")]:
-        with pytest.raises(PicoError) as caught:
-            Client(proxy.url).queue(name).discard_results(before=datetime.now(timezone.utc))
-        assert caught.value.code == code
+def test_discard_results_reports_a_missing_queue(pico, name):
+    with pytest.raises(PicoError) as caught:
+        pico.queue(f"{name}-missing").discard_results(before=datetime.now(timezone.utc))
+    assert caught.value.code == "not_found"
 
 
 @pytest.mark.parametrize(("before", "error"), [(3600, TypeError), (datetime.fromisoformat("2020-01-31"), ValueError)])

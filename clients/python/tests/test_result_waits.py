@@ -98,7 +98,9 @@ def test_slow_jobs_are_in_four_batches_at_most(queue, crowded):
     assert len(batches_of(proxy)) == 4
 
 
-@pytest.mark.parametrize(("fault", "batch_count"), [(respond(404), 1), (respond(503), 2)], ids=["an older server", "a stopping node"])
+@pytest.mark.parametrize(
+    ("fault", "batch_count"), [(respond(404), 1), (respond(503), 2)], ids=["a proxy that refuses batches", "a stopping node"]
+)
 def test_calls_go_on_alone_after_a_failure_and_a_refusal_pauses_batches(queue, crowded, fault, batch_count):
     refs = finished_jobs(queue, 1, 2, 3)
     proxy, client = crowded(lambda request: fault if is_batch(request) else PASS)

@@ -8,7 +8,6 @@ import os
 import pickle
 import threading
 import uuid
-from concurrent.futures import ThreadPoolExecutor
 
 import numpy
 import pydantic
@@ -16,7 +15,6 @@ import pytest
 
 from picomq_client import Client, JobError, NewJob, PicoError, QueueStatus, _appends
 from support.proxy import DROP, LOSE_RESPONSE, PASS, first, respond
-from support.waiting import wait_until
 
 
 def drain(queue):
@@ -236,7 +234,6 @@ def test_a_retry_after_the_source_has_gained_partitions_stores_nothing_twice(nod
 
     assert {job.ref: job.json() for job in drain(queue)} == dict(zip(retried + later, [*range(40), *range(40)], strict=True))
     assert [len({ref.split("-")[1] for ref in refs}) for refs in (retried, later)] == [partitions, 7]
-    assert not any(request.path.endswith("/locate") for request in proxy.requests)
 
 
 @pytest.mark.parametrize("first_fault", [LOSE_RESPONSE, DROP])
@@ -244,7 +241,6 @@ def test_a_retry_goes_to_all_partitions_if_the_sender_knew_too_few_from_the_star
     node.request("PUT", f"/{name}", headers={"pico-partitions": "4"})
     queue = Client(start_proxy(first(1, first_fault, is_append)).url).queue(name)
     queue.create()
-    # A server of 0.6.0 does not state the number, so the sender assumes one.
     queue._sender._look_up_source(name).partitions.count = 1
     refs = queue.send_many(keyed_jobs(40))
 
@@ -289,42 +285,11 @@ def test_a_failed_send_many_says_which_jobs_are_stored(start_proxy, queue):
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
-def lose_first_like_an_older_server():
-    """Returns a rule that loses the first append's response, and responds to the retry without offsets, as a server up to 0.6.0 does."""
-    faults = [LOSE_RESPONSE, respond(200, pico_next_seq="1")]
-    return lambda request: faults.pop(0) if faults and is_append(request) else PASS
-
-
-def test_a_stored_job_is_not_reported_as_failed_if_its_reference_cannot_be_found(start_proxy, queue, caplog):
-    lose_first = lose_first_like_an_older_server()
-    proxy = start_proxy(lambda request: respond(400) if request.path.endswith("/locate") else lose_first(request))
+def test_a_stored_job_is_not_reported_as_failed_if_the_response_lacks_its_position(start_proxy, queue):
+    proxy = start_proxy(first(1, respond(200, pico_next_seq="1"), is_append))
     ref = Client(proxy.url).queue(queue.name).send(1)
-    assert "references cannot be found" in caplog.text
     with pytest.raises(PicoError, match="the job was stored"):
         queue.job(ref).describe()
-
-
-def test_a_send_that_overtakes_the_search_for_a_reference_does_not_spoil_it(start_proxy, queue):
-    may_locate = threading.Event()
-    lose_first = lose_first_like_an_older_server()
-    proxy = start_proxy(lambda request: DROP if request.path.endswith("/locate") and not may_locate.is_set() else lose_first(request))
-    sender = Client(proxy.url, retry_for=None).queue(queue.name)
-    with ThreadPoolExecutor() as pool:
-        slow = pool.submit(sender.send, "slow")
-        wait_until(lambda: any(request.path.endswith("/locate") for request in proxy.requests))
-        quick = sender.send("quick")
-        may_locate.set()
-    assert [job.ref for job in drain(queue)] == [slow.result(), quick]
-
-
-def test_the_jobs_of_a_batch_are_found_by_their_digests_if_the_response_has_no_offsets(node, start_proxy, name):
-    node.request("PUT", f"/{name}", headers={"pico-partitions": "4"})
-    queue = Client(start_proxy(lose_first_like_an_older_server()).url).queue(name)
-    queue.create()
-    # The lengths differ, so that the hashes of the records end in each possible way.
-    sent = ["x" * length for length in range(8)]
-    refs = queue.send_many([NewJob(value, key=f"key-{len(value)}") for value in sent])
-    assert {job.ref: job.json() for job in drain(queue)} == dict(zip(refs, sent, strict=True))
 
 
 def test_the_stamps_of_one_process_have_different_ids():

@@ -9,7 +9,7 @@ import time
 import pytest
 import urllib3
 
-from picomq_client import Client, PicoError, _payload, _reader
+from picomq_client import Client, PicoError, _payload
 from support.proxy import DROP, LOSE_RESPONSE, PASS, first, respond
 
 
@@ -116,9 +116,7 @@ def test_following_gets_each_record_once_through_faults_and_ends_at_the_close(st
     writer.join()
 
 
-@pytest.mark.parametrize("recheck_seconds", [0, 3600], ids=["plain read", "long poll"])
-def test_a_reader_notices_that_its_stream_was_created_again(stream, monkeypatch, recheck_seconds):
-    monkeypatch.setattr(_reader, "RECHECK_SECONDS", recheck_seconds)
+def test_a_reader_notices_that_its_stream_was_created_again(stream):
     stream.append("old", create=True)
     reader = stream.read(follow=True)
     next(reader)

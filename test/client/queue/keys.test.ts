@@ -102,7 +102,7 @@ test.each([
   expect(bodies).toEqual([]);
 });
 
-test("a missing queue, and one that does not track keys, are mistaken neither for an old server nor for an outage", async () => {
+test("a missing queue, and one that does not track keys, are not mistaken for an outage", async () => {
   const plain = await newQueue({ body: unchecked() });
   for (const call of [(queue) => queue.pauseKey("acme", 1000), (queue) => queue.resumeKey("acme"), (queue) => queue.keys()]) {
     expect(await call(plain).catch((error) => error)).toMatchObject({ code: "conflict", isRetryable: false });

@@ -20,7 +20,6 @@ const SEND_INTERVAL_MS = 30;
 
 export interface Stage {
   readonly nodeUrl: string;
-  readonly isNodeReleased: boolean;
   readonly workerCommand: string[];
   readonly releasedWorkerCommand: string[];
 }
@@ -76,7 +75,7 @@ async function runInOneQueue(stage: Stage, cases: Case[], isBegunByRelease: bool
   };
   const drive = async ({ ref, sentRef }, history: History, family: string): Promise<History> => {
     const children = families.get(family);
-    const driver = new JobDriver(queue, { ref, sentRef }, history, children, !stage.isNodeReleased);
+    const driver = new JobDriver(queue, { ref, sentRef }, history, children);
     drivers.set(ref, driver);
     for (const event of earlyEvents) if (event.job === ref) driver.onEvent(event);
     await driver.drive();

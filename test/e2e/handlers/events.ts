@@ -29,10 +29,10 @@ export interface HandlerEvent {
   readonly text?: string;
   /**
    * On `begin`, if the worker cannot promise law 4. With `head start`, the winner's thread gets its result some milliseconds before the
-   * loser's, which a busy machine can use up. With `none`, as in the Python client of 0.6.0, the records do not show who won.
+   * loser's, which a busy machine can use up.
    */
-  readonly ordering?: "head start" | "none";
-  /** Added by the reader of the events, if the worker has the client of 0.6.0. */
+  readonly ordering?: "head start";
+  /** Added by the reader of the events, if the worker has the client of the floor release. */
   readonly isReleased?: boolean;
   /** Added by the reader of the events, for the first worker of a batch. */
   readonly willBeKilled?: boolean;

@@ -60,13 +60,13 @@ class Generator {
     const tested = { seed: this.seed, program, ...kill, ...release };
     if (!flatten(program).some(isCall)) return tested;
     const cancel = this.#chance(0.25) && { cancelAfterMs: this.#random.pick([0, this.#between(0, 100), this.#between(100, 1500)]) };
-    return { ...tested, isBegunByRelease: undefined, ...cancel };
+    return { ...tested, ...cancel };
   }
 
-  /** A long step would take its time twice, and the client of 0.6.0 does not mark the steps within a step. */
+  /** A long step would take its time twice. */
   addReruns(tested: Case, share: number): Case {
     const isLong = flatten(tested.program).some((each) => each.op === "step" && each.ms === LONG_STEP_MS);
-    if (isLong || tested.isBegunByRelease || tested.cancelAfterMs !== undefined || !this.#chance(share)) return tested;
+    if (isLong || tested.cancelAfterMs !== undefined || !this.#chance(share)) return tested;
     const drawRerun = (): Rerun => ({
       diesAfterResults: this.#random.pick([this.#between(2, 8), RESULTS_MAX]),
       fromShare: Math.sqrt(this.#random.fraction()),

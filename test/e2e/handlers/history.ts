@@ -150,7 +150,7 @@ export class History {
     const cancels = this.cancelledAtMs === null ? [] : [{ type: "cancel", atMs: this.cancelledAtMs }];
     const events = [...this.events, ...signals, ...ends, ...cancels].sort((left, right) => left.atMs - right.atMs);
     const lines = events.map(({ atMs, delivery, isReleased, type, name, value, text }) => {
-      const words = [`${atMs - events[0].atMs} ms`.padStart(10), delivery, isReleased ? "0.6.0" : null, type, name, value, text];
+      const words = [`${atMs - events[0].atMs} ms`.padStart(10), delivery, isReleased ? "floor release" : null, type, name, value, text];
       return words.filter((word) => word !== undefined && word !== null).join("  ");
     });
     const { rerun, replacement } = this;

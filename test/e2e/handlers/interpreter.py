@@ -17,13 +17,12 @@ import time
 import traceback
 import zlib
 
-from picomq_client import Client, Job, JobError, NewJob, Queue, Snooze
+from picomq_client import Client, Job, JobError, NewJob, Snooze
 
 SLOW_REPORT = "a slow report"
 REPORT_INTERVAL_SECONDS = 0.1
 STALL_SECONDS = 0.1
 CLEANUP_SECONDS = 0.05
-IS_RELEASED = "sleep_after" not in inspect.signature(Queue.work).parameters
 
 failed_steps = set()
 
@@ -49,7 +48,7 @@ class Delivery:
 
     @contextlib.contextmanager
     def handling(self, ordering=None):
-        self.print("begin", ordering="none" if IS_RELEASED else ordering)
+        self.print("begin", ordering=ordering)
         try:
             yield
         finally:
@@ -314,13 +313,13 @@ def main(mode, url, queue_name):
     own = threading.local()
 
     def get_token():
-        """Each thread begins with the token that expires, and has another for its next request. A 401 would end a worker of 0.6.0."""
-        own.count = getattr(own, "count", 1 if IS_RELEASED else 0) + 1
+        """Each thread begins with the token that expires, and has another for its next request."""
+        own.count = getattr(own, "count", 0) + 1
         return f"{os.getpid()}-{own.count}"
 
     delivery_class = {"threads": ThreadDelivery, "asyncio": AsyncDelivery}[mode]
     # By default a job sleeps at once if its handler's own thread waits. That breaks law 7 for a thread which has not yet used the job.
-    options = {"sleep_after": 0.25} if mode == "threads" and not IS_RELEASED else {}
+    options = {"sleep_after": 0.25} if mode == "threads" else {}
     client = Client(url, token=get_token)
     child_queue = client.queue(f"{queue_name}-children")
     print_event("ready")

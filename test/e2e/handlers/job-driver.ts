@@ -31,8 +31,6 @@ export class JobDriver {
     { ref, sentRef }: { readonly ref: string; readonly sentRef: string },
     private readonly history: History,
     private readonly children: Children,
-    /** A node of 0.6.0 shows the oldest wait, and lists none. */
-    private readonly checksShownWait: boolean,
   ) {
     this.#ref = ref;
     this.#job = queue.job(ref);
@@ -100,12 +98,11 @@ export class JobDriver {
     const answered = needed.filter(({ name }) => history.isAnswered(name));
     if (needed.length > 0 && answered.length === 0) {
       const names = needed.map(({ name }) => name);
-      if (this.checksShownWait) this.#checkShownWait(status, records, history.lostNames(events), names);
+      this.#checkShownWait(status, records, history.lostNames(events), names);
       this.#answer(needed[history.case.seed % needed.length]);
     } else if (answered.length > 0 && answered.every(isCall)) {
       this.#checkEndedCalls(answered);
-    } else if (events[0].isReleased) this.#signal(status.wait?.name);
-    else if (this.#silentLookups < STUCK_LOOKUPS) return;
+    } else if (this.#silentLookups < STUCK_LOOKUPS) return;
     else if (needed.length > 0) this.#giveUp(9, "the job sleeps although it has a signal");
     else this.#giveUp(9, `the job sleeps for ${status.wait?.name ?? status.call}, which does not matter`);
   }

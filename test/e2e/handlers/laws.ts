@@ -26,13 +26,12 @@ export const LAWS = {
 const ANSWER_DELAY_MS_MAX = 5000;
 
 export function judge(history: History): Violation[] {
-  const deliveries = history.deliveries.filter(([begin]) => !begin.isReleased);
-  const inEachDelivery = (check) => deliveries.flatMap((events) => check(events, history));
+  const inEachDelivery = (check) => history.deliveries.flatMap((events) => check(events, history));
   const textsByLaw = {
-    1: ofType(history.events, "exit").flatMap(({ text, isReleased }) => (isReleased ? [] : [text])),
+    1: ofType(history.events, "exit").map(({ text }) => text),
     2: inEachDelivery(repeatedSteps),
     3: changedValues(history),
-    4: isPathUnrecorded(history) ? [] : changedWinners(history, history.deliveries),
+    4: changedWinners(history),
     5: [...inEachDelivery(stepsAfterHalt), ...childrenAfterHalt(history)],
     6: inEachDelivery(lateAnswers),
     7: inEachDelivery(interruptedWork),
@@ -62,7 +61,7 @@ function changedValues({ events, signals }: History): string[] {
   });
 }
 
-function changedWinners({ instructions }: History, deliveries: HandlerEvent[][]): string[] {
+function changedWinners({ instructions, deliveries }: History): string[] {
   const winners = ofType(deliveries.flatMap(beforeFirstError), "winner");
   const effects = new Set(ofType(deliveries.flat(), "run").map(({ name }) => name));
   const races = [...instructions.values()].filter(({ op }) => op === "race");
@@ -71,24 +70,6 @@ function changedWinners({ instructions }: History, deliveries: HandlerEvent[][])
     const branches = new Set(winners.filter((winner) => winner.name === name).map(({ value }) => value));
     return branches.size > 1 ? [`${name} had two winners`] : [];
   });
-}
-
-/**
- * A new worker follows the path that a worker of 0.6.0 has recorded. That release may have taken two paths itself. And if a signal came
- * before its wait, it did not record when the handler got there, which matters if the handler has work of its own between its steps.
- */
-function isPathUnrecorded(history: History): boolean {
-  const released = history.deliveries.filter(([begin]) => begin.isReleased);
-  if (changedWinners(history, released).length > 0) return true;
-  if (released.some((events) => events[0].ordering === "none" && ofType(events, "winner").length > 0)) return true;
-  const calls = ofType(released.flat(), "call");
-  const hasOwnWork = calls.some(({ name }) => !isRecorded(history.instructions.get(name)));
-  // Only a sleep shows that the starts of the waits before it were stored.
-  const asleep = released.filter((events) => ofType(events, "error")[0]?.isSleep);
-  const parked = asleep.flatMap((events) => history.openLeavesThatMatter(beforeFirstError(events)).map(({ name }) => name));
-  const mayLackStart = ({ name, value }) => value === history.signals.get(name)?.value && !parked.includes(name);
-  const cameEarly = ({ name }) => history.signals.get(name)?.sentAtMs <= calls.find((call) => call.name === name).atMs;
-  return hasOwnWork && (calls.some(cameEarly) || ofType(released.flat(), "result").some(mayLackStart));
 }
 
 function stepsAfterHalt(events: HandlerEvent[]): string[] {

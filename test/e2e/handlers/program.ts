@@ -85,7 +85,7 @@ export interface Case {
   readonly program: Block;
   /** The worker is killed, and another takes its place. */
   readonly killAfterMs?: number;
-  /** The worker that is killed has the client of 0.6.0. */
+  /** The worker that is killed has the client of the floor release. */
   readonly isBegunByRelease?: boolean;
   /** The lease is taken from the worker, so that two deliveries overlap. */
   readonly releaseAfterMs?: number;

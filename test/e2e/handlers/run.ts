@@ -2,10 +2,10 @@
  * Generates handlers, runs them in real workers against a real node, and checks the laws in `laws.ts`.
  *
  *   bun test/e2e/handlers/run.ts [--runtime NAME]... [--seeds 200] [--from 1] [--batch 200] [--shrink]
- *                                [--calls 0.35] [--reruns 0.3] [--released-node] [--client CHECKOUT]
+ *                                [--calls 0.35] [--reruns 0.3] [--client CHECKOUT]
  *
- * `workers.ts` lists the runtimes. `--batch` is the number of programs that run at once in each. `--released-node` uses a node of 0.6.0,
- * and `--client` the clients of another checkout. `--calls` is the share of the programs that may call child jobs,
+ * `workers.ts` lists the runtimes. `--batch` is the number of programs that run at once in each. `--client` uses the
+ * clients of another checkout. `--calls` is the share of the programs that may call child jobs,
  * and `--reruns` that of the suitable jobs that die and are rerun.
  */
 import { parseArgs } from "node:util";
@@ -14,7 +14,7 @@ import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { closeSuite } from "../../support/test-report.ts";
 import { THIS_CHECKOUT } from "../compatibility/checkout.ts";
-import { extractRelease, SIXTH_RELEASE } from "../compatibility/release.ts";
+import { extractRelease, FLOOR_COMMIT } from "../compatibility/release.ts";
 import { runBatch, type Stage } from "./batch.ts";
 import { generateCase } from "./generate.ts";
 import type { History } from "./history.ts";
@@ -37,12 +37,11 @@ const { values: flags } = parseArgs({
     calls: { type: "string", default: "0.35" },
     reruns: { type: "string", default: "0.3" },
     shrink: { type: "boolean", default: false },
-    "released-node": { type: "boolean", default: false },
     client: { type: "string", default: THIS_CHECKOUT },
   },
 });
-const callShare = flags["released-node"] ? 0 : Number(flags.calls);
-const rerunShare = flags["released-node"] ? 0 : Number(flags.reruns);
+const callShare = Number(flags.calls);
+const rerunShare = Number(flags.reruns);
 
 process.exit(await main());
 
@@ -50,13 +49,12 @@ async function main(): Promise<number> {
   const unknown = flags.runtime.find((name) => !(name in RUNTIMES));
   if (unknown !== undefined) throw new Error(`unknown runtime ${unknown}; pass one of ${Object.keys(RUNTIMES).join(", ")}`);
   await using scratch = await makeTemporaryFolder();
-  using release = await extractRelease(SIXTH_RELEASE);
+  using release = await extractRelease(FLOOR_COMMIT);
   const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index, callShare, rerunShare));
-  const node = await ServeProcess.start(flags["released-node"] ? release.program : CURRENT_PROGRAM);
+  const node = await ServeProcess.start(CURRENT_PROGRAM);
   const countFailures = async (runtime: string) => {
     const stage = {
       nodeUrl: node.picoUrl,
-      isNodeReleased: flags["released-node"],
       workerCommand: await RUNTIMES[runtime](flags.client, scratch.path),
       releasedWorkerCommand: await RUNTIMES[runtime](release.checkout, scratch.path),
     };

@@ -69,7 +69,7 @@ class Sender:
                 # The two approvals compete.
                 for name, value in (("review", "seen"), ("approval", "yes"), ("approval", "no")):
                     self._signals.submit(exit_on_error, self._signal, job, ref, name, value)
-            if plan["output"] and is_located(ref):
+            if plan["output"]:
                 self._results.submit(exit_on_error, self._read_result, job, ref)
 
     def _signal(self, job: str, ref: str, name: str, value: str) -> None:
@@ -80,11 +80,6 @@ class Sender:
     def _read_result(self, job: str, ref: str) -> None:
         values = random.choice(self._queues).job(ref).result()
         record(job, "result", values={name: repr(value) for name, value in values.items()})
-
-
-def is_located(ref: str) -> bool:
-    """A send whose response was lost may not have learned its reference. The timestamp in it is then 0 or 1."""
-    return int(ref.rpartition("-")[2]) > 1
 
 
 def exit_on_error(task: Callable[..., None], *args: object) -> None:

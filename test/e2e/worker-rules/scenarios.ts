@@ -56,33 +56,14 @@ const RETRY_RULES: readonly RetryRule[] = [
   { requests: ["receive", "settle", "extend"], failures: [BAD_TOKEN, ...REJECTIONS], expected: WORKER_THROWS },
 
   { requests: ["snooze"], failures: [...OUTAGES, ...UNEXPLAINED], expected: UNHARMED_AFTER_SNOOZE },
-  {
-    requests: ["snooze"],
-    failures: [BAD_TOKEN, ...REJECTIONS],
-    expected: WORKER_THROWS,
-    exception: {
-      language: "typescript",
-      expected: UNHARMED_AFTER_SNOOZE,
-      why: "it also supports servers that have no snoozes, so it keeps the job for the delay, and then releases it",
-    },
-  },
+  { requests: ["snooze"], failures: [BAD_TOKEN, ...REJECTIONS], expected: WORKER_THROWS },
 
   // The work has been done, so only a rejection of the request itself gives it up.
   { requests: ["step", "report", "result"], failures: [...OUTAGES, ...UNEXPLAINED, BAD_TOKEN], expected: UNHARMED },
   { requests: ["report"], failures: REJECTIONS, expected: { ...UNHARMED, reports: 0 } },
   { requests: ["result"], failures: REJECTIONS, expected: { ...UNHARMED, ...CALLER_IS_TOLD } },
   { requests: ["step"], failures: ["409", "413"], expected: { ...DEAD_AT_ONCE, effects: 1, error: "cannot be stored" } },
-  { requests: ["step"], failures: ["403"], expected: EACH_ATTEMPT_FAILS },
-  {
-    requests: ["step"],
-    failures: ["404"],
-    expected: EACH_ATTEMPT_FAILS,
-    exception: {
-      language: "typescript",
-      expected: { worker: "throws", job: "ready" },
-      why: "it also supports servers that have no steps, on which no job must use up its attempts",
-    },
-  },
+  { requests: ["step"], failures: ["403", "404"], expected: EACH_ATTEMPT_FAILS },
 ];
 
 const CHARGE = { do: "step", name: "charge" } as const;

@@ -17,7 +17,6 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from ._concurrency.per_process import PerProcess
 from ._errors import PicoError
@@ -25,8 +24,6 @@ from ._http.messages import Request, Response
 from ._http.retries import system_random
 from ._http.transport import Transport
 from ._new_records import BATCH_TYPE, encode_batch
-
-T = TypeVar("T")
 
 #: All clients share this many ids, because a stream remembers each id for days, and at most 10,000.
 PRODUCER_IDS = 2048
@@ -67,7 +64,6 @@ class KnownPartitions:
 class Appended:
     """Where a batch went. `first_seq` is None if the response does not say: after a retry, or if the batch went to several segments."""
 
-    stamp: Stamp
     segment: int
     first_seq: int | None
     timestamp_ms: int | None
@@ -115,14 +111,13 @@ class Appender:
         self,
         path: str,
         records: Sequence[bytes],
-        read: Callable[[Appended], T],
         *,
         headers: Mapping[str, str] | None = None,
         may_duplicate: bool = False,
         partitions: KnownPartitions | None = None,
         repeat: Callable[[Callable[[], Appended]], Appended] | None = None,
-    ) -> T:
-        """Returns what `read` makes of the append, once that is durable. Until then, the append stays the last one of its stamp.
+    ) -> Appended:
+        """Returns once the append is durable.
 
         If a response is lost, and the stamp is rejected in the retry, it is unknown whether the records are stored. With `may_duplicate`
         they are then sent under a new stamp, and otherwise the call fails.
@@ -151,9 +146,8 @@ class Appender:
                 new_stamp_count += 1
                 # Another id is better, because the holder of this one may have a batch to retry.
                 stamp = (_take_over(stamp, error) if new_stamp_count > OTHER_IDS_MAX else None) or stamps.create()
-        result = read(appended)
         stamps.put(path, replace(stamp, seq=stamp.seq + 1))
-        return result
+        return appended
 
     def _append_over(self, partitions: KnownPartitions, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
         """States the number of partitions, because one that is added after the first attempt would store a retry's records again.
@@ -186,18 +180,18 @@ class Appender:
     def _attempt(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
         stamp_headers = {"pico-producer-id": stamp.id, "pico-producer-epoch": str(stamp.epoch), "pico-producer-seq": str(stamp.seq)}
         request = Request("POST", path, body, {**headers, **stamp_headers, "content-type": BATCH_TYPE})
-        return _read_appended(stamp, self._transport.attempt(request))
+        return _read_appended(self._transport.attempt(request))
 
 
-def _read_appended(stamp: Stamp, response: Response) -> Appended:
+def _read_appended(response: Response) -> Appended:
     is_topic = "pico-topic-version" in response.headers
     has_several_parts = len(response.body) > 0 and is_topic
     if has_several_parts:
-        return Appended(stamp, 0, None, None, _read_positions(response), is_topic=True)
+        return Appended(0, None, None, _read_positions(response), is_topic=True)
     if "pico-next-seq" not in response.headers:
         raise response.malformed("is not that of an append")
     segment = response.number("pico-segment") or response.number("pico-partition") or 0
-    return Appended(stamp, segment, response.number("pico-start-seq"), response.number("pico-timestamp"), is_topic=is_topic)
+    return Appended(segment, response.number("pico-start-seq"), response.number("pico-timestamp"), is_topic=is_topic)
 
 
 def _read_positions(response: Response) -> list[Position] | None:

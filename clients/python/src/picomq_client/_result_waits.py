@@ -29,7 +29,7 @@ BATCHES_MAX = 4
 #: How long the server holds a batch.
 BATCH_WAIT_SECONDS = 1
 BATCH_TIMEOUT_SECONDS = 10
-#: After an older server or a proxy has refused a batch, or has not responded to it, calls skip their first batches for this long.
+#: After a proxy has refused a batch, or has not responded to it, calls skip their first batches for this long.
 REFUSAL_PAUSE_SECONDS = 60
 
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, IntEnum
-from typing import Any, Generic, Literal, TypedDict, TypeVar, cast
+from typing import Any, Generic, Literal, TypedDict, TypeVar
 
 from pydantic import BaseModel
 from typing_extensions import assert_type
@@ -148,8 +148,7 @@ def annotations_are_checked(job: Job[Receipt]) -> None:
     print(time, receipt, wrong)
 
 
-async def a_job_without_a_type_keeps_the_types_of_the_first_release(job: Job) -> None:
-    receipt: Receipt = job.step("a", lambda: {"cents": 1})
-    items = job.step("a", list)
-    print(receipt, items, job.step("a", Returns[str | None]().plain).upper())
-    print(cast(Receipt, job.step("a", charge, 1)), cast(Receipt, await job.step_async("a", charge_async, 1)))
+async def a_job_without_a_type_has_the_same_rule(job: Job) -> None:
+    assert_type(job.step("a", charge, 1), Receipt)
+    assert_type(await job.step_async("a", charge_async, 1), Receipt)
+    assert_type(job.step("a", Returns[datetime]().plain), Any)

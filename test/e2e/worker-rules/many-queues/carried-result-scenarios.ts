@@ -26,8 +26,8 @@ const MISHAPS: Readonly<Record<string, (stage: Stage, request: WorkerRequest) =>
   "its response is lost": () => ({ kind: "lose-answer" }),
   "it never reaches the server": () => ({ kind: "drop" }),
   "a proxy finds it too large": () => ({ kind: "answer", status: 413 }),
-  "the node rejects the member": () => serverError(400, "bad_request"),
-  "the coordinator ignores the member": async (stage, { target, body: { results: _, ...body } }) =>
+  "the node rejects the request": () => serverError(400, "bad_request"),
+  "the coordinator does not store it": async (stage, { target, body: { results: _, ...body } }) =>
     respondWith(await stage.forward(body, target)),
 };
 

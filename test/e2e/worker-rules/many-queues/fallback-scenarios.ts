@@ -1,4 +1,4 @@
-/** When a worker of many queues asks each queue by itself, because an old server or a proxy refuses `POST /_sys/receive`. */
+/** When a worker of many queues asks each queue by itself, because a proxy refuses `POST /_sys/receive`. */
 import assert from "node:assert/strict";
 import { type Fault, PASS } from "../../../client/case-stage.ts";
 import { serverError } from "../injector.ts";
@@ -6,13 +6,11 @@ import { isSeparate, isShared, isWait, MAY_REPORT_OUTAGES, queuesOf, type Stage,
 
 /** The worker waits for a minute. This allows for its clock and ours. */
 const PROBE_DELAY_MS_MIN = 59_000;
-const OLD_SERVER = serverError(400, "bad_request", { "pico-subcode": "reserved_path" });
+const FORBIDDEN: Fault = { kind: "answer", status: 403, body: "Forbidden" };
 const BAD_GATEWAY: Fault = { kind: "answer", status: 502, body: "Bad Gateway" };
 
 const REFUSALS: Readonly<Record<string, Fault>> = {
-  "the 400 of an old server": OLD_SERVER,
-  "the 409 of a cluster that has an old node": serverError(409, "conflict"),
-  "a proxy's 403": { kind: "answer", status: 403, body: "Forbidden" },
+  "a proxy's 403": FORBIDDEN,
   "a proxy's 404": { kind: "answer", status: 404 },
   "a proxy's page with status 200": { kind: "answer", status: 200, body: "<html>Welcome</html>" },
   "a proxy's JSON with status 200": { kind: "answer", status: 200, body: "{}" },
@@ -43,7 +41,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
   {
     name: "fallback: the worker tries the shared route again after a minute, and then stays with it",
     async play(stage) {
-      failSharedRoute(stage, OLD_SERVER, 1);
+      failSharedRoute(stage, FORBIDDEN, 1);
       await stage.createQueues(["a", "b"]);
       await stage.startWorker();
       await stage.until("the probe", () => stage.requests.filter(isShared).length > 1);
@@ -111,7 +109,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
       const jobs = await stage.fill({ a: 1, b: 1 });
       await stage.startWorker({ concurrency: 2 });
       const started = await stage.nextJobs(2);
-      failSharedRoute(stage, OLD_SERVER);
+      failSharedRoute(stage, FORBIDDEN);
       for (const job of started) job.finish();
       await stage.stop();
       for (const job of jobs) assert.equal((await job.describe()).outcome, "succeeded");
@@ -120,7 +118,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
   {
     name: "fallback: fair queues still take turns",
     async play(stage) {
-      failSharedRoute(stage, OLD_SERVER);
+      failSharedRoute(stage, FORBIDDEN);
       await stage.createQueues(["a", "empty", "b", "c"]);
       await stage.fill({ a: 3, b: 2, c: 2 });
       await stage.startWorker({ fair: true });
@@ -131,7 +129,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
   {
     name: "fallback: a fair worker does not give all its free slots to one queue",
     async play(stage) {
-      failSharedRoute(stage, OLD_SERVER);
+      failSharedRoute(stage, FORBIDDEN);
       await stage.createQueues(["a", "b", "c"]);
       await stage.fill({ a: 6, b: 6, c: 6 });
       await stage.startWorker({ fair: true, concurrency: 6 });
@@ -142,7 +140,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
   {
     name: "fallback: a stop interrupts the wait at each queue",
     async play(stage) {
-      failSharedRoute(stage, OLD_SERVER);
+      failSharedRoute(stage, FORBIDDEN);
       await stage.createQueues(["a", "b"]);
       await stage.startWorker();
       await stage.until("a wait at both queues", () => stage.requests.filter(isSeparate).filter(isWait).length >= 2);
@@ -158,7 +156,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
     async play(stage) {
       const refusal = Promise.withResolvers<Fault>();
       stage.rule = (request) => {
-        if (request.body.interrupt !== undefined) refusal.resolve(OLD_SERVER);
+        if (request.body.interrupt !== undefined) refusal.resolve(FORBIDDEN);
         return isShared(request) ? refusal.promise : PASS;
       };
       await stage.createQueues(["a", "b"]);
@@ -176,7 +174,7 @@ export const FALLBACK_SCENARIOS: readonly StagedScenario[] = [
       await stage.send("a");
       stage.rule = (request) => {
         if (isSeparate(request) || request === stage.requests[0]) return PASS;
-        if (request.body.ack !== undefined) return OLD_SERVER;
+        if (request.body.ack !== undefined) return FORBIDDEN;
         if (request.body.interrupt !== undefined) interrupted.resolve(PASS);
         return interrupted.promise;
       };

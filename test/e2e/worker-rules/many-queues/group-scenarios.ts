@@ -89,19 +89,6 @@ async function leasesNoSurplus(stage: Stage): Promise<void> {
   await setRates(null);
 }
 
-async function waitsAtOneGroupOfAnOldServer(stage: Stage): Promise<void> {
-  stage.rule = ({ body }) => (body.waitOnly === undefined ? PASS : serverError(400, "bad_request"));
-  const leasingWaits = () => stage.requests.filter((request) => isWait(request) && request.body.waitOnly === undefined);
-  await stage.startWorker();
-  await stage.until("a wait that leases", () => leasingWaits().length > 0);
-  await stage.fill({ [LAST]: 1, [FIRST]: 1 });
-  assert.deepEqual((await stage.runJobs(2)).map(({ queue }) => queue).sort(), [FIRST, LAST]);
-  assert.ok(leasingWaits().every(({ body }) => body.queues?.[0] === stage.queue(FIRST).name));
-  assert.deepEqual(receiptsIn(stage, "release"), []);
-  assert.deepEqual(stage.requests.filter(isSeparate), []);
-  await stopWorker(stage);
-}
-
 async function extendsLeasesInAllGroups(stage: Stage): Promise<void> {
   await Promise.all([FIRST, LAST].map((label) => stage.queue(label).updateSettings({ leaseMs: EXTENDED_LEASE_MS })));
   await stage.fill({ [FIRST]: 1, [LAST]: 1 });
@@ -149,7 +136,6 @@ export const GROUP_SCENARIOS: readonly StagedScenario[] = [
       await holdsOneWaitForEachGroup(stage);
       await letsFairQueuesTakeTurns(stage);
       await leasesNoSurplus(stage);
-      await waitsAtOneGroupOfAnOldServer(stage);
       await extendsLeasesInAllGroups(stage);
       if (stage.language === "typescript") await carriesResultsAndNamesLostRequests(stage);
       await checksForEmptinessWithFewConnections(stage);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type Fault, PASS } from "../../../client/case-stage.ts";
 import { serverError } from "../injector.ts";
 import { inEachLayout, type Rule, respondWith } from "./layouts.ts";
-import { isWait, MAY_REPORT_OUTAGES, type Stage, type StagedScenario, type WorkerRequest } from "./stage.ts";
+import { isWait, MAY_REPORT_OUTAGES, type Stage, type StagedScenario } from "./stage.ts";
 
 const LOSSES: Readonly<Record<string, Fault>> = {
   "a reset": { kind: "drop" },
@@ -39,8 +39,6 @@ async function sendToIdleWorker(stage: Stage) {
   await stage.request("a poll", isWait);
   return stage.send("jobs");
 }
-
-const hasNewMember = ({ body }: WorkerRequest): boolean => "requestId" in body || "lostRequests" in body || "results" in body;
 
 export const LOST_DELIVERY_SCENARIOS: readonly StagedScenario[] = [
   ...Object.entries(LOSSES).flatMap(([name, fault]) =>
@@ -91,38 +89,28 @@ export const LOST_DELIVERY_SCENARIOS: readonly StagedScenario[] = [
       await stage.stop(MAY_REPORT_OUTAGES);
     },
   },
-  ...inEachLayout("old server: the worker leaves out the members that it rejects, and reports nothing", async (stage, start) => {
-    const job = await stage.send("jobs", { output: true });
-    await start((request) => (hasNewMember(request) ? serverError(400, "bad_request") : PASS));
-    await stage.runJobs(1);
-    assert.equal(await job.result(), "done");
-    await stage.stop();
-    // The worker tries again after a minute, which a slow machine may reach.
-    const times = stage.requests.filter((request) => hasNewMember(request) && request.to === "jobs").map(({ atMs }) => atMs);
-    assert.ok(times.filter((atMs) => atMs < (stage.requests[0]?.atMs ?? 0) + 59_000).length <= 1, "the worker has tried again too soon");
-  }),
-  ...inEachLayout("old server: the worker falls back although a gateway replaces the 400", async (stage, start) => {
-    const jobs = await stage.fill({ jobs: 5 });
-    await start((request) => (hasNewMember(request) ? GATEWAY_400 : PASS));
-    await stage.runJobs(jobs.length);
-    for (const job of jobs) assert.equal(await stage.outcomeOf(job), "succeeded");
-    await stage.stop();
-  }),
   {
-    name: "lost delivery: a gateway's own 400 does not make the worker forget the request",
+    name: "lost delivery: a gateway's own 400 neither ends the worker nor makes it forget the request",
     async play(stage) {
       const loss = loseFirstDelivery(stage, { kind: "drop" });
       let namingCount = 0;
-      stage.rule = (request) => (request.body.lostRequests !== undefined && ++namingCount === 1 ? GATEWAY_400 : loss.rule(request));
+      stage.rule = (request) => {
+        // The first receive gets the first job, and so shows that the gateway leads to the server.
+        if (request === stage.requests.find(({ body }) => body.requestId !== undefined)) return PASS;
+        return request.body.lostRequests !== undefined && ++namingCount === 1 ? GATEWAY_400 : loss.rule(request);
+      };
       await stage.createQueues(["jobs"], { attemptsMax: 1 });
+      await stage.send("jobs");
       await stage.startWorker();
+      await stage.runJobs(1);
       const job = await sendToIdleWorker(stage);
       await stage.runJobs(1);
       assert.equal(await stage.outcomeOf(job), "succeeded");
+      assert.ok(namingCount > 1, "the worker has not named the request again");
       await stage.stop(MAY_REPORT_OUTAGES);
     },
   },
-  ...inEachLayout("old server: a 400 that has another cause ends the worker", async (stage, start) => {
+  ...inEachLayout("lost delivery: the server's 400 ends the worker", async (stage, start) => {
     await start(() => serverError(400, "bad_request"));
     assert.equal((await stage.ending()).worker, "throws");
   }),

@@ -31,9 +31,6 @@ class SendingMethods(QueueBase, Generic[Body]):
     ) -> str:
         """Sends one job, and returns its reference once it is durable. A retry after a lost response creates no duplicate.
 
-        A server up to 0.6.0 may be unable to find the reference after such a retry. The one that is returned then ends in `-0-0-1` or
-        `-0-0-0`, and the calls of its handle explain that.
-
         Args:
             value: Bytes are sent as they are, and any other value as JSON.
             key: In an ordered queue, the jobs of one key run in order.

@@ -127,8 +127,7 @@ def encode_settings(given: Mapping[str, object], *, none_removes: bool) -> Docum
 
 
 def read_settings(status: Document) -> QueueSettings:
-    """A setting that the server is too old to have gets its default."""
-    return QueueSettings(**{setting.name: setting.decode(status[name]) for name, setting in BY_SERVER_NAME.items() if name in status})
+    return QueueSettings(**{setting.name: setting.decode(status[name]) for name, setting in BY_SERVER_NAME.items()})
 
 
 def in_python_terms(message: str) -> str:

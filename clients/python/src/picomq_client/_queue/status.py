@@ -27,7 +27,7 @@ class QueueReader:
     bytes: int
     #: The seconds for which it has been behind without progress. After 7 days, the queue stops waiting for it.
     idle: float
-    #: It cannot be asked what it reads, usually because its node is down or runs an older release.
+    #: It cannot be asked what it reads, usually because its node is down.
     unreachable: bool = False
 
 
@@ -53,8 +53,8 @@ class QueueStatus:
     delayed: int
     #: Dead letters that have not been redriven or purged.
     dead: int
-    #: For how many seconds the queue really remembers ids. That is below its setting if they do not all fit, and None up to server 0.6.0.
-    deduplication_kept: float | None = dataclasses.field(default=None, compare=False)
+    #: For how many seconds the queue really remembers ids. That is below its setting if they do not all fit.
+    deduplication_kept: float = dataclasses.field(default=0, compare=False)
     #: The ids and unique names that were forgotten early, since the queue was last loaded.
     forgotten_ids: int = dataclasses.field(default=0, compare=False)
     #: The reader that is furthest behind, if any keeps finished jobs stored.
@@ -74,14 +74,14 @@ class QueueStatus:
     settings: QueueSettings = dataclasses.field(default_factory=QueueSettings, compare=False, repr=False)
     #: When a worker last asked for jobs, in seconds since 1970, or now while one waits. None if none has since `coordinated_since`.
     last_receive_at: float | None = dataclasses.field(default=None, compare=False)
-    #: When the queue was last loaded, as it is after a restart, a move or a time without use. None up to server 0.6.0.
-    coordinated_since: float | None = dataclasses.field(default=None, compare=False)
+    #: When the queue was last loaded, as it is after a restart, a move or a time without use.
+    coordinated_since: float = dataclasses.field(default=0, compare=False)
     #: The waiting jobs that a fair queue has not read yet, and so cannot choose, whatever their priority. None without `fair`.
     out_of_view: int | None = dataclasses.field(default=None, compare=False)
     #: Whether the node is short of memory, and has not read all jobs. Delayed, invalid and duplicate ones may then count as ready.
     estimated: bool = dataclasses.field(default=False, compare=False)
-    #: Those of the ready jobs that need not wait for their key, which is an estimate in a long backlog. None up to server 0.8.0.
-    runnable: int | None = dataclasses.field(default=None, compare=False)
+    #: Those of the ready jobs that need not wait for their key, which is an estimate in a long backlog.
+    runnable: int = dataclasses.field(default=0, compare=False)
     #: The number of paused keys.
     paused_key_count: int = dataclasses.field(default=0, compare=False)
     #: Up to 100 of the paused keys. It is empty if the token may not view jobs.
@@ -94,21 +94,21 @@ def read_status(response: Response) -> QueueStatus:
     reader = status.get("slowestReader")
     return QueueStatus(
         **{state: status[state] for state in states},
-        deduplication_kept=optional_seconds(status.get("deduplicationKeptMs")),
-        forgotten_ids=status.get("forgottenIds", 0),
+        deduplication_kept=status["deduplicationKeptMs"] / 1000,
+        forgotten_ids=status["forgottenIds"],
         slowest_reader=None if reader is None else _read_reader(reader),
-        blocked=status.get("blocked", 0),
-        oldest_age=status.get("oldestAgeMs", 0) / 1000,
-        succeeded=status.get("succeeded", 0),
-        failed=status.get("failed", 0),
-        lost=status.get("lost", 0),
-        stalled=status.get("stalled"),
+        blocked=status["blocked"],
+        oldest_age=status["oldestAgeMs"] / 1000,
+        succeeded=status["succeeded"],
+        failed=status["failed"],
+        lost=status["lost"],
+        stalled=status["stalled"],
         settings=read_settings(status),
-        last_receive_at=optional_seconds(status.get("lastReceiveAtMs")),
-        coordinated_since=optional_seconds(status.get("coordinatedSinceMs")),
+        last_receive_at=optional_seconds(status["lastReceiveAtMs"]),
+        coordinated_since=status["coordinatedSinceMs"] / 1000,
         out_of_view=status.get("outOfView"),
         estimated=status.get("estimated", False),
-        runnable=status.get("runnable"),
+        runnable=status["runnable"],
         paused_key_count=status.get("pausedKeyCount", 0),
         paused_keys=tuple(read_paused_key(item) for item in status.get("pausedKeys", [])),
     )

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterable
 from datetime import datetime
-from typing import Any, NoReturn, ParamSpec, overload
+from typing import Any, ParamSpec, overload
 
 from .._concurrency.loops import in_thread
 from .._durations import Seconds
@@ -88,19 +88,13 @@ class Job(Record[Body_co]):
         return self.ref
 
     @property
-    def is_last_attempt(self) -> bool | None:
+    def is_last_attempt(self) -> bool:
         """True if the job becomes a dead letter when this attempt fails, by the limit that applied at its delivery.
 
         A stored step gives the job its attempts back, so read it after the failure. In `on_error`, it is also true after a
-        `PermanentError`. None if the server is too old to tell, as those up to 0.7.0 are.
+        `PermanentError`.
         """
-        value: bool | None = vars(self).get("is_last_attempt", self._lease.is_last_attempt())
-        return value
-
-    @is_last_attempt.setter
-    def is_last_attempt(self, value: bool | None) -> None:
-        # A program that is older than this property may store a value of its own under its name.
-        vars(self)["is_last_attempt"] = value
+        return self._lease.is_last_attempt()
 
     def report(self, value: object) -> None:
         """Adds a value to the job's progress, if the job was sent with `output=True`.
@@ -130,11 +124,6 @@ class Job(Record[Body_co]):
         is_in_plain_step = step is not None and step.phase == "running" and not step.inner_names
         return contextlib.nullcontext() if is_in_plain_step else self._open_steps().reporting()
 
-    # Only a job without a type argument matches the first overload. Its steps stay `Any`, because `mypy --strict` would otherwise
-    # reject the casts in programs for 0.6.0.
-    @overload
-    def step(self: Job[NoReturn], name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
-
     @overload
     def step(self, name: str, function: Callable[P, JsonValue], /, *args: P.args, **kwargs: P.kwargs) -> JsonValue: ...
 
@@ -154,12 +143,9 @@ class Job(Record[Body_co]):
 
         Returns:
             The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text. Its static type
-            is the function's if JSON preserves that and the job has a type, as in `Job[Email]`. Otherwise it is `Any`.
+            is the function's if JSON preserves that, and otherwise `Any`.
         """
         return calling.step(self._open_steps(), self._step_guard, name, function, args, kwargs)
-
-    @overload
-    async def step_async(self: Job[NoReturn], name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
 
     @overload
     async def step_async(
@@ -334,7 +320,7 @@ class Job(Record[Body_co]):
 
     def _encoder(self, name: str, queue: object, values: Iterable[object], options: NewJob, *, is_list: bool) -> Callable[[], NewChildren]:
         ordered_key = self.key if self._is_ordered else None
-        # A program that is older than `priority` may have stored a value of its own there.
+        # The handler may have assigned to `self.priority`.
         priority = priority_of(self.headers)
         parent = Parent(self._url, self.queue, self.first_ref, self.headers.get("pico-message-id"), ordered_key, priority)
         return lambda: encode_children(

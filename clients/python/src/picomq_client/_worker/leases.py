@@ -36,9 +36,8 @@ class Lease:
         self.milliseconds: int = message["leaseMs"]
         #: The attempt as the queue counts it now.
         self.attempt: int = message["attempt"]
-        #: None if the job has no limit, or the server has not said.
-        self._attempts_max: int | None = message.get("attemptsMax")
-        self._knows_limit = "attemptsMax" in message
+        #: None if the job has no limit.
+        self._attempts_max: int | None = message["attemptsMax"]
         #: Whether the attempt has ended with a `PermanentError` that the queue will accept.
         self.is_rejected = False
         self.is_first_delivery = self.attempt == 1 and not message.get("redelivered")
@@ -46,7 +45,7 @@ class Lease:
         self.started_at = self.arrived_at
         #: The job's steps and the server's time, if they came with the message. `StepLog` takes them.
         self.delivered_steps: Document | None = message.get("steps")
-        #: Whether the server has said that the job has steps, and has been delivered before. A server of 0.8.0 never says so.
+        #: Whether the server has said that the job has steps, and has been delivered before.
         self.takes_replayed: bool = message.get("takesReplayed", False)
         #: `writing` lasts from the end of the handler until its output is stored, and `settling` until the queue has the outcome.
         self.phase: Literal["running", "writing", "settling"] = "running"
@@ -63,11 +62,9 @@ class Lease:
         #: Tells the handler to stop. It is set if the lease is lost while the handler runs, at a timeout, and by `Delivery` after a halt.
         self.stop_handler = threading.Event()
 
-    def is_last_attempt(self) -> bool | None:
+    def is_last_attempt(self) -> bool:
         if self.is_rejected:
             return True
-        if not self._knows_limit:
-            return None
         return self._attempts_max is not None and self.attempt >= self._attempts_max
 
     def has_passed(self, share: float) -> bool:

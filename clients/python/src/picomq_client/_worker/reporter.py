@@ -66,13 +66,12 @@ class Reporter:
             return
 
         text = "queue %s: attempt %d of job %s failed"
-        if is_last_attempt is not None and not is_removed:
+        if not is_removed:
             text += ", and the job becomes a dead letter" if is_last_attempt else ", and the job will be retried"
             if may_still_succeed:
                 text += ", unless its handler still completes"
         original = error_tracker.original_of(error)
-        # If the server is too old to tell, any attempt may be the last.
-        is_final = is_last_attempt is not False and not is_removed and not may_still_succeed
+        is_final = is_last_attempt and not is_removed and not may_still_succeed
         if is_final:
             error_tracker.capture(original, job)
         level = logging.ERROR if is_final else logging.WARNING
@@ -83,7 +82,7 @@ class Reporter:
 
     def confirm_failure(self, error: BaseException, job: Job) -> None:
         """Call it if a handler that might still have succeeded has not."""
-        if self._on_error is None and job._lease.is_last_attempt() is not False and job._lease.loss != "removed":
+        if self._on_error is None and job._lease.is_last_attempt() and job._lease.loss != "removed":
             self.log_failure(error, job)
 
     def confirm_lost_lease(self, lease: Lease) -> LeaseLost | None:

@@ -11,8 +11,7 @@ A batch goes through these phases:
 
 A job that has failed before gets a batch of its own. So a bad job costs each of its neighbours one attempt, and dies alone. If that
 batch cannot start immediately, the job is released: it may be on its last attempt, which a crash would use up, and other workers may be
-idle. A released job has still used up some of its queue's or key's rate, so each receive asks for only one retry. A server of 0.9.0 has
-no such limit, and `demand.py` then keeps the worker from receiving and releasing the same jobs again and again.
+idle. A released job has still used up some of its queue's or key's rate, so each receive asks for only one retry.
 """
 
 from __future__ import annotations
@@ -23,7 +22,6 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from ..._json import Document
-from .demand import Demand
 from .member import Member
 from .options import BatchSettings
 
@@ -63,7 +61,6 @@ class Gathering:
         self.empty_slots = 0
         #: The size of the jobs that have arrived since that poll started.
         self._received_bytes = 0
-        self._demand = Demand()
 
     def is_completing(self) -> bool:
         """Whether a poll must return immediately, because a batch is waiting for its response."""
@@ -80,22 +77,12 @@ class Gathering:
         if slots < missing and not are_last:
             return 0
         further_batches = max(0, slots - missing) // size
-        if not self._demand.is_for_whole_batches():
-            return min(slots, 1 + further_batches)
         return slots if are_last else missing + further_batches * size
 
     def accepts(self, message: Document) -> bool:
-        """Returns False if the job must be released. Call it for each job of a response, and then `end_response`."""
-        must_run_alone = _must_run_alone(message)
+        """Returns False if the job must be released."""
         closed_count = len(self._waiting) - (0 if self._open is None else 1)
-        if must_run_alone and self._running_count + closed_count >= self._settings.concurrency:
-            self._demand.note_release()
-            return False
-        self._demand.note_job(is_retry=must_run_alone)
-        return True
-
-    def end_response(self) -> None:
-        self._demand.end_response()
+        return not _must_run_alone(message) or self._running_count + closed_count < self._settings.concurrency
 
     def add(self, member: Member) -> None:
         job = member.job

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Sequence
 
 from ..._http.transport import Transport
 from ..._json import Document
@@ -55,11 +54,6 @@ class BatchWorker(Worker):
             self._free_slot(member)
             self._add_outcome(Outcome("release", member.lease))
         return bool(members)
-
-    def _start_jobs(self, jobs: Sequence[ReceivedJob], slots: int) -> int:
-        slots_left = super()._start_jobs(jobs, slots)
-        self._gathering.end_response()
-        return slots_left
 
     def _admit(self, lease: Lease, message: Document) -> bool:
         return self._gathering.accepts(message) and super()._admit(lease, message)

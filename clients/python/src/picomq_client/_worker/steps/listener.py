@@ -86,7 +86,6 @@ class Listener:
                 return
             if response.get("status") == "stale" or response.get("more"):
                 self._log.read_news()
-            # A server of 0.8.0 responds `alone`. A node of 0.8.0 behind a newer one responds without waiting, so there may be no records.
             elif response.get("steps"):
                 self._log.add_news(known_count, response)
 

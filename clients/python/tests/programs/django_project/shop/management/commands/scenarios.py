@@ -10,7 +10,6 @@ import time
 from asgiref.sync import async_to_sync, sync_to_async
 from django import db
 from django.core.management.base import BaseCommand
-from shop import pasted_hook
 from shop.models import Order
 from shop.queues import pico
 
@@ -158,14 +157,11 @@ class Command(BaseCommand):
     def add_arguments(self, parser):
         parser.add_argument("kind", choices=KINDS)
         parser.add_argument("concurrency", type=int)
-        parser.add_argument("--pasted-hook", action="store_true")
 
     def handle(self, kind, concurrency, **options):
         # The collector would close a leaked connection, and so hide the leak.
         gc.disable()
         hook = close_shared_connection if kind == "shared connection" else DjangoJob
-        if options["pasted_hook"]:
-            hook = pasted_hook.DjangoJob
         name = os.environ["QUEUE"]
         handlers = {name: PLAIN_HANDLERS.get(kind, handle_async)}
         if kind == "mixed":
