@@ -18,6 +18,10 @@ export const BATCH_HEADERS_MAX = 131_072;
 /** Request body size (`--max-request-size`), which also bounds a record and a batch. */
 export const REQUEST_BYTES_DEFAULT = 32 * MIB;
 export const REQUEST_BYTES_MAX = 64 * MIB;
+/** The values, including lists and objects, in JSON that the server parses whole. The largest settlement of jobs has 180,000. */
+export const JSON_VALUES_MAX = 250_000;
+/** How deeply such JSON may be nested. */
+export const JSON_DEPTH_MAX = 1000;
 /** Kafka's default for `max.message.bytes`. */
 export const KAFKA_BATCH_BYTES_DEFAULT = MIB + 12;
 /** Producer id, in bytes of UTF-8. */

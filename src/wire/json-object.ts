@@ -1,14 +1,21 @@
 /** Reads the JSON objects in the bodies of requests. */
+
 import { decodeUtf8 } from "../lib/bytes.ts";
 import { isObject, type JsonObject, tryParseJson } from "../lib/encoding/json-value.ts";
 import { invalidBody, PicoError } from "../lib/errors.ts";
 import { KIB } from "../lib/units.ts";
+import { checkJsonLimits } from "./bounded-json.ts";
 import { quoteInput } from "./quote-input.ts";
 
 const BODY_BYTES_MAX = 16 * KIB;
 
 /** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
-export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): JsonObject {
+export function parseObject(body: Uint8Array, example: string, bytesMax?: number): JsonObject {
+  return parseObjectText(decodeBody(body, example, bytesMax), example);
+}
+
+/** The first half of `parseObject`. */
+export function decodeBody(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): string {
   if (body.length > bytesMax) {
     throw new PicoError("payload_too_large", `the body has ${body.length} bytes, the limit is ${bytesMax}`, {
       limit: bytesMax,
@@ -16,6 +23,12 @@ export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_B
   }
   const text = decodeUtf8(body);
   if (text === null) throw invalidBody(`the body is not UTF-8; send JSON such as ${example}`);
+  return text;
+}
+
+/** The second half of `parseObject`. */
+export function parseObjectText(text: string, example: string): JsonObject {
+  checkJsonLimits(text, "the body");
   const value = tryParseJson(text);
   if (isObject(value)) return value;
   throw invalidBody(`the body must be a JSON object such as ${example}; it is ${quoteInput(text)}`);

@@ -7,7 +7,8 @@
 
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
+import { tryParseBoundedJson } from "../../wire/bounded-json.ts";
 import { SQS_ID_HEADER } from "../../wire/jobs.ts";
 import { TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { type Attribute, isAttributeName, isAttributeType, isBinary } from "./message-attributes.ts";
@@ -49,7 +50,7 @@ export function textHeader(name: string, text: string): RecordHeader {
 
 /** Returns the body as SQS carries it, and the attributes. Headers that cannot be attributes are left out. */
 export function fromRecord(record: NewRecord): { readonly body: string; readonly attributes: readonly Attribute[] } {
-  const types = tryParseJson(headerText(record, SQS_HEADERS.types) ?? "{}");
+  const types = tryParseBoundedJson(headerText(record, SQS_HEADERS.types) ?? "{}");
   const attributes = new Map<string, Attribute>();
   for (const { name: header, value } of record.headers) {
     const name = header.startsWith(ESCAPE_PREFIX) ? header.slice(ESCAPE_PREFIX.length) : header;

@@ -2,8 +2,10 @@
  * The attributes of a queue. Those that mean something to every client are the queue's settings. The others, which only this listener
  * applies, are stored as its labels.
  */
-import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
+
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { KIB, MIB } from "../../lib/units.ts";
+import { tryParseBoundedJson } from "../../wire/bounded-json.ts";
 import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LEASE_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { nameInArn } from "./addresses.ts";
 import type { Call, Queue } from "./call.ts";
@@ -179,7 +181,7 @@ function formatRedrivePolicy(deadLetterTargetArn: string, maxReceiveCount: numbe
 
 async function readRedrivePolicy(call: Call, queue: Target, text: string): Promise<{ readonly target: Queue; readonly count: number }> {
   const invalid = (reason: string) => invalidParameter("RedrivePolicy", text, reason);
-  const policy = tryParseJson(text);
+  const policy = tryParseBoundedJson(text);
   if (!isObject(policy)) throw invalid("Redrive policy is not a valid JSON map.");
   const { deadLetterTargetArn: arn, maxReceiveCount = RECEIVE_COUNT_DEFAULT } = policy;
   const name = typeof arn === "string" ? nameInArn(arn) : null;
@@ -197,7 +199,7 @@ async function readRedrivePolicy(call: Call, queue: Target, text: string): Promi
 
 /** Returns the names of the queues that the policy allows, or null if it is invalid. */
 function parseAllowPolicy(text: string): readonly string[] | "all" | null {
-  const policy = tryParseJson(text);
+  const policy = tryParseBoundedJson(text);
   if (!isObject(policy)) return null;
   const { redrivePermission, sourceQueueArns: arns } = policy;
   if (redrivePermission === "allowAll") return "all";

@@ -86,6 +86,32 @@ export function membersOf(text: string): Map<string, string> {
   return members;
 }
 
+/** Like `membersOf` for one member, which takes no memory however many others there are. */
+export function memberOf(text: string, name: string): string | undefined {
+  let member: string | undefined;
+  visitMembers(text, (each, start, end) => {
+    if (each === name) member = text.slice(start, end);
+  });
+  return member;
+}
+
+/** Returns the content of a member that is a string, and undefined for any other. */
+export function stringMemberOf(text: string, name: string): string | undefined {
+  const member = memberOf(text, name);
+  return member?.startsWith('"') ? unquote(member) : undefined;
+}
+
+/** Whether two texts of valid JSON differ at most in the white space between their tokens. */
+export function hasSameTokens(leftText: string, rightText: string): boolean {
+  const left = new JsonTokens(leftText);
+  const right = new JsonTokens(rightText);
+  for (;;) {
+    const first = left.next();
+    if (right.next() !== first || leftText.slice(left.start, left.end) !== rightText.slice(right.start, right.end)) return false;
+    if (first === END) return true;
+  }
+}
+
 /** Returns the text of each element of an array. `text` must be valid JSON. Any other value has no elements. */
 export function elementsOf(text: string): string[] {
   const elements: string[] = [];

@@ -15,6 +15,7 @@ import { requireClient } from "../ownership/client-gone.ts";
 import { errorOfRoute } from "../ownership/owner-down.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { CallOptions, PeerChannel } from "../ownership/peer-channel.ts";
+import { checkPeerRequest } from "../ownership/peer-format.ts";
 import type { RequestHolds } from "../ownership/request-holds.ts";
 import { Reroutes } from "../ownership/reroutes.ts";
 import type { RouteElsewhere, Router } from "../ownership/router.ts";
@@ -129,6 +130,7 @@ function defineCall<Target, Request, Result>(
     const mayBegin = (): boolean =>
       beginByMs === undefined || (clock.monotonicMs() - arrivedMs <= OWNER_WAIT_MS_MAX && metadata.databaseNowMs() <= beginByMs);
     try {
+      checkPeerRequest(message.json);
       const done = isHere ? await runHere(entry, unpack(message), signal, mayBegin) : null;
       return { ...(done !== null && pack(done)), index: view.appliedIndex };
     } catch (error) {

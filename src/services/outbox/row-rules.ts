@@ -12,6 +12,7 @@ import { isObject } from "../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { isCompacted } from "../../metadata/commands/stream-options.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { tryParseBoundedJson } from "../../wire/bounded-json.ts";
 import { pathOfKafkaName } from "../../wire/kafka-name.ts";
 import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
@@ -101,7 +102,7 @@ export function hasId(headers: readonly RecordHeader[]): boolean {
 function toHeaders(json: string | null): RecordHeader[] | string {
   // Some drivers store a missing value as JSON's null.
   if (json === null || json === "null") return [];
-  const parsed: unknown = JSON.parse(json);
+  const parsed = tryParseBoundedJson(json);
   if (!isObject(parsed)) return `headers is ${quoteInput(json)}; it must be a JSON object of texts, such as {"trace": "7f"}`;
   const members = Object.entries(parsed);
   if (members.length > RECORD_HEADERS_MAX) return `the row has ${members.length} headers, the limit is ${RECORD_HEADERS_MAX}`;

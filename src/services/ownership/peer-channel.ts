@@ -10,7 +10,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { olderNodeError } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { decodePeerMessage, encodePeerMessage } from "./peer-format.ts";
+import { checkPeerRequest, decodePeerMessage, encodePeerMessage } from "./peer-format.ts";
 import { type ReplyRoom, UNLIMITED_ROOM } from "./reply-room.ts";
 import type { RouteElsewhere, Router } from "./router.ts";
 
@@ -82,7 +82,7 @@ export class PeerChannel {
 
   /** Handles a message from another node, and returns the reply. */
   async serve(bytes: Uint8Array, signal: AbortSignal, room: ReplyRoom = UNLIMITED_ROOM): Promise<Uint8Array> {
-    const { type, ...request } = decodePeerMessage<{ readonly type: string }>(bytes);
+    const { type, ...request } = decodePeerMessage<{ readonly type: string }>(bytes, checkPeerRequest);
     const handler = this.#handlers.get(type);
     if (handler === undefined) throw new PicoError("incompatible", `another node sent a message of type ${type}; upgrade PicoMQ`, { type });
     return encodePeerMessage(await handler(request as never, signal, room));

@@ -9,12 +9,14 @@
  * The event times of records are the JSON member `eventTimes` next to `records`, which a node that does not know them ignores.
  */
 
+import { JSON_VALUES_MAX } from "../../domain/limits.ts";
 import { PackedBatch, PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
 import { isReference } from "../../engine/records/record-batch.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { type ErrorCode, type ErrorDetails, PicoError } from "../../lib/errors.ts";
 import { readList, writeList } from "../../metadata/commands/field-format.ts";
+import { checkJsonLimits } from "../../wire/bounded-json.ts";
 
 const VERSION = 1;
 const NEW_RECORDS = 1;
@@ -22,6 +24,8 @@ const STORED_RECORDS = 2;
 const PACKED_RECORDS = 3;
 /** Precedes a list with payload references, and is followed by one byte per record. Only a cluster that has payloads sends it. */
 const REFERENCE_MARKS = 4;
+/** A request may carry that of a client, which grows on the way, or a Kafka client's offsets for all partitions of a group. */
+const REQUEST_VALUES_MAX = 4 * JSON_VALUES_MAX;
 
 type Records = readonly NewRecord[] | readonly StoredRecord[] | PackedRecords;
 
@@ -42,13 +46,20 @@ export function encodePeerMessage(message: object): Uint8Array {
   return out.written();
 }
 
+/** Throws `bad_request` if the JSON of a request is beyond the limits. A reply has none, because it may list all that its node has. */
+export function checkPeerRequest(json: string): void {
+  checkJsonLimits(json, "a request from another node", REQUEST_VALUES_MAX);
+}
+
 /** The message comes from a node of the cluster, so its shape is trusted. Records share memory with `bytes`. */
-export function decodePeerMessage<Message>(bytes: Uint8Array): Message {
+export function decodePeerMessage<Message>(bytes: Uint8Array, checkJson?: (json: string) => void): Message {
   const reader = new ByteReader(bytes, 0, bytes.length, "message from another node");
   const version = reader.u8();
   if (version !== VERSION)
     throw new PicoError("incompatible", `another node sent a message of version ${version}; upgrade PicoMQ`, { version });
-  const message: Message = JSON.parse(reader.text(), (member, value) => {
+  const json = reader.text();
+  checkJson?.(json);
+  const message: Message = JSON.parse(json, (member, value) => {
     if (member === "records") return readRecords(reader);
     if (member === "hashes") return readList(reader, (source) => source.u32());
     if (member === "error" && value !== null) return toError(value);

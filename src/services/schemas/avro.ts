@@ -7,6 +7,7 @@ import { DEFAULT_DECIMAL, nearestDecimalType } from "../../domain/typed-column.t
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isJson } from "../../lib/encoding/json-text.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { parseBoundedJson } from "../../wire/bounded-json.ts";
 import { readWholeBytes } from "./avro-whole-bytes.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
@@ -71,8 +72,8 @@ const VARIABLE_DECIMAL: ValueDecoder = {
 /** Throws if the schema is invalid. */
 export function compileAvro({ text, references, avroBytes }: SchemaSource): CompiledSchema {
   const types = new AvroTypes();
-  for (const reference of references) types.compile(JSON.parse(reference.text), "");
-  const schema: unknown = isJson(text) ? JSON.parse(text) : text;
+  for (const reference of references) types.compile(parseBoundedJson(reference.text, "a referenced schema"), "");
+  const schema: unknown = isJson(text) ? parseBoundedJson(text, "the schema") : text;
   const definition: Definition = isObject(schema) ? schema : { type: schema };
   const readWhole = (input: BinaryInput): Uint8Array => readWholeBytes(input, avroBytes, definition.logicalType === "decimal");
   const decoder = definition.type === "bytes" ? binary(definition, readWhole) : types.compile(schema, "");

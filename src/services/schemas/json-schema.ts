@@ -1,7 +1,9 @@
 /** Records with a JSON Schema are JSON already, and are read like bodies without a schema. The schema only gives the types of their columns. */
+
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { hasHalfSurrogate, membersOf, toJsonLine } from "../../lib/encoding/json-text.ts";
+import { hasHalfSurrogate, memberOf, toJsonLine } from "../../lib/encoding/json-text.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { parseBoundedJson } from "../../wire/bounded-json.ts";
 import { jsonOf } from "../values/json-body.ts";
 import { Undecodable } from "./binary-input.ts";
 import { type CompiledSchema, type SchemaSource, type Shape, unionShape, type ValueDecoder } from "./schema.ts";
@@ -17,7 +19,9 @@ const TYPE_SHAPES = new Map<unknown, Shape>([
 ]);
 
 export function compileJsonSchema({ text, references }: SchemaSource): CompiledSchema {
-  const documents = new Map<string, unknown>(references.map((reference) => [reference.name, JSON.parse(reference.text)]));
+  const documents = new Map<string, unknown>(
+    references.map((reference) => [reference.name, parseBoundedJson(reference.text, "a referenced schema")]),
+  );
   const shapes = new Map<object, Shape>();
 
   function shapeOf(schema: unknown, document: unknown): Shape {
@@ -32,7 +36,7 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
       const [name = "", pointer = ""] = $ref.split("#");
       const target = name === "" ? document : documents.get(name);
       const path = pointer.split("/").slice(1);
-      return shapeOf(path.reduce(memberOf, target), target);
+      return shapeOf(path.reduce(propertyOf, target), target);
     }
     if (isObject(properties)) return () => Object.entries(properties).map(([name, property]) => [name, shapeOf(property, document)]);
     const branches = oneOf ?? anyOf;
@@ -41,7 +45,7 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
     return format === "date" ? "date" : unionShape([type].flat().flatMap((name) => TYPE_SHAPES.get(name) ?? []));
   }
 
-  const root: unknown = JSON.parse(text);
+  const root = parseBoundedJson(text, "the schema");
   const title = titleOf(root);
   const typeName = title === null ? null : typeNameOf(title);
   const decoder: ValueDecoder = {
@@ -64,14 +68,14 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
 
 /** Serializers take the title for the name of the record. A schema that declares the field `@type` names its records itself. */
 function titleOf(schema: unknown): string | null {
-  const title = memberOf(schema, "title");
-  return typeof title === "string" && memberOf(memberOf(schema, "properties"), TYPE_STEP) === undefined ? title : null;
+  const title = propertyOf(schema, "title");
+  return typeof title === "string" && propertyOf(propertyOf(schema, "properties"), TYPE_STEP) === undefined ? title : null;
 }
 
 function lacksType(json: string): boolean {
-  return json.startsWith("{") && !(json.includes(TYPE_STEP) && membersOf(json).has(TYPE_STEP));
+  return json.startsWith("{") && !(json.includes(TYPE_STEP) && memberOf(json, TYPE_STEP) !== undefined);
 }
 
-function memberOf(value: unknown, name: string): unknown {
+function propertyOf(value: unknown, name: string): unknown {
   return isObject(value) ? value[name] : undefined;
 }

@@ -4,10 +4,11 @@
  * A registry can have contexts, each with its own ids and subjects. Given a subject, it looks for the context in which that subject has
  * the id, and otherwise uses the default context without saying so. A registry without contexts ignores the parameter.
  */
+
 import type { RegistryConnection } from "../../io/registry-connection.ts";
-import { isJson } from "../../lib/encoding/json-text.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, type PicoError, unavailable } from "../../lib/errors.ts";
+import { tryParseBoundedJson } from "../../wire/bounded-json.ts";
 import { subcode } from "../../wire/error-subcodes.ts";
 import { contextOf, DEFAULT_CONTEXT, isQualified, normalizeContext, qualify } from "./context-names.ts";
 import type { SchemaSource } from "./schema.ts";
@@ -104,7 +105,7 @@ function versionPath(subject: string, version: number | "latest"): string {
 
 interface RegistryResponse {
   readonly status: number;
-  /** Null unless it is JSON. */
+  /** Null unless it is JSON within the limits. */
   readonly body: unknown;
 }
 
@@ -115,7 +116,7 @@ async function request(registry: RegistryConnection, path: string): Promise<Regi
       details: subcode("schema_registry"),
     });
   });
-  return { status, body: isJson(text) ? JSON.parse(text) : null };
+  return { status, body: tryParseBoundedJson(text) ?? null };
 }
 
 /** `isGuess` says that the subject in the path may not exist, and that the credentials may then give no access to it. */

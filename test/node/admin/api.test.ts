@@ -85,6 +85,11 @@ test("unknown fields in a body are ignored unless the schema forbids them", asyn
 });
 
 test("a deeply nested body returns a short 400", async () => {
-  const response = await postJson("/admin/nodes/2", `{"slots":${"[".repeat(2000)}${"]".repeat(2000)}}`);
+  const response = await postJson("/admin/nodes/2", `{"slots":${"[".repeat(999)}${"]".repeat(999)}}`);
   expect([response.status, await response.json()]).toEqual([400, { error: "slots of the body is a list: Expected integer" }]);
+});
+
+test("a body beyond the limit on nesting is refused with that limit", async () => {
+  const response = await postJson("/admin/nodes/2", `{"slots":${"[".repeat(30_000)}${"]".repeat(30_000)}}`);
+  expect([response.status, (await response.json()).error]).toEqual([400, expect.stringContaining("nested more than 1000 levels deep")]);
 });

@@ -3,11 +3,12 @@
 import type { IncomingMessage } from "node:http";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
-import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import { emptyPeerMessage, type PeerTransport } from "../../../services/ownership/peer-channel.ts";
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
+import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
 import { FORWARD_HEADERS } from "../server/forward-headers.ts";
 import { ConnectionPool, type PeerTls } from "./connection-pool.ts";
 import { HANDOVER_HEADER } from "./headers.ts";
@@ -142,7 +143,7 @@ function toError(nodeId: number, status: number, body: Uint8Array): PicoError {
 }
 
 function errorCodeOf(body: Uint8Array): unknown {
-  const document = tryParseJson(decodeUtf8(body) ?? "");
+  const document = tryParseBoundedJson(decodeUtf8(body) ?? "");
   return isObject(document) ? document.error : undefined;
 }
 

@@ -1,8 +1,9 @@
 /** Tells a node's own 503, after which a request has had no effect, from that of a gateway, which may have delivered the request. */
 
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
 import { SUBCODE_HEADER } from "../../../wire/header-names.ts";
 
 /** The codes of streams, of groups and of subscriptions. */
@@ -22,7 +23,7 @@ export function isPeerRejection(method: string, { status, headers }: Response, b
   if (status !== 503 || !headers.has("retry-after")) return false;
   // It has no body to check, and no effect in any case.
   if (method === "HEAD") return true;
-  const document = tryParseJson(decodeUtf8(body) ?? "");
+  const document = tryParseBoundedJson(decodeUtf8(body) ?? "");
   const error = isObject(document) ? document.error : null;
   return UNAVAILABLE_CODES.includes(isObject(error) ? error.code : error);
 }

@@ -39,8 +39,8 @@ const LOOKING_SHARE = 1 / 8;
 const SHORT_SHARE = 1 / 4;
 /** One request counts as at most this share of the permits. That leaves room for lighter ones, but not for a second of its size. */
 const REQUEST_SHARE_MAX = 0.6;
-/** A value within a job's own JSON is only parsed. */
-const JOB_VALUE_BYTES = 32;
+/** A value that is only parsed, such as one within a job's own JSON. */
+const PARSED_VALUE_BYTES = 32;
 
 /** The part of an `Exchange` that permits concern. */
 interface PermittedRequest {
@@ -111,8 +111,8 @@ function keptBytesOf(body: Uint8Array | null): number {
 }
 
 function weigh(body: Uint8Array, valueBytes: number): number {
-  const { requestValues, jobValues } = countValues(body);
-  return body.length + requestValues * valueBytes + jobValues * JOB_VALUE_BYTES;
+  const { requestValues, parsedValues } = countValues(body);
+  return body.length + requestValues * valueBytes + parsedValues * PARSED_VALUE_BYTES;
 }
 
 function reserveIn(room: Room, wantedBytes: number, share = 1): Disposable | null {

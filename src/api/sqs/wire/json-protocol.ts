@@ -1,8 +1,8 @@
 /** The JSON protocol, which current SDKs use. */
 
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { BACKSLASH, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "../../../lib/encoding/ascii.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
+import { findJsonExcess } from "../../../wire/bounded-json.ts";
 import { SqsError, shown } from "./errors.ts";
 import { Input } from "./input.ts";
 import { type Protocol, REQUEST_ID_HEADER } from "./protocol.ts";
@@ -20,8 +20,10 @@ export const JSON_PROTOCOL: Protocol = {
     if (!target.startsWith(TARGET_PREFIX)) {
       throw new SqsError("InvalidAction", `The target ${shown(target)} is not an action of SQS, the only service of this endpoint.`);
     }
-    if (hasTooManyValues(body)) throw new SqsError("SerializationException", `The request body has more than ${VALUES_MAX} values.`);
-    const members = body.length === 0 ? {} : tryParseJson(decodeUtf8(body) ?? "");
+    const text = body.length === 0 ? "{}" : (decodeUtf8(body) ?? "");
+    const excess = findJsonExcess(text, VALUES_MAX);
+    if (excess !== null) throw new SqsError("SerializationException", `The request body ${excess}.`);
+    const members = tryParseJson(text);
     if (!isObject(members)) throw new SqsError("SerializationException", "The request body must be a JSON object in UTF-8.");
     return { action: target.slice(TARGET_PREFIX.length), input: new Input(members) };
   },
@@ -35,17 +37,3 @@ export const JSON_PROTOCOL: Protocol = {
     return new Response(JSON.stringify({ __type: jsonType, message }), { status, headers });
   },
 };
-
-/** Parsing megabytes of tiny values would hold up the node for most of a second. Counting them takes milliseconds. */
-function hasTooManyValues(body: Uint8Array): boolean {
-  if (body.length <= VALUES_MAX) return false;
-  let count = 0;
-  let isInString = false;
-  for (let at = 0; at < body.length && count <= VALUES_MAX; at++) {
-    const byte = body[at];
-    if (byte === BACKSLASH) at += 1;
-    else if (byte === QUOTE) isInString = !isInString;
-    else if (!isInString && (byte === COMMA || byte === OPEN_BRACE || byte === OPEN_BRACKET)) count += 1;
-  }
-  return count > VALUES_MAX;
-}

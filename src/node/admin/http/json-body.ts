@@ -1,11 +1,13 @@
 /** Reads the small JSON bodies of admin requests. */
+
 import type { TSchema } from "@sinclair/typebox";
 import { TypeCompiler, type ValueError } from "@sinclair/typebox/compiler";
 import { RequestBodies } from "../../../api/http/server/request-body.ts";
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { mimeOf } from "../../../lib/encoding/mime.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
+import { parseBoundedJson } from "../../../wire/bounded-json.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { annotate } from "../schemas/response-schema.ts";
 import { exchangeOf } from "./api-request.ts";
@@ -80,9 +82,9 @@ function summarize(value: unknown): string {
 
 function parseJson(bytes: Uint8Array): unknown {
   try {
-    return JSON.parse(utf8Decoder.decode(bytes));
+    return parseBoundedJson(utf8Decoder.decode(bytes), "the body");
   } catch (error) {
-    throw badRequest("the body is not valid JSON", "body", error);
+    throw isPicoError(error) ? error : badRequest("the body is not valid JSON", "body", error);
   }
 }
 

@@ -1,10 +1,12 @@
 /** Gets a provider's configuration and public keys, as OpenID Connect Discovery describes. No address ever comes from a token. */
+
 import type { JWK } from "jose";
 import { isSecureUrl } from "../../../domain/auth/oidc-settings.ts";
 import type { ProviderConnection } from "../../../io/provider-connection.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import { parseBoundedJson } from "../../../wire/bounded-json.ts";
 import { quote } from "./quote.ts";
 
 /** For both requests together. */
@@ -47,7 +49,7 @@ async function getDocument(connection: ProviderConnection, url: string, signal: 
   try {
     const { status, text } = await connection.get(url, signal);
     if (status !== 200) throw new Error(`the status is ${status}`);
-    const document: unknown = JSON.parse(text);
+    const document = parseBoundedJson(text, "the response");
     if (!isObject(document)) throw new Error("the response is not a JSON object");
     return document;
   } catch (error) {

@@ -2,20 +2,14 @@
  * Compares two exported files by their records. The same records give other bytes in another release, or after the content type has
  * changed, so this reads only what every layout has: the offset, the time, the key and the body of each.
  */
-import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+
+import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import { isJson, membersOf, toJsonLine, unquote } from "../../../lib/encoding/json-text.ts";
 import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
+import { findJsonExcess } from "../../../wire/bounded-json.ts";
 import { loadParquet } from "./load-encoder.ts";
 
 const LINE_BREAK = 0x0a;
-
-interface Line {
-  readonly seq: number;
-  readonly timestamp: string;
-  readonly key: string | null;
-  readonly key_binary: string | null;
-  readonly value: unknown;
-  readonly value_binary: string | null;
-}
 
 /**
  * Whether `found` has each record of `expected`, and none from the offset `to` on. It may have others below that, which a trim or
@@ -42,23 +36,25 @@ async function fingerprintLines(bytes: Uint8Array): Promise<Map<number, bigint>>
   for (let start = 0; start < bytes.length; ) {
     const end = bytes.indexOf(LINE_BREAK, start);
     if (end < 0) throw new SyntaxError("the last line is cut off");
-    const line: Line = JSON.parse(utf8Decoder.decode(bytes.subarray(start, end)));
-    const key = line.key_binary === null ? textOrNull(line.key) : Uint8Array.fromBase64(line.key_binary);
-    fingerprints.set(line.seq, fingerprintOf(Date.parse(line.timestamp), key, bodyOf(line)));
+    const line = utf8Decoder.decode(bytes.subarray(start, end));
+    if (!isJson(line)) throw new SyntaxError("a line is not JSON");
+    const members = membersOf(line);
+    const read = (name: string) => JSON.parse(members.get(name) ?? "");
+    const key = read("key_binary") === null ? textOrNull(read("key")) : Uint8Array.fromBase64(read("key_binary"));
+    const body = bodyOf(members.get("value") ?? "null", read("value_binary"));
+    fingerprints.set(read("seq"), fingerprintOf(Date.parse(read("timestamp")), key, body));
     start = end + 1;
   }
   return fingerprints;
 }
 
-/** Parsing has lost the spelling of a JSON value, so a body that is JSON gets one spelling, whichever column holds it. */
-function bodyOf({ value, value_binary: binary }: Line): Uint8Array | null {
-  if (binary === null && typeof value !== "string") return textOrNull(value === null ? null : JSON.stringify(value));
-  const bytes = binary === null ? utf8Encoder.encode(String(value)) : Uint8Array.fromBase64(binary);
-  try {
-    return utf8Encoder.encode(JSON.stringify(JSON.parse(utf8Decoder.decode(bytes))));
-  } catch {
-    return bytes;
-  }
+/** A body that is JSON gets one spelling, whichever column holds it. One that is too large to parse only loses its line breaks. */
+function bodyOf(value: string, binary: string | null): Uint8Array | null {
+  if (binary === null && value === "null") return null;
+  const bytes = binary === null ? utf8Encoder.encode(unquote(value)) : Uint8Array.fromBase64(binary);
+  const text = decodeUtf8(bytes);
+  if (text === null || !isJson(text)) return bytes;
+  return utf8Encoder.encode(findJsonExcess(text) === null ? JSON.stringify(JSON.parse(text)) : toJsonLine(text));
 }
 
 function textOrNull(text: string | null): Uint8Array | null {

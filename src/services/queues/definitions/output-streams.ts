@@ -6,8 +6,7 @@
  */
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { elementsOf, membersOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
-import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
+import { elementsOf, isJson, membersOf, stringMemberOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome, parseRef } from "../../../wire/jobs.ts";
 import { OUTPUT_TTL_MS_DEFAULT, OUTPUT_TTL_MS_MIN, type QueueSettings } from "../../../wire/queue-settings.ts";
@@ -137,9 +136,9 @@ export function toTextRecord(text: string): NewRecord {
 
 /** Decodes an event. An output is an ordinary stream to which a client can append anything, so any other record counts as progress. */
 export function fromEventRecord({ text }: { readonly text: string }): EventText {
-  const value = tryParseJson(text);
-  if (isObject(value) && typeof value.type === "string") return { type: value.type, text };
-  return valueEvent("progress", value === undefined ? JSON.stringify(text) : text);
+  if (!isJson(text)) return valueEvent("progress", JSON.stringify(text));
+  const type = stringMemberOf(text, "type");
+  return type === undefined ? valueEvent("progress", text) : { type, text };
 }
 
 /** Returns the texts of `progress` and `result` in a report's JSON text, which must be valid. */

@@ -7,7 +7,9 @@
  * The replacement's id has the form of a moved job's id. Every client then shows the sender's id instead, and does not pass the
  * replacement's `deliverAt` on.
  */
+
 import type { NewRecord, RecordHeader, StoredRecord } from "../../../engine/records/record.ts";
+import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
 import { formatCopyId, RERUN_HEADER } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { headerText, textHeader } from "./record-headers.ts";
@@ -38,13 +40,9 @@ export function headersOfMark(mark: RerunMark): RecordHeader[] {
 export function rerunMarkOf(record: NewRecord): RerunMark | null {
   const text = headerText(record, RERUN_HEADER);
   if (text === null) return null;
-  try {
-    const mark: RerunMark | null = JSON.parse(text);
-    return typeof mark?.atMs === "number" && mark.id === headerText(record, MESSAGE_HEADERS.messageId) ? mark : null;
-  } catch {
-    // Any sender can set a header of this name.
-    return null;
-  }
+  // Any sender can set a header of this name.
+  const mark = tryParseBoundedJson(text) as RerunMark | null | undefined;
+  return typeof mark?.atMs === "number" && mark.id === headerText(record, MESSAGE_HEADERS.messageId) ? mark : null;
 }
 
 export function withoutRerunMark(record: StoredRecord): StoredRecord {

@@ -1,10 +1,13 @@
 /** Tells workers of a wake: calls the webhook, or appends an event to the wake stream, wherever that is. */
+
 import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { parseRetryAfter } from "../../../lib/encoding/retry-after.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
+import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { callbackUrl, linkDocument, linkPath } from "../documents.ts";
 import type { Offer, WebhookTransport } from "../subscription-service.ts";
@@ -101,9 +104,6 @@ export class Notifier {
 }
 
 function isDone(reply: Uint8Array): boolean {
-  try {
-    return JSON.parse(decodeUtf8(reply) ?? "")?.done === true;
-  } catch {
-    return false;
-  }
+  const document = tryParseBoundedJson(decodeUtf8(reply) ?? "");
+  return isObject(document) && document.done === true;
 }

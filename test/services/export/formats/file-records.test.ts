@@ -1,7 +1,9 @@
 /** An export may find a file at the key that it has planned. It takes that file for its own only if the records are the same. */
+
 import { describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { JSON_VALUES_MAX } from "../../../../src/domain/limits.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
 import { holdsSameRecords } from "../../../../src/services/export/formats/file-records.ts";
 import { loadEncoder } from "../../../../src/services/export/formats/load-encoder.ts";
@@ -48,6 +50,13 @@ describe.each(["parquet", "jsonl"] as const)("%s", (format) => {
   test("a file may have records that the stream has dropped since", async () => {
     const found = await fileOf("text/plain", [first, second]);
     for (const kept of [first, second]) expect(await holdsSameRecords(format, found, await fileOf("text/plain", [kept]), 2)).toBe(true);
+  });
+
+  test("a body with too many values to parse is compared as text", async () => {
+    const fileWith = (type, last) => fileOf(type, [recordAt(0, `[\n${"{},".repeat(JSON_VALUES_MAX)}${last}]`)]);
+    const found = await fileWith("application/json", 1);
+    expect(await holdsSameRecords(format, found, await fileWith("text/plain", 1), 1)).toBe(true);
+    expect(await holdsSameRecords(format, found, await fileWith("text/plain", 2), 1)).toBe(false);
   });
 
   test("a file that is cut off is refused", async () => {

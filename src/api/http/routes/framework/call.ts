@@ -3,15 +3,17 @@
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../../lib/async/maybe-promise.ts";
 import type { LineName } from "../../../../lib/async/turn-queue.ts";
-import { decodeUtf8 } from "../../../../lib/bytes.ts";
+import { isJson } from "../../../../lib/encoding/json-text.ts";
 import type { JsonObject } from "../../../../lib/encoding/json-value.ts";
 import { unavailable } from "../../../../lib/errors.ts";
 import type { Act, ActsOf } from "../../../../services/audit/acts.ts";
-import { parseObject } from "../../../../wire/json-object.ts";
+import { findJsonExcess } from "../../../../wire/bounded-json.ts";
+import { decodeBody, parseObject, parseObjectText } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";
 import { auditRequest } from "../../access/audit.ts";
 import type { StreamProtocol } from "../../pipeline/stream-protocol.ts";
 import type { Exchange, ResponseHeaders } from "../../server/exchange.ts";
+import { withoutJobValues } from "../../server/json-values.ts";
 import { suspendIdleTimer } from "../../server/listener.ts";
 import { DOCUMENT_BYTES, jsonWorkBytes, releasePermit, withPermit } from "../../server/request-permits.ts";
 import { NO_STORE } from "../../server/response.ts";
@@ -71,10 +73,16 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
   /** Checks only that the body is a JSON object. */
   readonly uncheckedBody = async (): Promise<JsonObject> => this.#parse(await this.#readBody());
 
-  /** Like `body`, and also returns its JSON text. Only that has the digits of a number that a double cannot hold. */
+  /**
+   * Like `body`, for a request with a job's own values, and also returns its JSON text. Take those values from the text: only that has the
+   * digits of a number that a double cannot hold, and a large list or object is left empty in `body`.
+   */
   readonly bodyWithText = async (): Promise<{ readonly body: Static<Body>; readonly text: string }> => {
     const bytes = await this.#readBody();
-    return { body: readValue(this.expected.schema, this.#parse(bytes), "the body"), text: decodeUtf8(bytes) ?? "" };
+    const example = JSON.stringify(this.expected.example);
+    const text = decodeBody(bytes, example, this.expected.bodyBytesMax);
+    const parsedText = findJsonExcess(text) !== null && isJson(text) ? withoutJobValues(bytes) : text;
+    return { body: readValue(this.expected.schema, parseObjectText(parsedText, example), "the body"), text };
   };
 
   /** Resolves once the body may be parsed. The response to a settlement or an append is no larger than its body suggests. */

@@ -4,7 +4,7 @@
  *
  * If a child has ended without a result for a reason that its sender can fix, the end gets an error that says so.
  */
-import { isObject } from "../../../../lib/encoding/json-value.ts";
+import { memberOf, stringMemberOf } from "../../../../lib/encoding/json-text.ts";
 import { isPicoError, PicoError } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
 import { formatRef, type JobOrigin, RESULT_ERROR_MEMBER, refPrefixOf } from "../../../../wire/jobs.ts";
@@ -106,9 +106,9 @@ export class ChildReader {
  * event, and this copies that reason into the end.
  */
 function explainMissingResult(events: readonly string[]): string {
-  const { value } = JSON.parse(events.findLast((event) => event !== END_WITHOUT_RESULT) ?? "{}");
-  const problem = isObject(value) ? value[RESULT_ERROR_MEMBER] : undefined;
-  if (typeof problem !== "string") return END_WITHOUT_RESULT;
+  const event = events.findLast((each) => each !== END_WITHOUT_RESULT) ?? "{}";
+  const problem = stringMemberOf(memberOf(event, "value") ?? "{}", RESULT_ERROR_MEMBER);
+  if (problem === undefined) return END_WITHOUT_RESULT;
   const error = `the job succeeded, so do not send it again, but its result could not be stored: ${problem}`;
   return toStorableEnd(plainEvent({ type: "removed", error, outcome: "succeeded" }).text);
 }

@@ -2,7 +2,7 @@
  * Applies the size limits to the end of a child job, before that end is copied into its parent's steps. A child's end is the last event of
  * its output: a result, or the reason why there is none. A result that is too large or too deeply nested is replaced with an error.
  */
-import { depthOf, membersOf } from "../../../../lib/encoding/json-text.ts";
+import { depthOf, memberOf, stringMemberOf } from "../../../../lib/encoding/json-text.ts";
 import { MIB } from "../../../../lib/units.ts";
 import { CALL_RESULTS_BYTES_MAX, JOB_OUTCOMES, STEP_VALUE_BYTES_MAX, STEP_VALUE_DEPTH_MAX } from "../../../../wire/jobs.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../../wire/queue-settings.ts";
@@ -15,14 +15,13 @@ import { parseEndedStep, toEndedStep } from "../steps/call-format.ts";
  * have appended it in any form and size. An event that is neither a result nor a death becomes `removed`.
  */
 export function toStorableEnd(event: string): string {
-  const members = membersOf(event);
-  const parse = (name: string): unknown => JSON.parse(members.get(name) ?? "null");
-  if (parse("type") === "result") return toStorableResult(members.get("value") ?? "null");
-  const error = parse("error");
-  const outcome = JOB_OUTCOMES.find((each) => each === parse("outcome"));
+  const type = stringMemberOf(event, "type");
+  if (type === "result") return toStorableResult(memberOf(event, "value") ?? "null");
+  const givenOutcome = stringMemberOf(event, "outcome");
+  const outcome = JOB_OUTCOMES.find((each) => each === givenOutcome);
   return plainEvent({
-    type: parse("type") === "dead" ? "dead" : "removed",
-    error: typeof error === "string" ? error.slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed() : "",
+    type: type === "dead" ? "dead" : "removed",
+    error: (stringMemberOf(event, "error") ?? "").slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed(),
     ...(outcome !== undefined && { outcome }),
   }).text;
 }

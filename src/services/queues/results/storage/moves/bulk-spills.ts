@@ -6,6 +6,7 @@
  * The records come from three places. Inline ones are in the queue's state. Packed ones (of ended jobs) and parked ones (of jobs that are
  * dead or asleep) are in hidden streams, in records that are called packs.
  */
+import { memberOf, stringMemberOf } from "../../../../../lib/encoding/json-text.ts";
 import { PicoError } from "../../../../../lib/errors.ts";
 import { listOutputs } from "../../../definitions/output-streams.ts";
 import { chunksOf } from "../../../state/format/state-table.ts";
@@ -121,9 +122,13 @@ function mayHaveUnfinishedChild({ texts }: ParkedCopy): boolean {
   const withResult = new Set<string>();
   let childCount = 0;
   for (const text of texts) {
-    const { type, name, value } = JSON.parse(text);
-    if (type === "call") childCount += value.refs.length;
-    if (type === "ended" && value.end.type === "result") withResult.add(`${value.index} ${name}`);
+    const type = stringMemberOf(text, "type");
+    // The values of other steps, and the results of children, may be too large to parse.
+    const value = memberOf(text, "value") ?? "{}";
+    if (type === "call") childCount += JSON.parse(value).refs.length;
+    if (type === "ended" && stringMemberOf(memberOf(value, "end") ?? "{}", "type") === "result") {
+      withResult.add(`${memberOf(value, "index")} ${stringMemberOf(text, "name")}`);
+    }
   }
   return withResult.size < childCount;
 }
