@@ -29,6 +29,11 @@ const NAME_LENGTH_MAX = 120;
 /** A number is taken for a time only if its name says so too, and has no other unit, because ids and durations are in the same range. */
 const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|created|updated)(?:[^a-z]?(?:(ms|us|ns)|s|millis|utc))?$/;
 const DURATION_NAME = /(?:^|[^a-z])(?:cpu|elapsed|duration|latency|response|total|wait)[^a-z]?time/;
+/**
+ * For the whole numbers of plain files. It leaves digits free, so that engines can read it together with `decimal(38,18)`, to which it
+ * widens. DuckDB would round that to nine digits after the point beside a `decimal(38,9)`.
+ */
+const WIDE_WHOLE_TYPE = "decimal(29,9)";
 const ID_NAME = /(?:^|[^a-z])id$/;
 /** A number such as 2026033103 or 2603310359, which spells a date and an hour, and would also pass for seconds since 1970. */
 const CALENDAR_DIGITS = /^(?:19\d\d|20\d\d|2\d)(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])(?:[01]\d|2[0-3])/;
@@ -212,7 +217,7 @@ function typeOf(path: string, sample: readonly string[], isTable: boolean): Colu
   if (values.some((json) => json[0] === "{" || json[0] === "[")) return "json";
   if (values.every((json) => holdsExactly("boolean", json))) return "boolean";
   const name = path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
-  const wholeType = isTable || ID_NAME.test(name) ? "long" : DEFAULT_DECIMAL;
+  const wholeType = isTable || ID_NAME.test(name) ? "long" : WIDE_WHOLE_TYPE;
   const candidates = [...timeTypesOf(name, values), ...numberTypesOf(values, hasNotFinite, wholeType)];
   return candidates.find((type) => values.every((json) => holdsExactly(type, json))) ?? "string";
 }

@@ -119,7 +119,6 @@ test("new plain files get a wider type for a number that even the wide guess can
   await flush("/shares");
   await append("/shares", '{"share":0.30000000000000004}');
   const directory = await flush("/shares");
-  const query = `select count(share), sum(share)::double from read_parquet('${directory}/*/*.parquet', union_by_name = true)`;
-  const newest = `select share from read_parquet('${directory}/*/*1.parquet')`;
-  expect(JSON.parse(await runScript("query.py", query, newest))).toEqual([[[2, 1.3]], [["0.300000000000000040"]]]);
+  const query = `select count(share), sum(share) from read_parquet('${directory}/*/*.parquet', union_by_name = true)`;
+  expect(JSON.parse(await runScript("query.py", query))).toEqual([[[2, "1.300000000000000040"]]]);
 });

@@ -175,3 +175,15 @@ test("the type of an event gets a column even if its fields are too many", () =>
   const { columns } = proposeColumns([Buffer.from(body)], [], [{ path: "@type", type: "string" }]);
   expect(columns[0]).toEqual({ name: "type", path: "@type", type: "string" });
 });
+
+test("for plain files, whole numbers get a type that holds fractions, unless they are ids", () => {
+  const body = Buffer.from('{"id":1,"userId":2,"order":{"id":3,"paid":4},"hash":18446744073709551616}');
+  const typesFor = (isTable: boolean) => proposeColumns([body], [], [], { isTable }).columns.map(({ type }) => type);
+  expect(typesFor(false)).toEqual(["long", "long", "long", "decimal(29,9)", "string"]);
+  expect(typesFor(true)).toEqual(["long", "long", "long", "long", "string"]);
+});
+
+test("a field is not given the name that a standard column may need", () => {
+  const { columns } = proposeColumns([Buffer.from('{"key":"a","pico_key":"b"}')], []);
+  expect(columns.map(({ name }) => name)).toEqual(["key", "pico_key_2"]);
+});
