@@ -197,10 +197,11 @@ def test_the_400_of_the_server_is_raised_and_changes_nothing():
     assert server.send(RECEIVE)["lostRequests"] == [lost]
 
 
-def test_the_400_of_a_gateway_is_temporary_only_once_a_request_has_passed_it():
+def test_the_400_of_a_gateway_is_temporary_three_times_in_a_row():
     server = Server()
-    before, after = (PicoError("bad request", status=400, outcome_unknown=True) for _ in range(2))
-    server.fail(before)
+    errors = [PicoError("bad request", status=400, outcome_unknown=True) for _ in range(5)]
+    for error in errors[:4]:
+        server.fail(error)
     server.send(RECEIVE)
-    server.fail(after)
-    assert (before.is_temporary, after.is_temporary) == (False, True)
+    server.fail(errors[4])
+    assert [error.is_temporary for error in errors] == [True, True, True, False, True]

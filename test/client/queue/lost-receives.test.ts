@@ -8,7 +8,7 @@ import { ManualClock } from "../../support/manual-clock.ts";
 
 const ERROR_CODES = { 403: "permission_denied", 404: "not_found", 503: "unavailable" };
 
-type Failure = keyof typeof ERROR_CODES | "reset";
+type Failure = keyof typeof ERROR_CODES | "reset" | "gateway";
 
 interface Body {
   readonly requestId?: string;
@@ -23,6 +23,7 @@ function clientWith(...failures: Failure[]) {
     bodies.push(JSON.parse(new TextDecoder().decode(init.body)));
     const failure = failures.shift();
     if (failure === "reset") throw new TypeError("the connection was reset");
+    if (failure === "gateway") return new Response("<h1>Bad Request</h1>", { status: 400 });
     if (failure === undefined) return Response.json({ messages: [], stale: [] });
     return Response.json({ error: ERROR_CODES[failure], message: "refused" }, { status: failure });
   };
@@ -67,6 +68,11 @@ test("an extension names no lost receive", async () => {
   await queue.settle({ extend: [{ receipt: "1", leaseMs: 1000 }] });
   await queue.receive();
   expect(bodies.map(({ lostRequests }) => lostRequests)).toEqual([undefined, undefined, idOf(0)]);
+});
+
+test("a gateway's 400 can be retried three times in a row", async () => {
+  const { queue } = clientWith("gateway", "gateway", "gateway", "gateway");
+  for (const isRetryable of [true, true, true, false]) await expect(queue.receive()).rejects.toMatchObject({ status: 400, isRetryable });
 });
 
 test("in a long outage, a queue keeps the first and the last ids", () => {

@@ -94,15 +94,9 @@ export const LOST_DELIVERY_SCENARIOS: readonly StagedScenario[] = [
     async play(stage) {
       const loss = loseFirstDelivery(stage, { kind: "drop" });
       let namingCount = 0;
-      stage.rule = (request) => {
-        // The first receive gets the first job, and so shows that the gateway leads to the server.
-        if (request === stage.requests.find(({ body }) => body.requestId !== undefined)) return PASS;
-        return request.body.lostRequests !== undefined && ++namingCount === 1 ? GATEWAY_400 : loss.rule(request);
-      };
+      stage.rule = (request) => (request.body.lostRequests !== undefined && ++namingCount === 1 ? GATEWAY_400 : loss.rule(request));
       await stage.createQueues(["jobs"], { attemptsMax: 1 });
-      await stage.send("jobs");
       await stage.startWorker();
-      await stage.runJobs(1);
       const job = await sendToIdleWorker(stage);
       await stage.runJobs(1);
       assert.equal(await stage.outcomeOf(job), "succeeded");
