@@ -257,7 +257,8 @@ async function readPatch(
 /** A configuration can be sent back as it is, so the fields that only report something are accepted and ignored. */
 function isEchoed(field: string, value: unknown, kafkaTopic: string | null): boolean {
   if (field !== "kafkaTopic") return field === "filesStatus" || (field === "partitions" && value === null);
-  if (value === kafkaTopic) return true;
+  // An elastic topic reports null, although its name has a form for Kafka.
+  if (value === null || value === kafkaTopic) return true;
   throw invalidMember(field, `${JSON.stringify(kafkaTopic)} or left out, because it follows from the stream's name`, value);
 }
 
