@@ -52,7 +52,7 @@ async function measure(count: number, isDelayed: boolean): Promise<string[]> {
     server = await ServerProcess.start(command, join(directory, "log"));
     const beforeMib = await settledMib();
     const queue = client.queue("jobs");
-    await queue.create();
+    await queue.create({ source: "/jobs" });
     for (let left = BATCH; left > 0; ) {
       const messages = await queue.receive({ max: left, waitMs: 10_000 });
       await queue.settle({ ack: messages.map(({ receipt }) => receipt) });

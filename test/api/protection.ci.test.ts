@@ -175,7 +175,7 @@ test("the owner refuses a removal as soon as another node has acknowledged the p
   await using cluster = await startSecureCluster();
   const { redirecting: owner, forwarding: other } = cluster;
   await ok(ROOT, `${owner.pico}/orders`, { method: "PUT", body: "kept" });
-  await ok(ROOT, `${other.pico}/_sys/queues/orders`, { method: "PUT", body: { protected: true } });
+  await ok(ROOT, `${other.pico}/_sys/queues/orders`, { method: "PUT", body: { source: "/orders", protected: true } });
   expect(await statusOf(ROOT, `${owner.pico}/orders`, { method: "POST", headers: { "pico-trim-seq": "1" } })).toBe(409);
   expect(await statusOf(ROOT, `${other.pico}/orders`, { method: "DELETE" })).toBe(409);
 });

@@ -61,6 +61,7 @@ export function testContext(
     groups: fakeService("groups", { forClient: () => fakeService("groups") }),
     queues: fakeService("queues", {
       revealOutput: () => null,
+      checkStreamCreation: () => {},
       outputs: fakeService("outputs", { prefixes: () => [], listedPrefixes: () => [], followNames: async () => {} }),
     }),
     router: { route: () => ({ kind: "here" }), isLost: () => false },

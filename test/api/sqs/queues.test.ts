@@ -57,11 +57,16 @@ describe("a queue", () => {
 
   test("leaves the retention and the records of an existing stream alone", async () => {
     await fetch(`${node.pico}/events`, { method: "PUT" });
-    await fetch(`${node.pico}/events`, { method: "POST", body: "old" });
     const queue = await client.createQueue("events", { MessageRetentionPeriod: "60" });
+    await fetch(`${node.pico}/events`, { method: "POST", body: "old" });
     expect([await retentionOf("/events"), await queue.receiveBodies()]).toEqual([null, ["old"]]);
     await queue.call("DeleteQueue");
     expect(await (await fetch(`${node.pico}/events?format=raw`)).text()).toBe("old");
+  });
+
+  test("is refused if the stream of its name has records", async () => {
+    await fetch(`${node.pico}/history`, { method: "PUT", body: "old" });
+    await expect(client.createQueue("history")).rejects.toThrow("already has records, which would become messages");
   });
 
   test.each([

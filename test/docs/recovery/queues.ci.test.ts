@@ -67,7 +67,7 @@ test(
         expect(await listJobs(machine, "emails")).toBe("ready\tsent since the purge\nready\temail 0\nready\temail 1\n");
 
         await machine.append("/invoices", "finished long ago");
-        await machine.succeed(`pico queue create invoices --trim off --deduplication ${WINDOW_MS}ms`);
+        await machine.succeed(`pico queue create invoices --source /invoices --trim off --deduplication ${WINDOW_MS}ms`);
         await sendWithReusedId(machine, "/invoices", "invoice 1", "invoice 2");
         await machine.request("POST", "/_sys/queues/invoices/purge");
         await machine.append("/invoices", "sent since the purge");

@@ -147,6 +147,7 @@ function dispatch(protocol: StreamProtocol, exchange: Exchange, name: string): M
     case "HEAD":
       return headOfDurableStream(context, exchange, name);
     case "PUT":
+      context.queues.checkStreamCreation(name);
       return createOrKeep(
         exchange,
         () => create(protocol, exchange, name),

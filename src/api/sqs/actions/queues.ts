@@ -71,6 +71,10 @@ async function create(call: Call, name: string, isFifo: boolean, { settings }: A
   try {
     await call.queues.create(call.storedName(name), { attemptsMax: null, ordered: isFifo, ...settings, labels });
   } catch (error) {
+    if (isPicoError(error, "conflict") && error.details.what === "source") {
+      const problem = `A stream with the name ${name} already has records, which would become messages.`;
+      throw new SqsError("InvalidParameterValue", `${problem} Choose another name, or create the queue with pico queue create --source.`);
+    }
     // If another request has just created the queue, the caller compares the attributes.
     if (!isPicoError(error, "conflict") || (await call.findQueue(name)) === null) throw error;
   }

@@ -35,7 +35,7 @@ test.each([
   await expect(settled(other.queues.create("jobs", {}))).rejects.toMatchObject(error);
 
   await settled(other.queues.delete("jobs"));
-  await settled(node.queues.create("jobs", {}));
+  await settled(node.queues.create("jobs", { source: "/jobs" }));
   expect(await receive(node, "jobs")).toHaveLength(1);
 });
 
@@ -79,7 +79,7 @@ test("a leased job is not delivered again if the move of the cursor past it is l
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
   await create(node, "/jobs", ["a"]);
-  await settled(node.queues.create("jobs", {}));
+  await settled(node.queues.create("jobs", { source: "/jobs" }));
   const [{ receipt }] = await receive(node, "jobs");
   await settled(node.queues.settle("jobs", { extend: [{ receipt, leaseMs: 10_000 }] }));
   const stored = await bodies(node, "queue jobs");
