@@ -38,7 +38,7 @@ export interface RecordCodec<Change> {
 }
 
 export interface RecordFormat<Change> {
-  /** The version that a record is written with. @default the highest */
+  /** The version that a record is written with, while nodes of the floor release cannot read the highest. @default the highest */
   readonly versionOf?: (record: Change) => number;
   readonly codec?: RecordCodec<Change>;
   /**
