@@ -35,7 +35,7 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   if (signal.aborted) return;
   const parameters = { ...filter.terms, ...filter.range, segment };
   let mode = modeFor(head.contentType, head.hasSchema);
-  let page = { searched: 0, total: 0, skipped: 0, next: "" };
+  let page = { searched: 0, total: 0, skipped: 0, omissions: [], next: "" };
   /** Stops the search. Null unless it is running. */
   let running = null;
   const list = element("div", { class: "records" });
