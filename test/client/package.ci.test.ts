@@ -18,8 +18,8 @@ export async function use(signal: AbortSignal): Promise<number> {
   for await (const record of stream.records({ signal, live: "sse" })) records.push(record);
   // @ts-expect-error: Durable Streams has no trim.
   await new DurableStreamsClient({ url: "http://127.0.0.1:4438" }).stream("/a").trim(1);
-  // @ts-expect-error: positions of the Pico protocol are numbers.
-  await stream.read({ from: "0007" });
+  // @ts-expect-error: Pico has sequence numbers, and Durable Streams has only opaque offsets.
+  await new DurableStreamsClient({ url: "http://127.0.0.1:4438" }).stream("/a").read({ from: 7 });
   const { seq } = await stream.producer({ id: "p" }).append({ key: "k", body: null });
   return seq ?? records.length;
 }

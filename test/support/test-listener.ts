@@ -33,6 +33,7 @@ export interface TestListenerOptions {
   readonly bodies?: RequestBodies;
   readonly work?: WorkQueue;
   readonly gate?: OwnershipGate;
+  readonly tagsEventIds?: () => boolean;
   readonly observers?: NonNullable<ProtocolContext["observers"]>;
   /** @default every stream is served here */
   readonly router?: ProtocolContext["router"];
@@ -68,6 +69,7 @@ export function testContext(
     committed: NOTHING_COMMITTED,
     access: "auth_off",
     isReady: () => true,
+    tagsEventIds: () => true,
     clock,
     random: systemRandom,
     log: collectedLog,

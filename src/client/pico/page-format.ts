@@ -11,6 +11,12 @@ import type { HttpResponse } from "../http/transport.ts";
 import type { PicoPageOptions } from "./page.ts";
 import type { PicoRecord } from "./records.ts";
 
+/** Returns null if the text is not a stream's tag. */
+export function streamIdOf(tag: string): number | null {
+  const id = /:(\d+)$/.exec(utf8Decoder.decode(decodeBase64(tag)))?.[1];
+  return id === undefined ? null : Number(id);
+}
+
 /** A stream's tag is `name:format:id` in base64. Programs store it, so it must not depend on the format that a reader has reached. */
 export function toBinaryTag(jsonTag: string): string {
   return encodeBase64(utf8Encoder.encode(utf8Decoder.decode(decodeBase64(jsonTag)).replace(/:json:(\d+)$/, ":binary:$1")));

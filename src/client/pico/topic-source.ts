@@ -7,6 +7,7 @@
 
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { eventTagOf } from "../../wire/event-id.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
 import { isStreamError, malformed, StreamError } from "../core/errors/stream-error.ts";
 import type { From } from "../core/stream/stream-handle.ts";
@@ -21,7 +22,7 @@ import { type SseEvent, SseParser } from "../live/sse-parser.ts";
 import { toSearchParameters } from "../live/start-search.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
-import { PageFormat } from "./page-format.ts";
+import { PageFormat, streamIdOf } from "./page-format.ts";
 import { readBinaryTopicPage, readJsonTopicPage, type TopicPage, TopicRecord } from "./topic-page.ts";
 
 /** `stream:<tag>:<seq>`, with an empty tag if it is unknown. */
@@ -53,7 +54,7 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
       const { tag, seq } = parseStreamPosition(from);
       if (seq === null) return this.#get({ position: from }, signal);
       const page = this.#readStream(tag, (stream) => stream.readPage(seq, signal));
-      return this.#orGrown(page, () => this.#get({ position: seq }, signal), signal);
+      return this.#orGrown(page, () => this.#get({ position: grownPosition(tag, seq) }, signal), signal);
     }
     const parameters = typeof from === "object" ? toSearchParameters(from) : { seq: from === "tail" ? "now" : 0 };
     return (await this.#isTopic(signal))
@@ -65,7 +66,7 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
     const { tag, seq } = parseStreamPosition(from);
     if (seq === null) return this.#get({ position: from, live: "long-poll" }, signal);
     const page = this.#readStream(tag, (stream) => stream.longPoll(seq, signal));
-    return this.#orGrown(page, () => this.#get({ position: seq, live: "long-poll" }, signal), signal);
+    return this.#orGrown(page, () => this.#get({ position: grownPosition(tag, seq), live: "long-poll" }, signal), signal);
   }
 
   async openEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<TopicPage>> {
@@ -79,7 +80,7 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
           close: () => events.close(),
         }),
       );
-    return this.#orGrown(opened, () => this.#openTopicEvents(String(seq), signal), signal);
+    return this.#orGrown(opened, () => this.#openTopicEvents(grownPosition(tag, seq), signal), signal);
   }
 
   /** If the stream has grown into a topic, the server takes its sequence as a position. */
@@ -162,6 +163,12 @@ function readEvents(data: SseEvent | null, control: SseEvent): TopicPage {
 function toTopicPage({ records, next, isUpToDate, isEnd, streamTag }: PicoPage): TopicPage {
   const inPartition = records.map((record) => new TopicRecord(0, record));
   return { records: inPartition, next: streamPosition(streamTag, next), isUpToDate, isEnd, streamTag: null };
+}
+
+/** With the stream's id, the server rejects the position if the topic has grown from another stream of the same name. */
+function grownPosition(tag: string | null, seq: number): string {
+  const streamId = tag === null ? null : streamIdOf(tag);
+  return streamId === null ? String(seq) : seq + eventTagOf(streamId);
 }
 
 function streamPosition(tag: string | null, seq: number): string {

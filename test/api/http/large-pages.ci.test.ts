@@ -114,10 +114,10 @@ test("a large record of line breaks is sent whole over SSE, followed by its cont
   };
   const listeners = listenTo(stream, { clock: { ...systemClock, soon } });
   const text = await (await fetch(`${listeners.durableStreams}/a?offset=-1&live=sse`)).text();
-  const data = `event: data\ndata:${"\ndata:".repeat(lines)}\nid: 00000000000000000001\n\n`;
+  const data = `event: data\ndata:${"\ndata:".repeat(lines)}\nid: 00000000000000000001~1\n\n`;
   expect(text.startsWith(data)).toBe(true);
   expect(text.slice(data.length)).toMatch(
-    /^event: control\ndata:\{"streamNextOffset":"0*1","upToDate":true,"streamClosed":true\}\nid: 0*1\n\n$/,
+    /^event: control\ndata:\{"streamNextOffset":"0*1","upToDate":true,"streamClosed":true\}\nid: 0*1~1\n\n$/,
   );
   expect(turns).toBeGreaterThanOrEqual((2 * PAGE_BYTES_MAX) / WORK_SLICE_BYTES);
   await listeners.stop();
@@ -136,10 +136,10 @@ test("a large record is sent whole over Pico SSE, and yields to other work", asy
   const listeners = listenTo(stream, { clock: { ...systemClock, soon } });
   const text = await (await fetch(`${listeners.pico}/a?live=sse`)).text();
   const [data = "", control] = text.split("\n\n");
-  const head = "event: data\nid: 1\ndata:";
+  const head = "event: data\nid: 1~1\ndata:";
   expect(data.slice(0, head.length)).toBe(head);
   expect(JSON.parse(data.slice(head.length))[0].body === body).toBe(true);
-  expect(control).toBe('event: control\nid: 1\ndata:{"next_seq":1,"up_to_date":true,"closed":true}');
+  expect(control).toBe('event: control\nid: 1~1\ndata:{"next_seq":1,"up_to_date":true,"closed":true}');
   expect(turns).toBeGreaterThanOrEqual((2 * PAGE_BYTES_MAX) / WORK_SLICE_BYTES);
   await listeners.stop();
 });

@@ -151,6 +151,38 @@ describeInBrowser("EventSource", () => {
     expect(await (await fetch(`${url}?format=raw`)).text()).toBe("one two");
   });
 
+  test.concurrent.each([
+    ["pico", "seq=0", {}],
+    ["pico", "seq=0", { "pico-partitions": "2" }],
+    ["durableStreams", "offset=-1", {}],
+  ] as const)("%s with %s and %j: the browser misses nothing of a chat that is created again", async (listener, position, headers) => {
+    const name = `/replaced/${listener}/${Object.keys(headers).length}`;
+    async function createChat(...messages: string[]): Promise<void> {
+      await fetch(node.pico + name, { method: "PUT", headers: { "content-type": "text/plain", ...headers } });
+      for (const body of messages) await fetch(node.pico + name, { method: "POST", body, headers: { "pico-key": "ann" } });
+    }
+    await createChat("a", "b");
+    const { page } = await openPage("/");
+    // A browser that reconnected before the new chat exists would get 404, and stop.
+    const replaced = Promise.withResolvers<void>();
+    let requestCount = 0;
+    await page.route(/live=sse/, async (route) => {
+      if (++requestCount > 1) await replaced.promise;
+      await route.continue();
+    });
+    await page.evaluate(`
+      var text = "";
+      var source = new EventSource(${JSON.stringify(`${node[listener]}${name}?${position}&live=sse`)});
+      source.addEventListener("data", ({ data }) => (text += ${listener === "pico" ? `JSON.parse(data).map(({ body }) => body).join("")` : "data"}));`);
+    await page.waitForFunction("text === 'ab'");
+    await fetch(node.pico + name, { method: "DELETE" });
+    await createChat("1", "2", "3");
+    replaced.resolve();
+    await page.waitForFunction("text.endsWith('3') || source.readyState === EventSource.CLOSED");
+    expect(await page.evaluate("text")).toBe("ab123");
+    await page.close();
+  });
+
   // Each case mostly waits for the browser's delay before it reconnects.
   test.concurrent.each([
     ["pico", "seq=0"],

@@ -42,8 +42,8 @@ const records: readonly PicoRecord[] = (await stream.read({ from: 0 })).records;
 const error = await stream.append("late", { expectedTail: 0 }).catch((reason: unknown) => reason);
 console.log(records.map((record) => record.text()).join(), isStreamError(error, "match_failed"));
 
-// @ts-expect-error: a position is a number. This compiles only if the package has real types.
-export const misuse = () => stream.read({ from: "0007" });
+// @ts-expect-error: a position is no boolean. This compiles only if the package has real types.
+export const misuse = () => stream.read({ from: true });
 `;
 
 let scratch: string;

@@ -10,7 +10,7 @@ import type { ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { isRelativePosition } from "../../../services/streams/read-position.ts";
+import { isRelativePosition, isTaggedPosition } from "../../../services/streams/read-position.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { partsOf } from "../codec/page-encoding.ts";
@@ -130,7 +130,7 @@ function notModified(exchange: Exchange, read: DurableStreamsRead, first: ReadPa
   if (isRelativePosition(read.request.from)) return null;
   const etag = durableStreamsEtag(first.info, first.from, end.next, end.isEnd);
   head.etag = etag;
-  if (!end.isUpToDate && end.next > first.from) {
+  if (!end.isUpToDate && end.next > first.from && !isTaggedPosition(read.request.from)) {
     head["cache-control"] = CACHEABLE;
     head.vary = "Origin";
   }

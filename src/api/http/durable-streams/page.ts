@@ -4,6 +4,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { isJsonMime, mimeOf } from "../../../lib/encoding/mime.ts";
+import { positionIn } from "../../../services/streams/read-position.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
@@ -42,9 +43,14 @@ export function isText(page: ReadPage): boolean {
   return mimeOf(page.info.settings.contentType).startsWith("text/") && !isJson(page);
 }
 
-/** Only text streams issue a carry, so it is ignored on others. */
+/** Only text streams issue a carry, so it is ignored on others. So is the carry of an earlier stream of the same name. */
 export function carryOf(read: DurableStreamsRead, page: ReadPage): Uint8Array {
-  return read.carry.length > 0 && isText(page) ? read.carry : EMPTY_BYTES;
+  return read.carry.length > 0 && isText(page) && isResumed(read, page) ? read.carry : EMPTY_BYTES;
+}
+
+/** Whether the page starts at an offset that the reader has named. */
+export function isResumed({ request }: DurableStreamsRead, page: ReadPage): boolean {
+  return typeof positionIn(page.info.streamId, request.from) === "number";
 }
 
 /** The records' bytes, or a JSON array of them. The parts share memory with the page. */

@@ -1,5 +1,6 @@
 /** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
+import { EVENT_TAG_PATTERN } from "../../../wire/event-id.ts";
 import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, TextField, U64Field } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { compileFields } from "../../../wire/schema-check.ts";
@@ -42,8 +43,8 @@ export const picoReadQuery = compileFields(
   Type.Object({
     seq: Type.Optional(
       Type.String({
-        pattern: "^([+-]?[0-9]+|[nN][oO][wW])$",
-        description: "a position in decimal digits, or now",
+        pattern: `^([+-]?[0-9]+|[0-9]+${EVENT_TAG_PATTERN}|[nN][oO][wW])$`,
+        description: "a position in decimal digits, the id of an event, or now",
         title: "Where to read from.",
       }),
     ),

@@ -1,10 +1,10 @@
 /** Resolves the offset at which a read starts. */
 import { PicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import type { ReadPosition, SincePosition } from "../read-position.ts";
+import type { ReadPosition, SincePosition, TaggedPosition } from "../read-position.ts";
 
 /** Throws `bad_request` above `tail`, `offset_gone` below `startOffset`. */
-export function resolvePosition(position: Exclude<ReadPosition, SincePosition>, entry: StreamEntry, tail: number): number {
+export function resolvePosition(position: Exclude<ReadPosition, SincePosition | TaggedPosition>, entry: StreamEntry, tail: number): number {
   const { startOffset, settings } = entry;
   if (position === "default") return resolvePosition(settings.retention === undefined ? 0 : "start", entry, tail);
   if (position === "tail") return tail;

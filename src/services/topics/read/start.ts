@@ -4,6 +4,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { splitEventId } from "../../../wire/event-id.ts";
 import { Reroutes } from "../../ownership/reroutes.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
@@ -18,6 +19,7 @@ const STEP_FACTOR = 8;
 const FUTURE_MS = 60_000;
 
 const STREAM_SEQ = /^\d{1,15}$/;
+const READ_FROM_START = "read without it to start at the oldest records";
 
 export interface StartFinderDeps {
   readonly clock: Clock;
@@ -61,8 +63,13 @@ export class StartFinder {
   }
 
   /** Continues the read of a plain stream that has since become partition 0. */
-  #resumeStream(name: string, offset: number): Start {
-    const { view } = this.deps.metadata;
+  async #resumeStream(name: string, offset: number, streamId: number | null): Promise<Start> {
+    const { metadata } = this.deps;
+    const isOtherStream = (): boolean =>
+      streamId !== null && metadata.view.topics.segment(requireTopic(metadata.view, name).topicId, 0)?.streamId !== streamId;
+    if (isOtherStream()) await metadata.catchUp();
+    if (isOtherStream()) throw foreignPosition(name);
+    const { view } = metadata;
     const topic = requireTopic(view, name);
     const wasStream = topic.scaling === null && view.topics.segment(topic.topicId, 1)?.segment.addedIndex !== 0;
     if (!wasStream) throw invalidPosition(`is a stream's sequence, and ${name} is a topic; send the Pico-Position of an earlier read`);
@@ -71,7 +78,8 @@ export class StartFinder {
 
   async #resume(name: string, text: string): Promise<Start> {
     const { metadata } = this.deps;
-    if (STREAM_SEQ.test(text)) return this.#resumeStream(name, Number(text));
+    const id = splitEventId(text);
+    if (STREAM_SEQ.test(id.position)) return this.#resumeStream(name, Number(id.position), id.streamId);
     const position = decodePosition(text);
     if (position === null) throw invalidPosition("is not one that this server returned; send the whole Pico-Position of an earlier read");
     for (let isCaughtUp = false; ; isCaughtUp = true) {
@@ -79,10 +87,7 @@ export class StartFinder {
       const isSameTopic = position.topicId === topic.topicId && position.createdAtMs === topic.createdAtMs;
       const progress = isSameTopic ? ReadProgress.resume(metadata.view.topics, topic, position) : null;
       if (progress !== null) return { topic, progress };
-      if (isCaughtUp) {
-        const problem = isSameTopic ? `is ahead of topic ${name}` : `belongs to another topic than the current ${name}`;
-        throw invalidPosition(`${problem}; read without it to start at the oldest records`);
-      }
+      if (isCaughtUp) throw isSameTopic ? invalidPosition(`is ahead of topic ${name}; ${READ_FROM_START}`) : foreignPosition(name);
       await metadata.catchUp();
     }
   }
@@ -151,6 +156,11 @@ function knownOffset({ segments }: Snapshot, { segment, startOffset }: SegmentEn
   if (seal !== null && (sinceMs === null || seal.lastTimestampMs < sinceMs)) return seal.finalOffset;
   if (sinceMs === null) return null;
   return parents.some((id) => (segments.get(id)?.segment.seal?.lastTimestampMs ?? -1) >= sinceMs) ? startOffset : null;
+}
+
+function foreignPosition(name: string): PicoError {
+  const message = `the position belongs to another topic than the current ${name}; ${READ_FROM_START}`;
+  return new PicoError("bad_request", message, { what: "position", isForeign: true });
 }
 
 function invalidPosition(problem: string): PicoError {

@@ -149,10 +149,10 @@ export const liveCases: CaseList = [
       );
       equal(response.headers.get("x-accel-buffering"), "no", "X-Accel-Buffering");
       const [data, control] = response.events;
-      equal([data?.event, data?.id, control?.event, control?.id], ["data", "2", "control", "2"], "events");
+      equal([data?.event, control?.event, control?.id], ["data", "control", data?.id], "events");
       equal(bodies(response.events), ["a", "b"], "records");
       equal(control?.data, '{"next_seq":2,"up_to_date":true}', "control");
-      matches(response.text, /^event: data\nid: 2\ndata:\[/, "form");
+      matches(response.text, /^event: data\nid: 2~\d+\ndata:\[/, "form");
     },
   },
   {

@@ -299,7 +299,7 @@ function readSpec(): StreamOperation["spec"] {
         contents: {
           "application/json": { schema: t.Array(PicoRecord), example: [record] },
           [PICO_BINARY_BATCH_TYPE]: { schema: Bytes },
-          "text/event-stream": { example: 'event: control\nid: 0\ndata: {"next_seq":0,"up_to_date":true}\n\n' },
+          "text/event-stream": { example: 'event: control\nid: 0~7\ndata: {"next_seq":0,"up_to_date":true}\n\n' },
           // The stored bytes can have any content type, so there is no schema.
           "*/*": {},
         },

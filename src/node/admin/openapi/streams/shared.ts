@@ -51,7 +51,9 @@ export const EXISTING: ParameterSpec = {
 export const LAST_EVENT_ID: ParameterSpec = {
   name: "Last-Event-ID",
   in: "header",
-  description: "The id of the last event received, as `EventSource` sends it. With `live=sse` it overrides the position in the URL.",
+  description:
+    "The id of the last event received, as `EventSource` sends it. With `live=sse` it overrides the position in the URL. " +
+    "If the stream has been created again since, the read begins at its start.",
   schema: t.String(),
 };
 
