@@ -315,7 +315,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     edge.stopping.abort();
     let text = "";
     for await (const part of events.setEncoding("latin1")) text += part;
-    expect(text.slice(-200)).toMatch(/\nevent: control\n(id: \d+\n)?data:.*\n(id: \d+\n)?\n$/);
+    expect(text.slice(-200)).toMatch(/\nevent: control\n(id: \d+~\d+\n)?data:.*\n(id: \d+~\d+\n)?\n$/);
     expect(text.split("event: control\n").length).toBeLessThan(12);
   }, 180_000);
 

@@ -175,7 +175,9 @@ export const liveCases: CaseList = [
           await pico.post(name, "c");
         }),
       ]);
-      equal(response.events[0], { event: "control", id: "1", data: '{"next_seq":1,"up_to_date":true}' }, "first event");
+      const [first] = response.events;
+      equal([first?.event, first?.data], ["control", '{"next_seq":1,"up_to_date":true}'], "first event");
+      matches(first?.id ?? "", /^1~\d+$/, "first id");
       equal(bodies(response.events), ["b", "c"], "records");
     },
   },
