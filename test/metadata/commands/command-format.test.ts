@@ -225,7 +225,10 @@ const golden: readonly (readonly [Command, string])[] = [
   ],
   [{ type: "mark_topic", topicId: 7, mark: "close" }, "330700"],
   [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
-  [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
+  [
+    { type: "issue_token", token: { id: "é", verifier: "ab", scope: { streams: [] } as Scope, issuedBy: "r" } },
+    "7002c3a9026162" + "0e7b2273747265616d73223a5b5d7d" + "0172",
+  ],
   [{ type: "revoke_token", id: "é", verifier: "ab" }, "7102c3a9026162"],
   [{ type: "enable_token_limits" }, "8c"],
   [{ type: "enable_kafka" }, "09"],

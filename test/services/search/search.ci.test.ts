@@ -81,7 +81,7 @@ test("searches decoded records, and passes none by in silence", async () => {
   const { output, errors } = await succeed("read /avro --key k --where .item=jam --raw");
   expect([output, errors]).toEqual(['{"item":"jam"}\n', expect.stringContaining("skipped 1 ")]);
 
-  await succeed("queue create avro");
+  await succeed("queue create avro --source /avro");
   const jobs = await succeed("queue jobs avro --key k --where .item=jam --json");
   expect([JSON.parse(jobs.output).seq, jobs.errors]).toEqual([1, expect.stringContaining("skipped 1 ")]);
 });
