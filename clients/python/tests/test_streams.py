@@ -126,6 +126,19 @@ def test_a_reader_notices_that_its_stream_was_created_again(stream):
         next(reader)
 
 
+def test_a_read_starts_at_the_id_of_a_server_sent_event(node, stream):
+    stream.append("old 1", create=True)
+    with urllib3.PoolManager() as pool:
+        events = pool.request("GET", f"{node.url}{stream.name}?live=sse", preload_content=False)
+        event_id = next(line for line in next(events.stream()).splitlines() if line.startswith(b"id:"))[3:].strip().decode()
+        events.close()
+    stream.append("old 2")
+    assert texts(stream.read(event_id)) == ["old 2"]
+    stream.delete()
+    stream.append_many(["new 1", "new 2"], create=True)
+    assert texts(stream.read(event_id)) == ["new 1", "new 2"]
+
+
 def test_a_topic_is_read_by_its_positions(node, stream):
     node.request("PUT", stream.name, headers={"pico-partitions": "3"})
     for number in range(6):
