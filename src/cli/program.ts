@@ -149,12 +149,16 @@ function addCommand(parent: Command, definition: CommandDefinition, groupFlags: 
     const argument = new Argument(operand.isOptional === true ? `[${placeholder}]` : `<${placeholder}>`, operand.help);
     command.addArgument(operand.words === undefined ? argument : argument.choices(operand.words));
   }
-  for (const flag of flags) command.addOption(toOption(flag));
+  const order: string[] = [];
+  for (const flag of flags) {
+    const option = toOption(flag);
+    command.addOption(option).on(`option:${option.name()}`, () => order.push(flag.flag));
+  }
   command.addHelpText("after", () => `\n${exampleText(examples, hasColors(self.environment, self.isOutputTerminal))}`);
   command.action(async () => {
     const known = [...GLOBAL_FLAGS, ...shared, ...flags];
     const given = new Map([...ancestorsOf(command), command].flatMap((one) => [...givenFlags(one, known)]));
-    const values = new FlagValues(given, pickVariables(known, self.environment), self.environment);
+    const values = new FlagValues(given, pickVariables(known, self.environment), self.environment, order);
     if (flags.some(({ flag }) => flag === MEMORY_LIMIT_FLAG.flag)) passMemoryLimit(values, self);
     run.exitCode = await definition.run({ operands: command.args, values, self });
   });

@@ -5,7 +5,7 @@
 import { afterAll, describe, expect, test } from "bun:test";
 import { inspect } from "node:util";
 import type { Matcher } from "../../src/domain/auth/matcher.ts";
-import { AUDIENCES, PERMISSIONS, type Permission } from "../../src/domain/auth/scope.ts";
+import { AUDIENCES, PERMISSIONS, type Permission, STREAM_PERMISSIONS, type StreamPermission } from "../../src/domain/auth/scope.ts";
 import { KAFKA_ON_ANY_PORT, startKafkaCluster } from "../api/kafka/support/nodes.ts";
 import { startSqsNode } from "../api/sqs/support/sqs-node.ts";
 import { IS_LONG_RUN } from "../support/long-run.ts";
@@ -52,6 +52,8 @@ const PLACES: Readonly<Record<string, (stream: string) => readonly Matcher[]>> =
 interface Rights {
   readonly ops: readonly Permission[];
   readonly places: readonly string[];
+  /** If set, the places have `ops` as their own, and the token has these operations on another stream. */
+  readonly elsewhere?: readonly StreamPermission[];
 }
 
 const node = await startSqsNode({ ...REQUIRES_TOKENS, kafka: KAFKA_ON_ANY_PORT });
@@ -74,7 +76,12 @@ interface Refusal {
 }
 
 /** Returns "allowed", "refused", or any other failure as text. With `earlier`, the token also gets what that refusal has named. */
-async function attempt({ prepare, needsCluster }: Action, way: Way, { ops, places }: Rights, earlier?: Refusal): Promise<string> {
+async function attempt(
+  { prepare, needsCluster }: Action,
+  way: Way,
+  { ops, places, elsewhere }: Rights,
+  earlier?: Refusal,
+): Promise<string> {
   attemptCount += 1;
   const root = Caller.root(needsCluster ? cluster.first.http : node);
   const name = `case${attemptCount}x`;
@@ -83,12 +90,13 @@ async function attempt({ prepare, needsCluster }: Action, way: Way, { ops, place
   const prepared = String(await prepare?.(root, scene));
   const streams = places.flatMap((place) => PLACES[place]?.(scene.stream) ?? []);
   const tokens = places.includes("the token's id") ? [{ exact: name }] : [];
-  const caller = await root.issue(`holder${attemptCount}`, {
-    ops: [...new Set([...ops, ...named.ops])],
-    streams: [...streams, ...named.streams],
-    tokens,
-    audiences: AUDIENCES,
-  });
+  const granted = { ops: [...new Set([...ops, ...named.ops])], streams: [...streams, ...named.streams] };
+  const own = STREAM_PERMISSIONS.filter((operation) => granted.ops.includes(operation));
+  const rights =
+    elsewhere === undefined
+      ? granted
+      : { ops: elsewhere, streams: [{ prefix: "/elsewhere" }, ...granted.streams.map((matcher) => ({ ...matcher, ops: own }))] };
+  const caller = await root.issue(`holder${attemptCount}`, { ...rights, tokens, audiences: AUDIENCES });
   try {
     await way(caller, { ...scene, prepared });
     return "allowed";
@@ -117,13 +125,24 @@ function lackingRights({ needs, places }: Row): Rights[] {
   return [...withoutNeed, ...withoutPlace];
 }
 
+/** Returns the rights that have every operation on another stream. On the row's places, they have all but one need, or only the needs. */
+function rightsOnTwoStreams(row: Row): { readonly lacking: Rights[]; readonly least: Rights[] } {
+  const isOnStreams = row.needs.flat().every((operation) => STREAM_PERMISSIONS.some((each) => each === operation));
+  if (!isOnStreams) return { lacking: [], least: [] };
+  const withElsewhere = (rights: Rights): Rights => ({ ...rights, elsewhere: STREAM_PERMISSIONS });
+  return { lacking: lackingRights(row).slice(0, row.needs.length).map(withElsewhere), least: leastRights(row).map(withElsewhere) };
+}
+
 /**
  * The client and the command pass on the refusals of HTTP. If the row has that way too, CI tries them with only one set of lacking
  * rights, which shows that they do.
  */
 function refusedRights(row: Row, action: Action, wayName: string): Rights[] {
-  const repeatsHttp = "HTTP" in action.ways && (wayName === "client" || wayName === "pico");
-  return lackingRights(row).slice(0, repeatsHttp && !IS_LONG_RUN ? 1 : undefined);
+  return lackingRights(row).slice(0, repeatsHttp(action, wayName) && !IS_LONG_RUN ? 1 : undefined);
+}
+
+function repeatsHttp(action: Action, wayName: string): boolean {
+  return "HTTP" in action.ways && (wayName === "client" || wayName === "pico");
 }
 
 const rows = readRows();
@@ -155,6 +174,17 @@ for (const row of rows) {
           if (refusal === null || NAMES_NO_RIGHT.some((pattern) => pattern.test(refusal.text))) continue;
           expect(await attempt(action, way, rights, refusal), `after granting what this names: ${refusal.text}`).toBe("allowed");
         }
+      },
+      CASE_MS_MAX,
+    );
+
+    const { lacking, least } = rightsOnTwoStreams(row);
+    const protocols = Object.entries(action.ways).filter(([wayName]) => !repeatsHttp(action, wayName));
+    test.each(least.length === 0 ? [] : protocols)(
+      "%s needs those rights on its own streams, whatever the token may do elsewhere",
+      async (_, way) => {
+        for (const rights of least) expect(await attempt(action, way, rights), JSON.stringify(rights)).toBe("allowed");
+        for (const rights of lacking) expect(await attempt(action, way, rights), JSON.stringify(rights)).toBe("refused");
       },
       CASE_MS_MAX,
     );

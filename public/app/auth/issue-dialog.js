@@ -4,6 +4,8 @@ import { openDialog } from "../dialogs.js";
 import { element, field, setText } from "../dom.js";
 import { formatInstant } from "../format.js";
 import { issueToken } from "./api.js";
+import { checkbox, checkboxGroup, chosen } from "./checkboxes.js";
+import { makeFurtherStreams } from "./further-streams.js";
 import { makeLimitFields } from "./limits.js";
 import { ROLES, scopeOfRole } from "./roles.js";
 import {
@@ -11,7 +13,9 @@ import {
   AUDIENCE_LABELS,
   allows,
   formatMatcher,
+  formatNames,
   hasAbility,
+  mayPassOn,
   parseMatchers,
   parseTextMatchers,
   toTextMatchers,
@@ -33,8 +37,10 @@ export function openIssueDialog(own, onIssued) {
   const id = element("input", { type: "text", placeholder: "chat/backend", ...PLAIN_TEXT });
   const streams = element("textarea", { rows: 2, placeholder: "/chat/*", ...PLAIN_TEXT });
   const tokens = element("textarea", { rows: 2, placeholder: "chat/*", ...PLAIN_TEXT });
+  const consumerGroups = element("textarea", { rows: 2, placeholder: "billing", ...PLAIN_TEXT });
+  const furtherStreams = makeFurtherStreams(own, PLAIN_TEXT);
   const abilities = ABILITIES.map((ability, at) =>
-    checkbox(ability, ability.label, hasAbility(own, ability), at === 0, ability.ops.join(", ")),
+    checkbox(ability, ability.label, mayPassOn(own, ability), at === 0, ability.ops.join(", ")),
   );
   const mayView = VIEW_OPERATIONS.every((operation) => allows(own, operation));
   const view = checkbox(VIEW_OPERATIONS, "Only view streams", mayView, false, "cannot receive, settle or commit");
@@ -55,12 +61,16 @@ export function openIssueDialog(own, onIssued) {
     ABILITIES.some((ability) => ability.group === group && ability.ops.some((operation) => chosen(operations).includes(operation)));
   const role = roleSelect(own);
   const roleField = field("Role", role, NO_ROLE_HINT);
-  const ownChoices = [
-    checkboxGroup("Permissions", [...abilities, view]),
-    checkboxGroup("Accepted by", audiences),
-    element("details", {}, element("summary", {}, "More options"), checkboxGroup("Single operations", operations), autoPrefix.node),
-  ];
-  const [permissionsGroup, audiencesGroup, moreOptions] = ownChoices;
+  const permissionsGroup = checkboxGroup("Permissions", [...abilities, view]);
+  const audiencesGroup = checkboxGroup("Accepted by", audiences);
+  const moreOptions = element(
+    "details",
+    {},
+    element("summary", {}, "More options"),
+    checkboxGroup("Single operations", operations),
+    autoPrefix.node,
+  );
+  const ownChoices = [permissionsGroup, furtherStreams.node, audiencesGroup, moreOptions];
   const showChoices = () => {
     const hasRole = role.value !== "";
     for (const node of ownChoices) node.hidden = hasRole;
@@ -75,6 +85,8 @@ export function openIssueDialog(own, onIssued) {
     roleField,
     field("Streams", streams, matcherHint("name", toTextMatchers(own.streams))),
     permissionsGroup,
+    furtherStreams.node,
+    field("Consumer groups", consumerGroups, groupsHint(own.consumerGroups)),
     tokensField,
     audiencesGroup,
     field("Expires", expiry),
@@ -85,7 +97,7 @@ export function openIssueDialog(own, onIssued) {
 
   const readRole = () => {
     const named = parseMatchers(streams.value, "/");
-    const covered = named.length === 0 ? own.streams : named;
+    const covered = named.length === 0 ? own.streams.map(({ ops: _, ...matcher }) => matcher) : named;
     return { ...scopeOfRole(role.value, { isNarrowed: isNarrowed(covered) }), streams: covered, audiences: own.audiences };
   };
   const readOwnChoices = () => {
@@ -105,11 +117,13 @@ export function openIssueDialog(own, onIssued) {
     if ((concerns("admin") || concerns("tokens")) && !scope.audiences.includes("admin")) {
       throw new Error(`Permissions for the cluster or for tokens need "${AUDIENCE_LABELS.admin}".`);
     }
-    return scope;
+    return { ...scope, streams: [...scope.streams, ...furtherStreams.read()] };
   };
   const submit = async () => {
     const expiresAtMs = expiry.value === "" ? own.expiresAtMs : Math.min(Date.now() + Number(expiry.value), own.expiresAtMs ?? Infinity);
-    const scope = { ...(role.value === "" ? readOwnChoices() : readRole()), expiresAtMs, limits: limits.read() };
+    const groups = parseMatchers(consumerGroups.value);
+    const rights = role.value === "" ? readOwnChoices() : readRole();
+    const scope = { ...rights, ...(groups.length > 0 && { consumerGroups: groups }), expiresAtMs, limits: limits.read() };
     onIssued(await issueToken(id.value.trim(), scope));
   };
   openDialog({ title: "Issue a token", content, submitLabel: "Issue", isReady: () => id.value.trim() !== "", submit });
@@ -123,7 +137,7 @@ function roleSelect(own) {
   const isWithinOwn = (role) => {
     const { groups, ops } = scopeOfRole(role, { isNarrowed: isNarrowed(own.streams) });
     const abilities = ABILITIES.filter((ability) => hasAbility({ groups }, ability));
-    return abilities.every((ability) => hasAbility(own, ability)) && ops.every((operation) => allows(own, operation));
+    return abilities.every((ability) => mayPassOn(own, ability)) && ops.every((operation) => allows(own, operation));
   };
   return element(
     "select",
@@ -139,6 +153,11 @@ function matcherHint(noun, own) {
   return `One ${noun} per line. A * at its end stands for any text. ${limit}`;
 }
 
+function groupsHint(own) {
+  const otherwise = own === undefined ? "any group on its streams" : `yours: ${formatNames(own) || "none"}`;
+  return `The groups that it may join, reset or delete, one per line. Leave it empty for ${otherwise}.`;
+}
+
 function expirySelect(ownExpiryMs) {
   const lifetimes = LIFETIMES.filter(([, ms]) => ownExpiryMs === null || Date.now() + ms < ownExpiryMs);
   return element(
@@ -147,19 +166,4 @@ function expirySelect(ownExpiryMs) {
     element("option", { value: "" }, ownExpiryMs === null ? "Never" : `With my token, ${formatInstant(ownExpiryMs)}`),
     lifetimes.map(([label, ms]) => element("option", { value: ms }, label)),
   );
-}
-
-function checkbox(value, label, isAvailable, isChecked = false, hint = null) {
-  const input = element("input", { type: "checkbox", disabled: !isAvailable, checked: isAvailable && isChecked });
-  const text = element("span", {}, label, hint === null ? null : element("span", { class: "hint" }, hint));
-  return { value, input, node: element("label", { class: "checkbox" }, input, text) };
-}
-
-function checkboxGroup(legend, boxes) {
-  const nodes = boxes.map(({ node }) => node);
-  return element("fieldset", { class: "checkboxes" }, element("legend", {}, legend), nodes);
-}
-
-function chosen(boxes) {
-  return boxes.filter(({ input }) => input.checked).map(({ value }) => value);
 }

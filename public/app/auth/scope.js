@@ -13,21 +13,35 @@ export const ABILITIES = [
 /** The operations of a token that may look at streams, but not receive, settle or commit. No flag of `groups` stands for them. */
 export const VIEW_OPERATIONS = ["view", "head", "list"];
 
+export const STREAM_OPERATIONS = ["view", ...ABILITIES.filter(({ group }) => group === "stream").flatMap(({ ops }) => ops)];
+
 export const AUDIENCE_LABELS = { pico: "Pico", durable_streams: "Durable Streams", kafka: "Kafka", admin: "Admin and dashboard" };
 
 export function hasAbility({ groups }, { group, kind }) {
   return groups[group]?.[kind] === true;
 }
 
+/** Whether the scope allows the operation on anything. */
 export function allows(scope, operation) {
+  if (scope.streams.some(({ ops }) => ops?.includes(operation))) return true;
   if (operation === "view" && allows(scope, "read")) return true;
   return scope.ops.includes(operation) || ABILITIES.some((ability) => ability.ops.includes(operation) && hasAbility(scope, ability));
+}
+
+/** Whether a token with this scope may issue one with the ability. The operations of a stream's own have no flags. */
+export function mayPassOn(scope, ability) {
+  const isByOperations = ability.group === "stream" && scope.streams.some(({ ops }) => ops !== undefined);
+  return isByOperations ? ability.ops.every((operation) => allows(scope, operation)) : hasAbility(scope, ability);
 }
 
 export function describeAbilities(scope) {
   const granted = ABILITIES.filter((ability) => hasAbility(scope, ability));
   if (granted.length === ABILITIES.length) return ["Everything"];
-  return [...granted.map(({ label }) => label), ...scope.ops.filter((operation) => !granted.some(({ ops }) => ops.includes(operation)))];
+  const shared = [
+    ...granted.map(({ label }) => label),
+    ...scope.ops.filter((operation) => !granted.some(({ ops }) => ops.includes(operation))),
+  ];
+  return shared.length === 0 ? ["Those of each stream"] : shared;
 }
 
 /** Takes a listed token or an identity, and returns it with its whole scope as `scope`. */
@@ -53,8 +67,13 @@ export function formatMatcher(matcher) {
   return "prefix" in matcher ? `${matcher.prefix}*` : matcher.exact;
 }
 
+/** Takes the streams or the groups of a scope. */
 export function formatNames(matchers) {
-  return toTextMatchers(matchers).map(formatMatcher).join(", ");
+  const format = (matcher) => {
+    const names = toTextMatchers([matcher]).map(formatMatcher).join(", ");
+    return matcher.ops === undefined ? names : `${names} (only ${matcher.ops.join(", ")})`;
+  };
+  return matchers.map(format).join(", ");
 }
 
 /** Parses one token id per line. A `*` at its end stands for any text. `lead` is put before a line that lacks it. */

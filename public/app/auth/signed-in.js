@@ -26,6 +26,7 @@ function openIdentityDialog({ id, subject = null, scope, limits }) {
     ["Token", id],
     ["Permissions", describeAbilities(scope).join(", ")],
     ["Streams", formatNames(scope.streams) || "none named"],
+    ["Consumer groups", scope.consumerGroups === undefined ? null : formatNames(scope.consumerGroups) || "none"],
     ["Limits", describeLimits(limits).join(", ") || null],
     ["Expires", scope.expiresAtMs === null ? "never" : formatInstant(scope.expiresAtMs)],
   ];

@@ -124,6 +124,7 @@ function tokenRow({ id, scope, limits, createdAtMs, issuedBy, countsAgainst, usa
     [describeAbilities(scope).join(", "), note(managed)],
     [
       scope.streams.length === 0 ? "none named" : scope.streams.map((matcher) => element("p", { class: "mono" }, formatNames([matcher]))),
+      note(scope.consumerGroups === undefined ? null : `consumer groups: ${formatNames(scope.consumerGroups) || "none"}`),
       note(scope.autoPrefixStreams ? "names are relative" : null),
     ].flat(),
     scope.audiences.map((audience) => AUDIENCE_LABELS[audience] ?? audience).join(", "),

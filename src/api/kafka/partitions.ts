@@ -7,7 +7,7 @@ import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import type { Grant } from "../../services/auth/grant.ts";
+import { type Grant, mayConsume } from "../../services/auth/grant.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import type { QueueService } from "../../services/queues/definitions/queue-service.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
@@ -41,21 +41,21 @@ export interface PartitionsDeps {
 /** Returns the topic's absolute name. Throws `INVALID_TOPIC_EXCEPTION` or `TOPIC_AUTHORIZATION_FAILED`, whether or not it exists. */
 export function authorizeTopic(topic: string, grant: Grant | null, permissions: Permissions): string {
   const name = streamNameOf(topic, grant);
-  if (grant === null) return name;
-  if (!allowsAny(grant, permissions)) {
-    const { message } = grant.refusal(`does not allow the operation ${[permissions].flat().join(" or ")}`);
-    throw new KafkaError("TOPIC_AUTHORIZATION_FAILED", message);
-  }
-  if (!grant.covers(name))
-    throw new KafkaError(
-      "TOPIC_AUTHORIZATION_FAILED",
-      grant.notCovered(`the stream ${JSON.stringify(name)}, which is the topic ${topic}`).message,
-    );
-  return name;
+  if (grant === null || isAllowed(grant, permissions, name)) return name;
+  throw new KafkaError("TOPIC_AUTHORIZATION_FAILED", topicRefusal(grant, [permissions].flat(), topic, name).message);
 }
 
-export function allowsAny(grant: Grant, permissions: Permissions): boolean {
-  return typeof permissions === "string" ? grant.allows(permissions) : permissions.some((permission) => grant.allows(permission));
+/** Only groups need `read`. */
+function isAllowed(grant: Grant, permissions: Permissions, name: string): boolean {
+  if (permissions === "read") return mayConsume(grant, name);
+  return typeof permissions === "string" ? grant.allows(permissions, name) : grant.allowsAny(permissions, name);
+}
+
+function topicRefusal(grant: Grant, choices: readonly Permission[], topic: string, name: string): Error {
+  const lack = `does not allow the operation ${choices.join(" or ")}`;
+  if (!choices.some((permission) => grant.allowsSomewhere(permission))) return grant.refusal(lack);
+  const stream = `the stream ${JSON.stringify(name)}, which is the topic ${topic}`;
+  return grant.covers(name) ? grant.refusal(`${lack} on ${stream}`) : grant.notCovered(stream);
 }
 
 export function unknownTopic(topic: string): KafkaError {

@@ -1,6 +1,6 @@
 /** A token's scope as one line of `name=value` pairs. */
 import { type TextMatcher, toTextMatchers } from "../../domain/auth/matcher.ts";
-import { OPERATION_GROUPS, PERMISSIONS } from "../../domain/auth/scope.ts";
+import { OPERATION_GROUPS, PERMISSIONS, type StreamMatcher } from "../../domain/auth/scope.ts";
 import type { ShownScope } from "../../wire/schemas/identity.ts";
 import { textOrDash } from "./output.ts";
 
@@ -13,16 +13,26 @@ export function describeScope(shown: ShownScope): string {
   const allowed = new Set([...grouped, ...ops]);
   const expiry = expiresAtMs === null ? "never" : new Date(expiresAtMs).toISOString();
   return [
-    `streams=${describeMatchers(toTextMatchers(streams))}`,
+    `streams=${textOrDash(streams.flatMap(describeStreams).join(","))}`,
+    ...(scope.consumerGroups === undefined ? [] : [`groups=${describeMatchers(toTextMatchers(scope.consumerGroups))}`]),
     ...(autoPrefixStreams ? ["autoPrefix=true"] : []),
     ...(tokens.length > 0 ? [`tokens=${describeMatchers(tokens)}`] : []),
-    `ops=${PERMISSIONS.every((operation) => allowed.has(operation) || operation === "view") ? "all" : [...allowed].join(",")}`,
+    `ops=${PERMISSIONS.every((operation) => allowed.has(operation) || operation === "view") ? "all" : textOrDash([...allowed].join(","))}`,
     `audiences=${audiences.join(",")}`,
     `expires=${expiry}`,
     ...Object.entries(limits).map(([name, value]) => `${name}=${value}`),
   ].join(" ");
 }
 
+function describeStreams(matcher: StreamMatcher): string[] {
+  const ownOperations = matcher.ops === undefined ? "" : `[${matcher.ops.join(",")}]`;
+  return toTextMatchers([matcher]).map((part) => describeMatcher(part) + ownOperations);
+}
+
 function describeMatchers(matchers: readonly TextMatcher[]): string {
-  return textOrDash(matchers.map((matcher) => ("prefix" in matcher ? `${matcher.prefix}*` : matcher.exact)).join(","));
+  return textOrDash(matchers.map(describeMatcher).join(","));
+}
+
+function describeMatcher(matcher: TextMatcher): string {
+  return "prefix" in matcher ? `${matcher.prefix}*` : matcher.exact;
 }

@@ -2,7 +2,6 @@
 
 import fs from "node:fs/promises";
 import { resolve } from "node:path";
-import { textOf } from "../../domain/auth/matcher.ts";
 import { ROLES, scopeOfRole, VIEW_OPERATIONS } from "../../domain/auth/roles.ts";
 import {
   AUDIENCES,
@@ -13,18 +12,20 @@ import {
   PERMISSIONS,
   ROOT_SCOPE,
   type ScopeInput,
+  STREAM_PERMISSIONS,
 } from "../../domain/auth/scope.ts";
+import { isStreamPermission, sharedPermissionsOf } from "../../domain/auth/scope-operations.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
-import { parseStreamOperand } from "../connection/open-stream.ts";
-import { PREFIX_HELP, parsePrefix, parseStreamPrefix, readWords } from "../connection/scope-flags.ts";
+import { GROUP_FLAG, PREFIX_HELP, parsePrefix, readConsumerGroups, readWords } from "../connection/scope-flags.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { decodeText, readInputText } from "../framework/text-file.ts";
+import { readStreams, readStreamsWithRights } from "./token-streams.ts";
 
 const STREAM_AUDIENCES: readonly Audience[] = ["pico", "durable_streams", "kafka"];
 const LIFETIME_MS_MAX = 36_500 * 86_400_000;
@@ -42,6 +43,7 @@ const PART_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--read", null, "allow read, head and list: like --view, and also receive, settle and commit", null),
   defineCallFlag("--write", null, "allow create, append, trim, close and delete", null),
   repeatable("--op", "OPERATION", "allow one operation, such as append or cluster_read"),
+  GROUP_FLAG,
   defineCallFlag("--auto-prefix", null, "make the holder's stream names relative to the only --prefix", null),
   defineCallFlag("--admin-read", null, "allow inspecting the cluster, its nodes and its streams", null),
   defineCallFlag("--admin-write", null, "allow changing the cluster, as in moving streams", null),
@@ -73,11 +75,10 @@ function parseLifetime(given: RawValue): number {
 }
 
 function buildScope(values: FlagValues): ScopeInput {
-  const prefixes = values.list("--prefix").map(parseStreamPrefix);
-  const namedStreams = [...prefixes, ...values.list("--stream").map(({ text }) => ({ exact: parseStreamOperand(text) }))];
+  const namedStreams = readStreams(values);
   const namedTokens = (values.isOn("--all-tokens") ? [""] : values.list("--tokens-prefix").map(parsePrefix)).map((prefix) => ({ prefix }));
   const roleName = values.choice("--role", ROLES);
-  const isNarrowed = namedStreams.length > 0 && !prefixes.some((matcher) => textOf(matcher) === "/");
+  const isNarrowed = namedStreams.length > 0 && !namedStreams.some((matcher) => "prefix" in matcher && matcher.prefix === "/");
   const role = roleName === null ? null : scopeOfRole(roleName, { isNarrowed });
   const streams = role !== null && namedStreams.length === 0 ? ROOT_SCOPE.streams : namedStreams;
   const tokens = role !== null && namedTokens.length === 0 ? role.tokens : namedTokens;
@@ -104,12 +105,19 @@ function buildScope(values: FlagValues): ScopeInput {
     throw incomplete("--read", "the token would allow nothing; add --role, --view, --read, --write, --op or --admin-read");
   if (uses("stream") && streams.length === 0) throw incomplete("--prefix", "no stream is named; add --stream or --prefix (/ for all)");
   if (uses("tokens") && tokens.length === 0) throw incomplete("--op", "no token id is named; add --tokens-prefix or --all-tokens");
-  if (autoPrefixStreams && (prefixes.length !== 1 || streams.length !== 1)) {
+  if (autoPrefixStreams && (values.list("--prefix").length !== 1 || streams.length !== 1)) {
     throw incomplete("--auto-prefix", "--auto-prefix needs exactly one --prefix, and no --stream");
   }
   const given = readWords(values, "--audience", AUDIENCES);
   const needed: Audience[] = [...(uses("stream") ? STREAM_AUDIENCES : []), ...(isAdmin ? (["admin"] as const) : [])];
-  return { streams, tokens, groups, ops, audiences: given.length > 0 ? given : needed, autoPrefixStreams, ...readLimits(values) };
+  const audiences = given.length > 0 ? given : needed;
+  const scope = { streams, tokens, groups, ops, audiences, autoPrefixStreams, ...readConsumerGroups(values), ...readLimits(values) };
+
+  const ofRole = role === null ? [] : STREAM_PERMISSIONS.filter((permission) => sharedPermissionsOf(role).has(permission));
+  const withRights = readStreamsWithRights(values, ofRole);
+  if (withRights === null) return scope;
+  const otherOps = ops.filter((operation) => !isStreamPermission(operation));
+  return { ...scope, streams: withRights, groups: { tokens: groups.tokens, admin: groups.admin }, ops: otherOps };
 }
 
 function incomplete(flag: string, message: string): PicoError {

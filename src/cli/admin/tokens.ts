@@ -15,7 +15,9 @@ const ID_OPERAND: OperandDefinition = { name: "ID", help: "id of the token, such
 const LS_COMMAND: CommandDefinition = {
   name: "ls",
   summary: "list the tokens",
-  description: ["Prints the id and scope of each token that your own may see, ordered by id. A trailing * stands for any text."],
+  description: [
+    "Prints the id and scope of each token that your own may see, ordered by id. A trailing * stands for any text, and brackets have the operations of one stream or prefix.",
+  ],
   operands: [],
   flags: [],
   isClient: false,
@@ -57,6 +59,7 @@ const ISSUE_COMMAND: CommandDefinition = {
   summary: "create a token",
   description: [
     "Prints the token on stdout, and its scope on stderr. The token cannot be shown again. It cannot allow more than your own.",
+    "If streams and rights alternate, each right applies only to the streams just before it.",
     "The id anonymous is special: its scope applies to stream requests that have no token.",
   ],
   operands: [ID_OPERAND],
@@ -64,6 +67,10 @@ const ISSUE_COMMAND: CommandDefinition = {
   isClient: false,
   examples: [
     { line: "pico admin tokens issue svc/chat --prefix /chat/ --read --write --expires-in 30d", description: "for a service" },
+    {
+      line: "pico admin tokens issue etl --stream /clicks --read --prefix /web/ --write --group etl",
+      description: "read here, write there",
+    },
     { line: "pico admin tokens issue support --role viewer", description: "for a colleague who only looks" },
     { line: "pico admin tokens issue acme --prefix /acme/ --read --write --append-bytes-per-sec 1MiB", description: "for a tenant" },
     { line: "pico admin tokens issue prometheus --op cluster_read", description: "for scraping /metrics" },

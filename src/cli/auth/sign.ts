@@ -6,7 +6,6 @@ import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { accessTokenOf, placeholderFor, signOrFail } from "../../client/http/sign.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import { textOf } from "../../domain/auth/matcher.ts";
 import { STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
 import { SIGNED_TOKEN_SECONDS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -49,7 +48,7 @@ export const AUTH_SIGN_COMMAND: CommandDefinition = {
 
 async function sign({ operands, values, self }: CommandCall): Promise<number> {
   const names = operands.map(parseStreamOperand);
-  const streams = [...names, ...values.list("--prefix").map((given) => ({ prefix: textOf(parseStreamPrefix(given)) }))];
+  const streams = [...names, ...values.list("--prefix").map(parseStreamPrefix)];
   if (streams.length === 0) throw new PicoError("settings", "there is nothing to sign; give a STREAM or --prefix", { flag: "STREAM" });
   const [name] = names;
   const isUrl = values.isOn("--url");

@@ -1,7 +1,8 @@
 /** The values with which `pico auth sign` and `pico admin tokens issue` describe what a token may do. */
 
-import { type PrefixMatcher, prefixMatcherOf } from "../../domain/auth/matcher.ts";
+import { type Matcher, type PrefixMatcher, prefixMatcherOf } from "../../domain/auth/matcher.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
+import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { rejectStreamUrl } from "./stream-url.ts";
 
@@ -25,6 +26,21 @@ export function parseStreamPrefix(given: RawValue): PrefixMatcher {
   // A `*` is only for a prefix that ends within a segment.
   const text = /[^/*]\*$/.test(given.text) ? given.text : parsePrefix(given);
   return prefixMatcherOf(text.startsWith("/") ? text : `/${text}`);
+}
+
+export const GROUP_FLAG: FlagDefinition = {
+  ...defineCallFlag(
+    "--group",
+    "GROUP",
+    "a consumer group that it may join, reset or delete; a trailing * stands for any text; may be repeated",
+    "any",
+  ),
+  isRepeatable: true,
+};
+
+export function readConsumerGroups(values: FlagValues): { readonly consumerGroups?: readonly Matcher[] } {
+  const consumerGroups = values.list("--group").map(({ text }) => (text.endsWith("*") ? prefixMatcherOf(text) : { exact: text }));
+  return consumerGroups.length === 0 ? {} : { consumerGroups };
 }
 
 /** A prefix is literal, so one that is written as a pattern would match nothing. Throws `settings`. */

@@ -43,11 +43,14 @@ export class FlagValues {
   readonly processEnvironment: Environment;
   readonly #flags: RawFlags;
   readonly #environment: Environment;
+  readonly #order: readonly string[];
 
-  constructor(flags: RawFlags, environment: Environment, processEnvironment = environment) {
+  /** `order` has the name of a flag for each time that the command line has it. */
+  constructor(flags: RawFlags, environment: Environment, processEnvironment = environment, order: readonly string[] = []) {
     this.processEnvironment = processEnvironment;
     this.#flags = flags;
     this.#environment = environment;
+    this.#order = order;
   }
 
   /** Returns the non-empty value of the flag, or else of its first defined variable. Returns null if neither is set. */
@@ -105,6 +108,12 @@ export class FlagValues {
     if (TRUE_WORDS.includes(text.toLowerCase())) return true;
     if (FALSE_WORDS.includes(text.toLowerCase())) return false;
     throw invalidFlagValue({ text, origin: variable }, "is not a boolean; use 1, true, yes or on, or 0, false, no or off");
+  }
+
+  /** Returns each use of these switches and repeatable flags, in the order of the command line. */
+  inOrder(flags: readonly string[]): RawValue[] {
+    const unread = new Map(flags.map((flag) => [flag, this.list(flag).values()]));
+    return this.#order.filter((flag) => unread.has(flag)).map((flag) => unread.get(flag)?.next().value ?? { text: "", origin: flag });
   }
 
   /** Returns the values of a list. The flag may be repeated or take several arguments; the variable is comma-separated. */

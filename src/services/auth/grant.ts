@@ -1,8 +1,13 @@
-/** What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory. */
+/**
+ * What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory.
+ *
+ * The streams of a scope may differ in their operations. So a request is allowed only by a check that names both, such as `allows`.
+ * `allowsSomewhere` and `covers` each tell only one half, and together they do not imply it.
+ */
 import { contains, type Matcher, matches, matchesAllStartingWith, type TextMatcher, toTextMatchers } from "../../domain/auth/matcher.ts";
 import { USERS_TOKEN_ID } from "../../domain/auth/oidc-settings.ts";
-import { hasExpired, type Permission, type Scope } from "../../domain/auth/scope.ts";
-import { permissionsOf } from "../../domain/auth/scope-operations.ts";
+import { hasExpired, type Permission, type Scope, STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
+import { hasOwnOperations, matchersAllowing, permissionsOf } from "../../domain/auth/scope-operations.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "./account.ts";
@@ -27,9 +32,11 @@ export class Grant {
   /** Stream names in requests are relative to it. Null if they are absolute. */
   readonly namePrefix: string | null;
   readonly coversAllStreams: boolean;
-  /** The streams that the scope names. */
+  /** The streams that the scope names, with whichever operations. */
   readonly covered: readonly TextMatcher[];
   readonly #permissions: ReadonlySet<Permission>;
+  /** The streams of each operation on streams. Null if all streams have the same operations, which is usual and needs no lookup. */
+  readonly #streamsByPermission: ReadonlyMap<Permission, readonly TextMatcher[]> | null;
 
   constructor(
     private readonly source: GrantSource,
@@ -49,6 +56,9 @@ export class Grant {
     this.covered = toTextMatchers(scope.streams);
     this.coversAllStreams = matchesAllStartingWith(this.covered, "/");
     this.#permissions = permissionsOf(scope);
+    this.#streamsByPermission = hasOwnOperations(scope)
+      ? new Map(STREAM_PERMISSIONS.map((permission) => [permission, toTextMatchers(matchersAllowing(scope, permission))]))
+      : null;
   }
 
   /** False once the token is revoked or has expired. */
@@ -78,17 +88,38 @@ export class Grant {
     return this.source.watch(this, onEnded);
   }
 
-  allows(permission: Permission): boolean {
+  /** Whether it allows an operation on a stream, whose `name` is absolute. */
+  allows(permission: Permission, name: string): boolean {
+    if (this.#streamsByPermission === null) return this.#permissions.has(permission) && this.covers(name);
+    return matches(this.streamsAllowing(permission), name);
+  }
+
+  allowsAll(permissions: readonly Permission[], name: string): boolean {
+    return permissions.every((permission) => this.allows(permission, name));
+  }
+
+  allowsAny(permissions: readonly Permission[], name: string): boolean {
+    return permissions.some((permission) => this.allows(permission, name));
+  }
+
+  /** Whether it allows the operation on every stream whose name begins with `text`. With `/`, those are all streams. */
+  allowsUnder(permission: Permission, text: string): boolean {
+    return matchesAllStartingWith(this.streamsAllowing(permission), text);
+  }
+
+  streamsAllowing(permission: Permission): readonly TextMatcher[] {
+    if (!this.#permissions.has(permission)) return [];
+    return this.#streamsByPermission?.get(permission) ?? this.covered;
+  }
+
+  /** For an operation on the cluster or on tokens, and to refuse a request early, before its streams are known. */
+  allowsSomewhere(permission: Permission): boolean {
     return this.#permissions.has(permission);
   }
 
-  /** `name` is absolute. */
+  /** Whether it has any operation on the stream. That lets it know the name, and decides what a confined admin operation shows. */
   covers(name: string): boolean {
     return this.coversAllStreams || matches(this.covered, name);
-  }
-
-  coversPrefix(prefix: string): boolean {
-    return this.coversAllStreams || matchesAllStartingWith(this.covered, prefix);
   }
 
   /** Whether it may have records copied to any stream with their subjects. A stored token can sign any subject anyway. */
@@ -106,20 +137,28 @@ export class Grant {
     return isConfined(this.scope);
   }
 
-  /** Throws unless the operation is allowed, and if `name` is given, on that stream. */
+  /** Throws unless the operation is allowed on the stream. Without `name`, it checks only `allowsSomewhere`. */
   require(permission: Permission, name?: string): void {
-    if (this.#permissions.has(permission) && (name === undefined || this.covers(name))) return;
+    if (name === undefined ? this.#permissions.has(permission) : this.allows(permission, name)) return;
     this.requireAll([permission], name === undefined ? [] : [{ exact: name }]);
   }
 
   /**
-   * Throws one refusal that names all of these operations and streams that the token lacks. So the token must be allowed to learn the
-   * names. `purpose` completes "cannot …", for a need that is not obvious from the request.
+   * Throws unless each of the operations is allowed on each of the streams. One refusal names all that the token lacks, so it must be
+   * allowed to learn the names. `purpose` completes "cannot …", for a need that is not obvious from the request.
    */
   requireAll(permissions: readonly Permission[], streams: readonly Matcher[] = [], purpose?: string): void {
-    const uncovered = streams.filter((each) => !this.coversAllStreams && !contains(this.covered, toTextMatchers([each])));
+    const isWithin = (allowed: readonly TextMatcher[], matcher: Matcher): boolean => contains(allowed, toTextMatchers([matcher]));
+    const uncovered = this.coversAllStreams ? [] : streams.filter((each) => !isWithin(this.covered, each));
     if (uncovered.length > 0) throw this.notCovered(describeMatchers(uncovered), permissions, purpose);
-    if (!permissions.every((each) => this.allows(each))) throw this.#lacking(permissions, null, purpose);
+    if (!permissions.every((each) => this.allowsSomewhere(each))) throw this.#lacking(permissions, null, purpose);
+    if (this.#streamsByPermission === null) return;
+
+    const isLacking = (permission: Permission, matcher: Matcher): boolean => !isWithin(this.streamsAllowing(permission), matcher);
+    const missing = [...new Set(permissions)].filter((permission) => streams.some((matcher) => isLacking(permission, matcher)));
+    if (missing.length === 0) return;
+    const where = streams.filter((matcher) => missing.some((permission) => isLacking(permission, matcher)));
+    throw this.#cannot(purpose, `does not allow ${describeOperations(missing)} on ${describeMatchers(where)}`);
   }
 
   /** Returns the absolute form of a name from a request. */
@@ -145,10 +184,14 @@ export class Grant {
   }
 
   #lacking(permissions: readonly Permission[], uncovered: string | null, purpose: string | undefined): PicoError {
-    const missing = [...new Set(permissions)].filter((each) => !this.allows(each));
+    const missing = [...new Set(permissions)].filter((each) => !this.allowsSomewhere(each));
     const problems = missing.length === 0 ? [] : [`does not allow ${describeOperations(missing)}`];
     if (uncovered !== null) problems.push(`does not cover ${uncovered}`);
-    return this.refusal(`${purpose === undefined ? "" : `cannot ${purpose}, because it `}${problems.join(", and ")}`);
+    return this.#cannot(purpose, problems.join(", and "));
+  }
+
+  #cannot(purpose: string | undefined, problem: string): PicoError {
+    return this.refusal(purpose === undefined ? problem : `cannot ${purpose}, because it ${problem}`);
   }
 
   /** `problem` continues a sentence about the token. A request without a credential gets 401, because one might help. */
@@ -164,7 +207,15 @@ export class Grant {
   }
 }
 
-/** Throws unless the token may move the shared position of a group, queue or subscription. */
+/**
+ * Returns the operations that the token needs on the streams of a group, queue or subscription: to look at it with `view`, or to move its
+ * shared position with `read`. A token that is meant for web pages also needs `create`.
+ */
+export function consumerPermissions({ kind }: Grant, permission: "view" | "read"): readonly Permission[] {
+  return kind === "stored" || kind === "user" ? [permission] : [permission, "create"];
+}
+
+/** Throws unless the token may move the shared position of some group, queue or subscription. The caller checks its streams. */
 export function requireConsume(grant: Grant): void {
   requireConsumeFor(grant);
 }
@@ -172,24 +223,35 @@ export function requireConsume(grant: Grant): void {
 /** Like `requireConsume`, before the caller checks `further` operations. A refusal for the lack of `read` names those too. */
 export function requireConsumeFor(grant: Grant, ...further: readonly Permission[]): void {
   refuseUserWithoutRole(grant);
-  if (!grant.allows("read")) {
-    const missing = describeOperations([...new Set<Permission>(["read", ...further])].filter((each) => !grant.allows(each)));
-    const isViewer = grant.allows("view") && !grant.allows("append");
+  if (!grant.allowsSomewhere("read")) {
+    const missing = describeOperations([...new Set<Permission>(["read", ...further])].filter((each) => !grant.allowsSomewhere(each)));
+    const isViewer = grant.allowsSomewhere("view") && !grant.allowsSomewhere("append");
     throw grant.refusal(isViewer ? `may only view; this needs ${missing}` : `does not allow ${missing}`);
   }
   requireViewOfConsumers(grant);
 }
 
-/** Throws unless the token may look at groups, queues and subscriptions. One that is meant for web pages must also allow `create`. */
+/** Throws unless the token may look at some groups, queues and subscriptions. The caller checks their streams. */
 export function requireViewOfConsumers(grant: Grant): void {
   refuseUserWithoutRole(grant);
   grant.require("view");
-  if (!mayViewConsumers(grant)) throw grant.refusal("may use groups, queues and subscriptions only if it also allows the operation create");
+  if (consumerPermissions(grant, "view").every((each) => grant.allowsSomewhere(each))) return;
+  throw grant.refusal("may use groups, queues and subscriptions only if it also allows the operation create");
 }
 
-export function mayViewConsumers(grant: Grant): boolean {
-  if (!grant.allows("view") || grant.isUserWithoutRole) return false;
-  return grant.kind === "stored" || grant.kind === "user" || grant.allows("create");
+/** Whether the token may move the position of a group on this stream. */
+export function mayConsume(grant: Grant, stream: string): boolean {
+  return !grant.isUserWithoutRole && grant.allowsAll(consumerPermissions(grant, "read"), stream);
+}
+
+/** Whether the token may look at the groups and queues of this stream. */
+export function mayViewConsumers(grant: Grant, stream: string): boolean {
+  return !grant.isUserWithoutRole && grant.allowsAll(consumerPermissions(grant, "view"), stream);
+}
+
+/** Like `mayViewConsumers`, for every stream whose name begins with `text`, such as those under the root of a subscription. */
+export function mayViewConsumersUnder(grant: Grant, text: string): boolean {
+  return !grant.isUserWithoutRole && consumerPermissions(grant, "view").every((each) => grant.allowsUnder(each, text));
 }
 
 /** The names of queues, groups and subscriptions are shared, so a stranger could take one that an application needs. */

@@ -1,8 +1,8 @@
 /** Turns the id and the scope that a client sent into checked values. */
 
 import { endsBetweenSegments, type Matcher, textOf } from "../../domain/auth/matcher.ts";
-import { AUDIENCES, type GroupFlags, type Scope, type ScopeInput, type StreamMatcher } from "../../domain/auth/scope.ts";
-import { permissionsOf } from "../../domain/auth/scope-operations.ts";
+import { AUDIENCES, type GroupFlags, type Permission, type Scope, type ScopeInput, type StreamMatcher } from "../../domain/auth/scope.ts";
+import { hasOwnOperations, isStreamPermission, permissionsOf, sharedPermissionsOf } from "../../domain/auth/scope-operations.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { inheritLimits } from "../../domain/auth/token-limits.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -34,12 +34,15 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
     audiences: [...new Set(audiences)],
     autoPrefixStreams,
     expiresAtMs,
+    ...(input.consumerGroups && { consumerGroups: input.consumerGroups.map(withoutNeedlessText) }),
   };
+  checkSharedOperations(scope, [...sharedPermissionsOf(scope)].filter(isStreamPermission));
   if (permissionsOf(scope).size === 0) throw invalid("scope", 'allows no operation; add "ops", or "groups": {"stream": {"read": true}}');
   if (audiences.length === 0) throw invalid("scope", `has no audience; add "audiences" with any of ${AUDIENCES.join(", ")}`);
   if (autoPrefixStreams && namePrefixOf(scope) === null) {
     throw invalid("scope", 'has autoPrefixStreams, so "streams" must be exactly one prefix, such as [{"prefix": "/tenant/"}]');
   }
+  checkGroupsUnder(namePrefixOf(scope), scope.consumerGroups ?? []);
   if (id === ANONYMOUS_ID && audiences.includes("admin")) {
     throw invalid("scope", "of the anonymous token has the audience admin, but the admin listener always needs a token; remove it");
   }
@@ -50,6 +53,28 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
     );
   }
   return scope;
+}
+
+/** Throws `bad_request` if `shared` would apply to no stream, because its author then expects it to apply to all. */
+export function checkSharedOperations(scope: Pick<Scope, "streams">, shared: readonly Permission[]): void {
+  if (shared.length === 0 || !hasOwnOperations(scope) || scope.streams.some(({ ops }) => ops === undefined)) return;
+  throw invalid("ops", `would allow ${shared.join(", ")} nowhere, because each entry of "streams" has its own; add them to those entries`);
+}
+
+/** The stored name of each group of a token with an automatic prefix begins with that prefix. */
+function checkGroupsUnder(namePrefix: string | null, groups: readonly Matcher[]): void {
+  const outside = namePrefix ? groups.map(textOf).find((name) => !name.startsWith(namePrefix)) : undefined;
+  if (outside === undefined) return;
+  throw invalid(
+    "consumerGroups",
+    `has ${JSON.stringify(outside)}, which matches nothing; begin it with the automatic prefix ${namePrefix}`,
+  );
+}
+
+/** A token without `consumerGroups` gets those of the token that issues it. */
+export function withConsumerGroups(scope: Scope, issuer: Scope | null): Scope {
+  const consumerGroups = scope.consumerGroups ?? issuer?.consumerGroups;
+  return consumerGroups === undefined ? scope : { ...scope, consumerGroups };
 }
 
 /** Adds the limits that a token asks for, and those that it inherits from the token that issues it. Throws `bad_request`. */

@@ -14,7 +14,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "./grant.ts";
-import { checkTokenId, completeScope, withLimits } from "./scope-input.ts";
+import { checkTokenId, completeScope, withConsumerGroups, withLimits } from "./scope-input.ts";
 import { findWidening } from "./scope-rules.ts";
 import { readableByAllNodes } from "./scope-version.ts";
 import { verifierOf } from "./verifier.ts";
@@ -73,7 +73,8 @@ export class Tokens {
   async issue(caller: Grant | null, id: string, input: ScopeInput): Promise<IssuedToken> {
     const { clock, random, log, metadata } = this.deps;
     checkTokenId(id);
-    const asked = withLimits(completeScope(id, input, clock.nowMs()), input, caller?.token ?? null);
+    const complete = withConsumerGroups(completeScope(id, input, clock.nowMs()), caller?.scope ?? null);
+    const asked = withLimits(complete, input, caller?.token ?? null);
     this.deps.checkUserScope?.(id, asked);
     if (caller !== null && caller.kind !== "database") {
       checkManages(caller, id);

@@ -1,11 +1,15 @@
 /**
- * Applies a token to a request about a group. The token must cover every stream that the request names, and every stream that the group
- * already has. A group whose name begins with a slash also belongs to that part of the namespace, as a stream does.
+ * Applies a token to a request about a group. The token must allow the request's operation on every stream that the request names, and on
+ * every stream that the group already has. A group whose name begins with a slash also belongs to that part of the namespace, as a stream
+ * does. If the scope has `consumerGroups`, the token may change only those groups.
  */
+import { matches, toTextMatchers } from "../../domain/auth/matcher.ts";
+import type { Permission } from "../../domain/auth/scope.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { isText } from "../../wire/json-object.ts";
 import { checkStreamName } from "../../wire/stream-name.ts";
-import type { Grant } from "../auth/grant.ts";
+import { consumerPermissions, type Grant, mayViewConsumers, mayViewConsumersUnder } from "../auth/grant.ts";
+import { describeOperations } from "../auth/missing-rights.ts";
 import type { GroupFilter, GroupService, KnownStreams } from "./core/group-service.ts";
 
 const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
@@ -18,25 +22,43 @@ export function isIdentifier(value: unknown): value is string {
   return isText(value, GROUP_NAME_BYTES_MAX);
 }
 
-export class GroupAccess {
-  /** `grant` is null if auth is off. */
-  constructor(private readonly grant: Grant | null) {}
+/** Whether a request only looks at a group, or changes it. */
+export type GroupAction = "view" | "consume";
 
-  /** Returns the stored name of a group. A token with automatic prefixes has groups of its own. */
+export class GroupAccess {
+  /** What the token must allow on each stream. */
+  readonly #permissions: readonly Permission[];
+
+  /** `grant` is null if auth is off. */
+  constructor(
+    private readonly grant: Grant | null,
+    private readonly action: GroupAction = "view",
+  ) {
+    this.#permissions = grant === null ? [] : consumerPermissions(grant, action === "view" ? "view" : "read");
+  }
+
+  /** Returns the stored name of a group. A token with automatic prefixes has groups of its own. Throws unless the token may use it. */
   groupName(given: string): string {
     const { grant } = this;
-    const name = grant?.resolve(given) ?? given;
-    if (name.startsWith("/")) grant?.requireAll([], [{ exact: name }], "use a group of this name");
-    return name;
+    if (grant === null) return given;
+    const name = grant.resolve(given);
+    if (name.startsWith("/")) grant.requireAll(this.#permissions, [{ exact: name }], "use a group of this name");
+    const { consumerGroups } = grant.scope;
+    if (this.action === "view" || consumerGroups === undefined || matches(toTextMatchers(consumerGroups), name)) return name;
+    throw grant.refusal(
+      `may not join, reset or delete the group ${JSON.stringify(name)}; use one of its consumerGroups, or grant this one`,
+    );
   }
 
   /** Returns the service for one request. */
   restrict(groups: GroupService): GroupService {
     const { grant } = this;
-    if (grant === null || grant.coversAllStreams) return groups;
+    const permissions = this.#permissions;
+    if (grant === null || permissions.every((each) => grant.allowsUnder(each, "/"))) return groups;
     return groups.guardedBy((streams) => {
-      if (!streams.every((name) => grant.covers(name)))
-        throw grant.refusal("does not cover all streams of this group; grant each stream that the group has, or use another group");
+      if (streams.every((name) => grant.allowsAll(permissions, name))) return;
+      const remedy = `grant ${describeOperations(permissions)} on each stream that the group has, or use another group`;
+      throw grant.refusal(`does not cover all streams of this group; ${remedy}`);
     });
   }
 
@@ -44,8 +66,17 @@ export class GroupAccess {
   streamName(given: string): string {
     const name = this.grant?.resolve(given) ?? given;
     checkStreamName(name);
-    this.grant?.require("view", name);
+    this.requireStream(name);
     return name;
+  }
+
+  /** `name` is absolute. */
+  requireStream(name: string): void {
+    if (!this.allowsStream(name)) this.grant?.requireAll(this.#permissions, [{ exact: name }]);
+  }
+
+  allowsStream(name: string): boolean {
+    return this.grant?.allowsAll(this.#permissions, name) ?? true;
   }
 
   /**
@@ -57,9 +88,9 @@ export class GroupAccess {
     if (grant === null) return given;
     const unit = grant.resolve(given);
     const topic = unit.replace(SEGMENT_QUERY, "");
-    // A token that covers neither name must not learn from the refusal which of them exists.
-    const coversEither = grant.covers(unit) || grant.covers(topic);
-    grant.require("view", coversEither && isNameTaken(unit) ? unit : topic);
+    // A token that may use neither name must not learn from the refusal which of them exists.
+    const allowsEither = this.allowsStream(unit) || this.allowsStream(topic);
+    this.requireStream(allowsEither && isNameTaken(unit) ? unit : topic);
     return unit;
   }
 
@@ -70,7 +101,7 @@ export class GroupAccess {
   listFilter(given: string): GroupFilter {
     const { grant } = this;
     const prefix = grant?.resolve(given) ?? given;
-    if (grant === null || grant.coversAllStreams) return { prefix, accepts: null };
+    if (grant === null || mayViewConsumersUnder(grant, "/")) return { prefix, accepts: null };
     return { prefix, accepts: (group, streams) => mayList(grant, group, streams) };
   }
 
@@ -83,9 +114,9 @@ export class GroupAccess {
 
 function mayList(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
   const isPath = group.startsWith("/");
-  if (isPath && !grant.covers(group)) return false;
-  if (!names.every((name) => grant.covers(name))) return false;
+  if (isPath && !mayViewConsumers(grant, group)) return false;
+  if (!names.every((name) => mayViewConsumers(grant, name))) return false;
   // A group with no streams, or with unknown ones, may be another tenant's. Then only a name that belongs to the token is safe to show.
-  const hasOnlyOwnStreams = othersPrefix === null ? names.length > 0 : grant.coversPrefix(othersPrefix);
+  const hasOnlyOwnStreams = othersPrefix === null ? names.length > 0 : mayViewConsumersUnder(grant, othersPrefix);
   return hasOnlyOwnStreams || isPath;
 }

@@ -2,7 +2,7 @@
 
 import { Type as t } from "@sinclair/typebox";
 import { basicScopeOf } from "../../domain/auth/basic-scope.ts";
-import { AUDIENCES, PERMISSIONS, type Scope } from "../../domain/auth/scope.ts";
+import { AUDIENCES, PERMISSIONS, type Scope, STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { Nullable, OneOf } from "./parts.ts";
 import { limitsSchema } from "./token-limits.ts";
@@ -12,22 +12,38 @@ const TIME_MS_MAX = 8.64e15;
 
 const CLOSED = { additionalProperties: false } as const;
 
-const Exact = t.Object({ exact: t.String() }, CLOSED);
-const Prefix = t.Object(
-  { prefix: t.String({ description: "Covers whole segments: `/users/1` covers `/users/1/a`, but not `/users/12`" }) },
-  CLOSED,
-);
-const StartsWith = t.Object({ startsWith: t.String({ description: "Covers every name that begins with this text" }) }, CLOSED);
-
-export const MATCHER_KINDS = [Prefix, Exact, StartsWith] as const;
-
-const Matcher = t.Union([...MATCHER_KINDS], { error: 'send {"prefix": TEXT}, {"exact": TEXT} or {"startsWith": TEXT}' });
-
-const IdMatcher = t.Union([t.Object({ prefix: t.String() }, CLOSED), Exact], { error: 'send {"prefix": TEXT} or {"exact": TEXT}' });
-
 const choice = <Value extends string>(values: readonly Value[], description: string) => ({
   ...OneOf(values, description),
   error: `send one of ${values.join(", ")}`,
+});
+
+const Prefix = { prefix: t.String({ description: "Covers whole segments: `/users/1` covers `/users/1/a`, but not `/users/12`" }) };
+const Exact = { exact: t.String() };
+const StartsWith = { startsWith: t.String({ description: "Covers every name that begins with this text" }) };
+const MATCHER_EXPECTED = 'send {"prefix": TEXT}, {"exact": TEXT} or {"startsWith": TEXT}';
+
+const OwnOperations = {
+  ops: t.Optional(
+    t.Array(choice(STREAM_PERMISSIONS, "An operation"), {
+      minItems: 1,
+      description: "The operations on these streams, instead of those that the others share",
+    }),
+  ),
+};
+
+export const STREAM_MATCHER_KINDS = [
+  t.Object({ ...Prefix, ...OwnOperations }, CLOSED),
+  t.Object({ ...Exact, ...OwnOperations }, CLOSED),
+  t.Object({ ...StartsWith, ...OwnOperations }, CLOSED),
+] as const;
+export const GROUP_MATCHER_KINDS = [t.Object(Prefix, CLOSED), t.Object(Exact, CLOSED), t.Object(StartsWith, CLOSED)] as const;
+
+const StreamMatcher = t.Union([...STREAM_MATCHER_KINDS], {
+  error: `${MATCHER_EXPECTED}, optionally with "ops": a list with at least one of ${STREAM_PERMISSIONS.join(", ")}`,
+});
+const GroupMatcher = t.Union([...GROUP_MATCHER_KINDS], { error: MATCHER_EXPECTED });
+const IdMatcher = t.Union([t.Object({ prefix: t.String() }, CLOSED), t.Object(Exact, CLOSED)], {
+  error: 'send {"prefix": TEXT} or {"exact": TEXT}',
 });
 
 const Flags = (read: string, write: string) =>
@@ -37,7 +53,14 @@ const Flags = (read: string, write: string) =>
 
 export const ScopeSchema = t.Object(
   {
-    streams: t.Optional(t.Array(Matcher, { description: "The streams and topics that the token covers. An empty prefix matches all" })),
+    streams: t.Optional(
+      t.Array(StreamMatcher, { description: "The streams and topics that the token covers. An empty prefix matches all" }),
+    ),
+    consumerGroups: t.Optional(
+      t.Array(GroupMatcher, {
+        description: "The consumer groups that it may join, reset or delete. By default those of its issuer, or else any on its streams",
+      }),
+    ),
     tokens: t.Optional(
       t.Array(IdMatcher, { description: "The ids of the tokens that it may list, issue and revoke. A prefix of an id is plain text" }),
     ),
@@ -65,7 +88,7 @@ export const ScopeSchema = t.Object(
   {
     ...CLOSED,
     $id: "Scope",
-    description: "What a token may do. Whatever is missing is denied. Responses have every member but `limits`, which is beside the scope",
+    description: "What a token may do. Whatever is missing is denied. Responses have every member but `consumerGroups` and `limits`",
   },
 );
 

@@ -109,6 +109,35 @@ describeInBrowser("auth", () => {
   );
 
   test(
+    "the tokens page gives some streams operations of their own, and names the token's groups",
+    async () => {
+      const page = await dashboard.open("#/tokens");
+      await logIn(page, ROOT);
+      await press(page, "Issue token");
+      await page.getByLabel("Id", { exact: true }).fill("etl");
+      await page.getByLabel("Streams", { exact: true }).fill("/chat/42");
+      await page.getByLabel("Consumer groups").fill("etl-*");
+      await press(page, "Add streams with other permissions");
+      await page.getByLabel("Further streams").fill("/copies/*");
+      await press(page, "Issue");
+      await page.getByText("Enter the further streams and their operations").waitFor();
+      await page.getByRole("group", { name: "Operations on these streams" }).getByLabel("create").check();
+      await press(page, "Issue");
+      const token = await page.locator(".secret .command").textContent();
+      const statusesOf = (method: string) =>
+        Promise.all(["/chat/42", "/copies/42"].map((name) => statusOf(token, dashboard.picoUrl + name, { method })));
+      expect([await statusesOf("PUT"), await statusesOf("GET")]).toEqual([
+        [403, 201],
+        [200, 403],
+      ]);
+      const row = page.getByRole("row", { name: "etl" });
+      for (const text of ["/copies/* (only create)", "consumer groups: etl-*"]) await row.getByText(text).waitFor();
+      await page.close();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "the tokens page issues a token, shows its secret once and revokes it",
     async () => {
       const id = `a/%2F?#${HOSTILE}`;

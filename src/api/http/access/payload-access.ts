@@ -17,9 +17,9 @@ interface PayloadAccessDeps {
  */
 export async function requirePayload({ payloads, queues }: PayloadAccessDeps, grant: Grant, path: string): Promise<void> {
   grant.require("view");
-  const isCovered = (name: string) => grant.covers(name) || queues.authorizedBy(grant).coversDeadLetters(name);
-  if (grant.coversAllStreams || (await payloads.streamsOf(path)).some(isCovered)) return;
-  throw grant.refusal("does not cover the stream of this payload, or that stream is deleted");
+  const isCovered = (name: string) => grant.allows("view", name) || queues.authorizedBy(grant).coversDeadLetters(name);
+  if (grant.allowsUnder("view", "/") || (await payloads.streamsOf(path)).some(isCovered)) return;
+  throw grant.refusal("does not cover the stream of this payload with the operation view, or that stream is deleted");
 }
 
 /** The token of a download has its caller's whole scope on the path that it names, so that path must be a payload's and nothing else. */

@@ -18,21 +18,26 @@ export type Rule = Check | "open";
 
 /** Needs each of the operations on the stream that the parameter `{name}` names, or else the whole path. */
 export function onStream(...permissions: readonly Permission[]): Check {
-  return (grant, { rawPath }, parameters) => {
-    const name = grant.resolve(parseStreamName(parameters.name === undefined ? rawPath : `/${parameters.name}`));
-    if (!grant.covers(name) || !permissions.every((each) => grant.allows(each))) grant.requireAll(permissions, [{ exact: name }]);
+  return (grant, exchange, parameters) => {
+    const name = streamOf(grant, exchange, parameters);
+    if (!grant.allowsAll(permissions, name)) grant.requireAll(permissions, [{ exact: name }]);
   };
 }
 
-/** Like `onStream`, but any one of the operations will do. A refusal names the first. */
+/** Like `onStream`, but any one of the operations will do. A refusal names one that the token has elsewhere, or else the first. */
 export function eitherOnStream(first: Permission, ...others: readonly Permission[]): Check {
   return (grant, exchange, parameters) => {
-    const allowed = others.find((permission) => grant.allows(permission)) ?? first;
-    onStream(allowed)(grant, exchange, parameters);
+    const name = streamOf(grant, exchange, parameters);
+    const choices = [...others, first];
+    if (!grant.allowsAny(choices, name)) grant.require(choices.find((each) => grant.allowsSomewhere(each)) ?? first, name);
   };
 }
 
-/** Needs the operation. The handler checks the streams, which are in the query, the body or the stored state. */
+function streamOf(grant: Grant, { rawPath }: Exchange, parameters: RawParameters): string {
+  return grant.resolve(parseStreamName(parameters.name === undefined ? rawPath : `/${parameters.name}`));
+}
+
+/** Needs the operation. The handler checks it on the streams, which are in the query, the body or the stored state. */
 export function onNamedStreams(permission: Permission): Check {
   return (grant) => grant.require(permission);
 }
@@ -82,7 +87,7 @@ export const AS_COPIER: Check = (grant) => {
 };
 
 function allowsEverything(grant: Grant): boolean {
-  return grant.coversAllStreams && STREAM_PERMISSIONS.every((permission) => grant.allows(permission));
+  return STREAM_PERMISSIONS.every((permission) => grant.allowsUnder(permission, "/"));
 }
 
 /** Returns the check for a path that is not in the table of routes. */

@@ -53,10 +53,11 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
 
 /** A token that covers a name, but not all that begin with it, sees that one, and those below it if it covers them. */
 function rangesOf(grant: Grant | null, prefix: string): NameRanges {
-  if (grant === null || grant.coversPrefix(prefix || "/")) return [{ prefix, isExact: false }];
+  if (grant === null || grant.allowsUnder("list", prefix || "/")) return [{ prefix, isExact: false }];
   const itself = { prefix, isExact: true };
   const below = { prefix: `${prefix}/`, isExact: false };
-  if (grant.covers(prefix)) return grant.coversPrefix(below.prefix) ? [itself, below] : [itself];
+  if (grant.allows("list", prefix)) return grant.allowsUnder("list", below.prefix) ? [itself, below] : [itself];
+  if (grant.covers(prefix)) throw grant.refusal(`does not allow the operation list on the prefix ${JSON.stringify(prefix)}`);
   throw grant.notCovered(`the prefix ${JSON.stringify(prefix || "/")}; grant that, or list a longer prefix`);
 }
 

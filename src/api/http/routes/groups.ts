@@ -5,7 +5,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/core/group-service.ts";
-import { GroupAccess } from "../../../services/groups/group-access.ts";
+import { GroupAccess, type GroupAction } from "../../../services/groups/group-access.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { Assignment, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
@@ -95,8 +95,13 @@ interface Scope {
   unitName(given: string): string;
 }
 
-function scopeOf({ context, exchange }: Pick<Call<unknown>, "context" | "exchange">): Scope {
-  const access = new GroupAccess(exchange.grant);
+/** Throws unless the token may act on the group of the path. */
+function scopeOf(
+  { context, exchange, params }: Pick<Call<{ group: string }>, "context" | "exchange" | "params">,
+  action: GroupAction,
+): Scope {
+  const access = new GroupAccess(exchange.grant, action);
+  access.groupName(params.group);
   const unitName = (given: string) => access.unitName(given, (name) => context.subscriptions.isNameTaken(name));
   return { access, groups: access.restrict(context.groups.forClient(exchange.request.signal)), unitName };
 }
@@ -159,7 +164,7 @@ const describe = route({
   },
   responses: { ...OF_GROUP, 200: { description: "The group", schema: Group, example: GROUP } },
   async handle(call) {
-    const { access, groups } = scopeOf(call);
+    const { access, groups } = scopeOf(call, "view");
     const { group } = call.params;
     const { stream, times } = call.query();
     const options = { stream: stream ? access.streamName(stream) : undefined, withTimes: times === "true" };
@@ -180,7 +185,7 @@ const remove = route({
     204: { description: "Deleted" },
     409: failure("The group has members", "conflict", 'group "workers" still has members (1); stop them first'),
   },
-  handle: (call) => scopeOf(call).groups.delete(call.params.group),
+  handle: (call) => scopeOf(call, "consume").groups.delete(call.params.group),
 });
 
 const join = route({
@@ -199,7 +204,7 @@ const join = route({
     429: AT_LIMIT,
   },
   async handle(call) {
-    const { access, groups } = scopeOf(call);
+    const { access, groups } = scopeOf(call, "consume");
     const field = await call.fields();
     // A stream that the token does not cover is reported before any other field is checked.
     const subscription = [...new Set(field("subscription").map((name) => access.streamName(name)))].sort();
@@ -230,7 +235,7 @@ const assignment = route({
   query: { generation: { description: `Required: ${GENERATION}.`, schema: Expecting(GENERATION, Offset) }, instanceId: INSTANCE_ID },
   responses: { ...OF_MEMBER, 200: { description: "The member's units", schema: Assignment, example: ASSIGNMENT } },
   async handle(call) {
-    const { access, groups } = scopeOf(call);
+    const { access, groups } = scopeOf(call, "consume");
     const { generation, instanceId } = call.query();
     if (generation === undefined) throw invalidField("parameter", "generation", GENERATION, "");
     const claim = { memberId: call.params.member, instanceId: instanceId || null, generation };
@@ -251,7 +256,11 @@ const leave = route({
   responses: { ...OF_MEMBER, 204: { description: "Removed" } },
   handle(call) {
     const { group, member } = call.params;
-    return scopeOf(call).groups.leave(group, { memberId: member, instanceId: call.query().instanceId || null, generation: null });
+    return scopeOf(call, "consume").groups.leave(group, {
+      memberId: member,
+      instanceId: call.query().instanceId || null,
+      generation: null,
+    });
   },
 });
 
@@ -272,7 +281,7 @@ const heartbeat = route({
     413: TOO_LARGE,
   },
   async handle(call) {
-    const { access, groups } = scopeOf(call);
+    const { access, groups } = scopeOf(call, "consume");
     const { group, member } = call.params;
     const field = await call.fields();
     const claim = { memberId: member, instanceId: field("instanceId") || null, generation: field("generation") };
@@ -298,7 +307,7 @@ const offsets = route({
     200: { description: "The offsets", schema: Offsets, example: { offsets: { "/jobs": { position: 2, metadata: null } } } },
   },
   async handle(call) {
-    const { access, groups, unitName } = scopeOf(call);
+    const { access, groups, unitName } = scopeOf(call, "view");
     const found = await groups.offsets(call.params.group, call.query().stream?.map(unitName) ?? []);
     return { offsets: Object.fromEntries(Array.from(found, ([unit, offset]) => [access.shown(unit), offset])) };
   },
@@ -329,7 +338,7 @@ const commit = route({
     429: AT_LIMIT,
   },
   async handle(call) {
-    const { groups, unitName } = scopeOf(call);
+    const { groups, unitName } = scopeOf(call, "consume");
     const body = await call.body();
     const { memberId, generation = null } = body;
     if (!memberId !== (generation === null)) {

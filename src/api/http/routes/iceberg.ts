@@ -202,12 +202,13 @@ const loadTable = route({
     const candidates = streamNamesOf({ namespace, name: table }, exchange.grant?.namePrefix);
     const name = (candidates.length > 1 ? await context.files.firstExisting(candidates) : null) ?? candidates[0] ?? null;
     const { grant } = exchange;
-    if (name !== null && grant?.covers(name) === false) {
+    if (name !== null && grant?.allows("view", name) === false) {
       // The refusal names each stream that the table could be, so that it does not tell which of them exists.
-      const uncovered = candidates.filter((each) => !grant.covers(each));
-      throw grant.notCovered(uncovered.map((exact) => describeMatchers([{ exact }])).join(" or "), ["view"]);
+      const uncovered = candidates.filter((each) => !grant.allows("view", each));
+      const what = uncovered.map((exact) => describeMatchers([{ exact }])).join(" or ");
+      if (uncovered.some((each) => grant.covers(each))) throw grant.refusal(`does not allow the operation view on ${what}`);
+      throw grant.notCovered(what, ["view"]);
     }
-    if (name !== null) grant?.require("view", name);
     const loaded = name === null ? null : await context.files.loadTable(name, exchange.request.signal);
     if (loaded === null) {
       const problem = `table ${quoteInput([...namespace, table].join("."))} does not exist`;
@@ -238,7 +239,7 @@ function readParent(parent: string, tables: readonly TableName[]): readonly stri
 
 /** Returns the tables that the token covers, under the names that they have for it. */
 async function visibleTables({ context, exchange: { grant } }: Pick<Call<unknown>, "context" | "exchange">): Promise<TableName[]> {
-  const isVisible = (name: string): boolean => grant === null || (grant.covers(name) && grant.resolve(name) === name);
+  const isVisible = (name: string): boolean => grant === null || (grant.allows("list", name) && grant.resolve(name) === name);
   return (await context.files.listTables()).filter(isVisible).map((name) => tableNameOf(name, grant?.namePrefix));
 }
 

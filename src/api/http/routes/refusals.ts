@@ -2,6 +2,7 @@
  * Finds the requests that a token is refused whichever of its own streams they name, so that the dashboard need not offer them. It runs
  * the checks that the routes declare, so no permission is stated here.
  */
+import { type TextMatcher, toTextMatchers } from "../../../domain/auth/matcher.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
@@ -38,9 +39,19 @@ export function findRefusals(checks: readonly RequestCheck[]): Record<string, st
   return refusals;
 }
 
-/** Returns the checks of the Pico protocol, whose paths begin with `basePath`. */
+/** Returns the checks of the Pico protocol, whose paths begin with `basePath`. Each passes if it does for any of the token's streams. */
 export function picoChecks(grant: Grant, basePath: string): RequestCheck[] {
-  const name = exampleNameOf(grant);
+  const [first = [], ...others] = exampleNamesOf(grant).map((name) => checksOn(name, grant, basePath));
+  const allowedElsewhere = new Set(
+    others.flatMap((checks) => {
+      const refusals = findRefusals(checks);
+      return checks.map(([request]) => request).filter((request) => refusals[request] === undefined);
+    }),
+  );
+  return first.filter(([request]) => !allowedElsewhere.has(request));
+}
+
+function checksOn(name: string, grant: Grant, basePath: string): RequestCheck[] {
   const rawPath = name.split("/").map(encodeURIComponent).join("/");
   const parameters = { name: rawPath.slice(1) };
   // A check runs before the body is read, and looks only at these parts of a request.
@@ -70,8 +81,14 @@ export function picoChecks(grant: Grant, basePath: string): RequestCheck[] {
   return checks;
 }
 
-/** Returns a name that the token covers, if there is one. One under a prefix is also a root whose subscriptions it covers. */
-function exampleNameOf({ covered }: Grant): string {
-  const matcher = covered.find((each) => "prefix" in each) ?? covered[0] ?? { prefix: "" };
+/** Returns a name for each set of operations that the token's streams have. */
+function exampleNamesOf({ scope: { streams } }: Grant): string[] {
+  const alike = [...Map.groupBy(streams, ({ ops }) => ops?.toSorted().join()).values()];
+  return alike.length === 0 ? [exampleNameOf([])] : alike.map((matchers) => exampleNameOf(toTextMatchers(matchers)));
+}
+
+/** Returns a name that matches, if there is one. One under a prefix is also a root whose subscriptions the token covers. */
+function exampleNameOf(matchers: readonly TextMatcher[]): string {
+  const matcher = matchers.find((each) => "prefix" in each) ?? matchers[0] ?? { prefix: "" };
   return "prefix" in matcher ? `${matcher.prefix || "/"}example` : matcher.exact;
 }

@@ -9,7 +9,7 @@ import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { subcode } from "../../../wire/error-subcodes.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
-import { MATCHER_KINDS } from "../../../wire/schemas/identity.ts";
+import { GROUP_MATCHER_KINDS, STREAM_MATCHER_KINDS } from "../../../wire/schemas/identity.ts";
 import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible, readValue } from "../../../wire/schemas/read-value.ts";
 import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
@@ -22,7 +22,12 @@ const CLOSED = { additionalProperties: false } as const;
 const STREAMS_EXPECTED = 'a list of names and prefixes, such as ["/chat/42", {"prefix": "/rooms/"}]';
 const NO_AUTH = "this node runs without --auth required, so its URLs need no token";
 
-const Matcher = Expecting('a name, or a prefix such as {"prefix": "/rooms/"}', t.Union([t.String(), ...MATCHER_KINDS]));
+const Matcher = Expecting(
+  'a name, or a prefix such as {"prefix": "/rooms/"} or {"prefix": "/rooms/", "ops": ["view"]}',
+  t.Union([t.String(), ...STREAM_MATCHER_KINDS]),
+);
+
+const GroupMatcher = Expecting('a name, or a prefix such as {"startsWith": "page-"}', t.Union([t.String(), ...GROUP_MATCHER_KINDS]));
 
 const Subject = Expecting(
   `text of 1 to ${SUBJECT_BYTES_MAX} bytes, such as a user's id`,
@@ -48,6 +53,9 @@ const SignRequest = t.Object(
         `a list with at least one of ${STREAM_PERMISSIONS.join(", ")}`,
         t.Array(OneOf(STREAM_PERMISSIONS, "An operation"), { minItems: 1, description: "By default read, and head if the caller has it" }),
       ),
+    ),
+    consumerGroups: t.Optional(
+      t.Array(GroupMatcher, { description: "The consumer groups that it may join, reset or delete. By default those of the caller" }),
     ),
     ttlSeconds: t.Optional(t.Integer({ minimum: 1, maximum: SIGNED_TOKEN_SECONDS_MAX, default: SIGNED_TOKEN_SECONDS_DEFAULT })),
     subject: t.Optional(Subject),
@@ -91,11 +99,11 @@ const sign = routeOf(FAMILY)({
       await checkRequestForStreams(uncheckedBody);
       throw new PicoError("bad_request", NO_AUTH, { what: "path", ...subcode("auth_off") });
     }
-    const { streams, payload, ops = null, subject, limits, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
+    const { streams, payload, ops = null, consumerGroups, subject, limits, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
     const audience = audienceOf(protocol.listener, exchange);
     const ttlMs = ttlSeconds * 1000;
     if (payload !== undefined) {
-      if ((streams ?? ops ?? subject ?? limits) !== undefined)
+      if ((streams ?? ops ?? consumerGroups ?? subject ?? limits) !== undefined)
         throw invalidMember("payload", "the only member apart from ttlSeconds", payload);
       const path = readPayloadPath(payload);
       await requirePayload(protocol.context, grant, path);
@@ -103,9 +111,9 @@ const sign = routeOf(FAMILY)({
       return access.signDownload(grant, audience === "durable_streams" ? "pico" : audience, `${PAYLOADS_PATH}/${path}`, ttlMs);
     }
     if (streams === undefined) throw invalidMember("streams", STREAMS_EXPECTED, streams);
-    const matchers = streams.map((item) => (typeof item === "string" ? { exact: item } : item));
     const signed = await access.signer.sign(grant, {
-      streams: matchers,
+      streams: streams.map(toMatcher),
+      consumerGroups: consumerGroups?.map(toMatcher),
       ops: ops === null ? null : [...new Set(ops)],
       ttlMs,
       audience,
@@ -117,6 +125,10 @@ const sign = routeOf(FAMILY)({
     throw new PicoError("bad_request", message, { what: "streams" });
   },
 });
+
+function toMatcher<Kind extends object>(item: string | Kind): Kind | { exact: string } {
+  return typeof item === "string" ? { exact: item } : item;
+}
 
 /**
  * Clients go on without a token if auth is off, so a mistake would otherwise show only in production. Only a request that names streams is

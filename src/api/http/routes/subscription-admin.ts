@@ -4,7 +4,7 @@ import type { Permission } from "../../../domain/auth/scope.ts";
 import { LIST_LIMIT_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { requireViewOfConsumers } from "../../../services/auth/grant.ts";
+import { mayViewConsumersUnder, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import {
   type LinkPageRequest,
   type SubscriptionDescription,
@@ -120,7 +120,11 @@ const list = route({
   },
   async handle({ context, exchange: { grant }, query }) {
     const { after, limit } = readListPage(query());
-    const found = await context.subscriptions.listAll(after, limit + 1, ({ root }) => grant?.coversPrefix(`${root}/`) ?? true);
+    const found = await context.subscriptions.listAll(
+      after,
+      limit + 1,
+      ({ root }) => grant === null || mayViewConsumersUnder(grant, `${root}/`),
+    );
     const items = found.slice(0, limit);
     return { ...listDocument(items.map(subscriptionStreamName), found.length > limit), items };
   },

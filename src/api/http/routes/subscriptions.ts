@@ -5,7 +5,7 @@ import { SUBSCRIPTION_ID_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { requireConsumeFor, requireViewOfConsumers } from "../../../services/auth/grant.ts";
+import { consumerPermissions, requireConsumeFor, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { linkDocument } from "../../../services/subscriptions/documents.ts";
 import {
   foreignToken,
@@ -131,7 +131,8 @@ const route = routeOf(FAMILY);
 export function requireRoot(grant: Grant, permission: Permission, root: string): void {
   if (permission === "view") requireViewOfConsumers(grant);
   else requireConsumeFor(grant, permission);
-  grant.requireAll([permission], [{ prefix: `${root}/` }], "do this with a subscription under that root");
+  const permissions = [...consumerPermissions(grant, permission === "view" ? "view" : "read"), permission];
+  grant.requireAll(permissions, [{ prefix: `${root}/` }], "do this with a subscription under that root");
 }
 
 function underRoot(permission: Permission): Check {

@@ -104,8 +104,9 @@ export class ClusterMetadata {
     const named = version === 0 && body.topics?.length === 0 ? null : body.topics;
     const mayCreate = body.allowAutoTopicCreation && context.settings.createsTopics;
     const wanted = named === null ? null : await this.#prepare(named, grant, mayCreate);
-    const operations = body.includeTopicAuthorizedOperations ? topicOperations(grant) : OPERATIONS_OMITTED;
-    const { brokers, topics } = this.#describeAtOnce(wanted, grant, operations) ?? (await this.#describeInTurn(wanted, call, operations));
+    const hasOperations = body.includeTopicAuthorizedOperations;
+    const { brokers, topics } =
+      this.#describeAtOnce(wanted, grant, hasOperations) ?? (await this.#describeInTurn(wanted, call, hasOperations));
     return {
       brokers,
       clusterId: context.settings.clusterId,
@@ -117,13 +118,13 @@ export class ClusterMetadata {
   }
 
   /** Returns null if the response would be large. `wanted` is null for all topics. */
-  #describeAtOnce(wanted: readonly Wanted[] | null, grant: Grant | null, operations: number): Description | null {
+  #describeAtOnce(wanted: readonly Wanted[] | null, grant: Grant | null, hasOperations: boolean): Description | null {
     if (wanted === null || wanted.length > INLINE_TOPICS_MAX || this.#countPartitions(wanted, grant) > INLINE_PARTITIONS_MAX) return null;
     const brokers = this.context.brokers.list();
-    return { brokers, topics: runInline(this.#describeAll(wanted, grant, brokers, operations)) };
+    return { brokers, topics: runInline(this.#describeAll(wanted, grant, brokers, hasOperations)) };
   }
 
-  #describeInTurn(wanted: readonly Wanted[] | null, call: Call, operations: number): Promise<Description> {
+  #describeInTurn(wanted: readonly Wanted[] | null, call: Call, hasOperations: boolean): Promise<Description> {
     const { context } = this;
     const { grant } = call;
     const responses = wanted === null ? this.#allTopicsResponses : this.#namedTopicsResponses;
@@ -131,7 +132,7 @@ export class ClusterMetadata {
       const names = wanted ?? (await context.topicList.list(grant));
       const describe = async (): Promise<Description> => {
         const brokers = context.brokers.list();
-        return { brokers, topics: await context.work.run("page", this.#describeAll(names, grant, brokers, operations)) };
+        return { brokers, topics: await context.work.run("page", this.#describeAll(names, grant, brokers, hasOperations)) };
       };
       return { sizeBytes: names.length * TOPIC_BYTES + this.#countPartitions(names, grant) * PARTITION_BYTES, build: describe };
     });
@@ -159,13 +160,13 @@ export class ClusterMetadata {
     const refusals = (await this.#prepare(outputs, grant, false)).filter((prepared) => typeof prepared !== "string");
     const refusalsByName = new Map(refusals.map((refusal) => [refusal.name, refusal]));
     const brokers = this.context.brokers.list();
-    const operations = topicOperations(grant);
+    const hasOperations = true;
     const described: DescribeTopicPartitionsResponseTopic[] = [];
     let roomLeft = Math.max(1, Math.min(responsePartitionLimit, PAGE_PARTITIONS_MAX));
     for (const [at, name] of names.entries()) {
       if (roomLeft === 0) return { topics: described, nextCursor: { topicName: name, partitionIndex: 0 } };
       if ((at + 1) % INLINE_TOPICS_MAX === 0) await takeTurn(this.context.work);
-      const topic = refusalsByName.get(name) ?? this.#describe(name, grant, brokers, operations);
+      const topic = refusalsByName.get(name) ?? this.#describe(name, grant, brokers, hasOperations);
       // A topic may have been deleted since it was listed.
       if (named.size === 0 && topic.errorCode !== ERROR_CODES.NONE) continue;
       const first = name === cursor?.topicName ? cursor.partitionIndex : 0;
@@ -251,13 +252,13 @@ export class ClusterMetadata {
     wanted: readonly Wanted[],
     grant: Grant | null,
     brokers: readonly Broker[],
-    operations: number,
+    hasOperations: boolean,
   ): Steps<MetadataResponseTopic[]> {
     const topics: MetadataResponseTopic[] = [];
     let partitionCount = 0;
     let yieldedAt = 0;
     for (const topic of wanted) {
-      const described = typeof topic === "string" ? this.#describe(topic, grant, brokers, operations) : topic;
+      const described = typeof topic === "string" ? this.#describe(topic, grant, brokers, hasOperations) : topic;
       topics.push(described);
       partitionCount += described.partitions.length;
       if (partitionCount > 2 * LISTED_PARTITIONS_MAX) {
@@ -273,12 +274,13 @@ export class ClusterMetadata {
     return topics;
   }
 
-  #describe(name: string, grant: Grant | null, brokers: readonly Broker[], topicAuthorizedOperations: number): MetadataResponseTopic {
+  #describe(name: string, grant: Grant | null, brokers: readonly Broker[], hasOperations: boolean): MetadataResponseTopic {
     const { context } = this;
     try {
       const topic = context.partitions.find(authorizeTopic(name, grant, FIND_PERMISSIONS));
       if (topic === null) return { name, errorCode: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, partitions: [] };
       const partitions = topic.streamIds.map((streamId, index) => this.#describePartition(streamId, index, brokers));
+      const topicAuthorizedOperations = hasOperations ? topicOperations(grant, topic.name) : OPERATIONS_OMITTED;
       return { name, errorCode: ERROR_CODES.NONE, topicId: this.ids.uuidOf(topic.id), partitions, topicAuthorizedOperations };
     } catch (error) {
       return { name, errorCode: this.#errorCodeOf(name, error), partitions: [] };

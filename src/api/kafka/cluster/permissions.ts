@@ -29,8 +29,9 @@ export function authorizeChange(topic: string, grant: Grant | null, effects: Cha
   for (const permission of permissionsForChange(effects)) authorizeTopic(topic, grant, permission);
 }
 
-export function topicOperations(grant: Grant | null): number {
-  const allows = (permission: Permission) => grant?.allows(permission) ?? true;
+/** `name` is absolute. */
+export function topicOperations(grant: Grant | null, name: string): number {
+  const allows = (permission: Permission) => grant?.allows(permission, name) ?? true;
   const mayChange = CHANGE_PERMISSIONS.every(allows);
   return bitsOf({
     read: allows("view"),
@@ -45,8 +46,8 @@ export function topicOperations(grant: Grant | null): number {
 }
 
 export function clusterOperations(grant: Grant | null): number {
-  const create = grant === null || (grant.allows("create") && grant.coversAllStreams);
-  return bitsOf({ create, describe: true, describeConfigs: true, idempotentWrite: grant?.allows("append") ?? true });
+  const create = grant?.allowsUnder("create", "/") ?? true;
+  return bitsOf({ create, describe: true, describeConfigs: true, idempotentWrite: grant?.allowsSomewhere("append") ?? true });
 }
 
 function bitsOf(allowed: Partial<Record<keyof typeof OPERATIONS, boolean>>): number {

@@ -9,7 +9,6 @@ import type { Grant } from "../../../services/auth/grant.ts";
 import { NameCursor, rangesOf } from "../../../services/streams/listing/catalog.ts";
 import type { NamedEntry } from "../../../services/streams/listing/list.ts";
 import type { KafkaContext } from "../handler.ts";
-import { allowsAny } from "../partitions.ts";
 import { topicNameOf } from "../topic-names.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { Uuid } from "../wire/schema.ts";
@@ -56,7 +55,7 @@ export function* scanTopics(
   visit: (entry: NamedEntry, topic: string) => unknown,
   from: string | null = null,
 ): Steps<number> {
-  if (grant !== null && !allowsAny(grant, FIND_PERMISSIONS)) return 0;
+  if (grant !== null && !FIND_PERMISSIONS.some((permission) => grant.allowsSomewhere(permission))) return 0;
   const allowed = grant === null || grant.coversAllStreams ? [{ prefix: "/" }] : grant.covered;
   const names = new NameCursor(view, rangesOf(allowed, "/"), from === null ? null : { path: from, isFolder: false });
   const first = from === null ? null : entryNamed(view, from);
@@ -71,6 +70,6 @@ export function* scanTopics(
 }
 
 function isVisible(entry: NamedEntry, grant: Grant | null): boolean {
-  if (grant !== null && !(allowsAny(grant, FIND_PERMISSIONS) && grant.covers(entry.name))) return false;
+  if (grant?.allowsAny(FIND_PERMISSIONS, entry.name) === false) return false;
   return "active" in entry ? entry.scaling === null && entry.status !== "deleting" : !entry.isDeleted;
 }

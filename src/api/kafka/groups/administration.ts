@@ -27,7 +27,7 @@ export async function describeGroups({ body }: KafkaRequest<"DescribeGroups">, c
     const unknown = { groupId, groupState: "Dead", protocolType: "", protocolData: "", members: [] };
     let summary: GroupSummary | null;
     try {
-      summary = await call.groups.classic.summary(await call.open(groupId, "view"));
+      summary = await call.groups.classic.summary(await call.open(groupId));
     } catch (error) {
       return { ...unknown, groupState: "", errorCode: call.errorCodeOf(error) };
     }
@@ -53,7 +53,7 @@ function describeMember({ protocol, state, protocolName }: GroupSummary, member:
 /** Lists the groups that this node coordinates. A client asks every broker. */
 export async function listGroups({ body }: KafkaRequest<"ListGroups">, call: GroupCall): Promise<ResponseBody<"ListGroups">> {
   try {
-    call.authorize("view");
+    call.authorize();
     const types = ["classic", "consumer"].filter((type) => passes(body.typesFilter, type));
     if (types.length === 0) return { groups: [] };
     const listed = (await call.groups.overviews(await coordinatedGroups(call))).map((overview) => listEntry(overview, call));

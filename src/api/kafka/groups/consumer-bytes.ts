@@ -27,8 +27,8 @@ export function fromOpaque(opaque: Opaque): Uint8Array {
   return Uint8Array.fromBase64(opaque);
 }
 
-/** The absolute names in the metadata of a join, sorted. Throws unless the token covers them. */
-export function subscribedNames({ client: { grant } }: GroupCall, metadata: readonly Uint8Array[]): string[] {
+/** The absolute names in the metadata of a join, sorted. Throws unless the token may read them. */
+export function subscribedNames({ access, client: { grant } }: GroupCall, metadata: readonly Uint8Array[]): string[] {
   const topics = new Set(metadata.flatMap((bytes) => orNothing(() => decodeConsumerMessage("ConsumerProtocolSubscription", bytes).topics)));
   if (topics.size > GROUP_UNITS_MAX) {
     throw new PicoError(
@@ -37,16 +37,16 @@ export function subscribedNames({ client: { grant } }: GroupCall, metadata: read
     );
   }
   const names = [...topics].flatMap((topic) => orNothing(() => [streamNameOf(topic, grant)]));
-  for (const name of names) grant?.require("read", name);
+  for (const name of names) access.requireStream(name);
   return names.sort();
 }
 
-/** The stream ids of the partitions in an assignment that exist, and that the token covers. */
-export function assignedStreamIds({ context, client: { grant } }: GroupCall, assignment: Uint8Array): number[] {
+/** The stream ids of the partitions in an assignment that exist, and that the token may read. */
+export function assignedStreamIds({ access, context, client: { grant } }: GroupCall, assignment: Uint8Array): number[] {
   const streamIds = orNothing(() =>
     decodeConsumerMessage("ConsumerProtocolAssignment", assignment).assignedPartitions.flatMap(({ topic, partitions }) => {
       const name = streamNameOf(topic, grant);
-      const found = grant?.covers(name) === false ? null : context.partitions.find(name);
+      const found = access.allowsStream(name) ? context.partitions.find(name) : null;
       return partitions.flatMap((partition) => found?.streamIds[partition] ?? []);
     }),
   );

@@ -125,7 +125,7 @@ export class ConsumerGroupRequests {
 
   async #describeGroup(groupId: string, call: GroupCall): Promise<ConsumerGroupDescribeResponseDescribedGroup> {
     try {
-      const { state, generation, assignor, ...group } = await call.groups.consumer.describe(await call.open(groupId, "view"));
+      const { state, generation, assignor, ...group } = await call.groups.consumer.describe(await call.open(groupId));
       const members = group.members.map(({ kafka, ...member }) => ({
         memberId: member.memberId,
         instanceId: member.instanceId,

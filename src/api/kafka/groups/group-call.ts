@@ -6,7 +6,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/core/group-service.ts";
-import { GroupAccess, isGroupName } from "../../../services/groups/group-access.ts";
+import { GroupAccess, type GroupAction, isGroupName } from "../../../services/groups/group-access.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import type { Broker } from "../brokers.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
@@ -36,9 +36,6 @@ const GROUP_ERRORS: ErrorOverrides = {
 
 export const DELETION_ERRORS: ErrorOverrides = { not_found: "GROUP_ID_NOT_FOUND", conflict: "NON_EMPTY_GROUP" };
 
-/** Whether a request only looks at a group, or changes it. */
-type GroupAction = "view" | "consume";
-
 export class GroupCall {
   readonly access: GroupAccess;
   /** Applies the token to the streams that a group has. */
@@ -49,14 +46,15 @@ export class GroupCall {
   constructor(
     readonly context: KafkaContext,
     readonly client: Call,
+    private readonly action: GroupAction,
   ) {
-    this.access = new GroupAccess(client.grant);
+    this.access = new GroupAccess(client.grant, action);
     this.groups = this.access.restrict(context.groups.forClient(client.signal));
     const namePrefix = client.grant?.namePrefix ?? null;
     this.#root = namePrefix === null ? "" : kafkaRootOf(namePrefix);
   }
 
-  /** Throws unless the token covers the name. */
+  /** Throws unless the token may use the name. */
   storedNameOf(groupId: string): string {
     return this.access.groupName(this.#root + groupId);
   }
@@ -67,17 +65,17 @@ export class GroupCall {
   }
 
   /** Throws unless the token may use groups. */
-  authorize(action: GroupAction = "consume"): void {
+  authorize(): void {
     const { grant } = this.client;
     if (grant === null) return;
-    if (action === "view") requireViewOfConsumers(grant);
+    if (this.action === "view") requireViewOfConsumers(grant);
     else requireConsume(grant);
   }
 
   /** Returns the stored name of the group. Throws unless the client may use the group, and this node is its coordinator. */
-  async open(groupId: string, action: GroupAction = "consume"): Promise<string> {
+  async open(groupId: string): Promise<string> {
     const { metadata, partitions } = this.context;
-    this.authorize(action);
+    this.authorize();
     const group = this.storedNameOf(groupId);
     if (!isGroupName(groupId)) {
       throw new KafkaError("INVALID_GROUP_ID", `a group id has 1 to ${GROUP_NAME_BYTES_MAX} bytes, and is not "." or ".."`);

@@ -7,20 +7,21 @@ import { heartbeat, joinGroup, leaveGroup, syncGroup } from "./members.ts";
 import { offsetCommit, offsetDelete, offsetFetch } from "./offsets.ts";
 
 export function groupHandlers(context: KafkaContext): Handlers {
-  const groupCall = (call: Call) => new GroupCall(context, call);
+  const viewing = (call: Call) => new GroupCall(context, call, "view");
+  const consuming = (call: Call) => new GroupCall(context, call, "consume");
   const consumers = new ConsumerGroupRequests(context);
   return {
-    JoinGroup: (request, call) => joinGroup(request, groupCall(call)),
-    SyncGroup: (request, call) => syncGroup(request, groupCall(call)),
-    Heartbeat: (request, call) => heartbeat(request, groupCall(call)),
-    LeaveGroup: (request, call) => leaveGroup(request, groupCall(call)),
-    OffsetCommit: (request, call) => offsetCommit(request, groupCall(call)),
-    OffsetFetch: (request, call) => offsetFetch(request, groupCall(call)),
-    OffsetDelete: (request, call) => offsetDelete(request, groupCall(call)),
-    DescribeGroups: (request, call) => describeGroups(request, groupCall(call)),
-    ListGroups: (request, call) => listGroups(request, groupCall(call)),
-    DeleteGroups: (request, call) => deleteGroups(request, groupCall(call)),
-    ConsumerGroupHeartbeat: (request, call) => consumers.heartbeat(request, groupCall(call)),
-    ConsumerGroupDescribe: (request, call) => consumers.describe(request, groupCall(call)),
+    JoinGroup: (request, call) => joinGroup(request, consuming(call)),
+    SyncGroup: (request, call) => syncGroup(request, consuming(call)),
+    Heartbeat: (request, call) => heartbeat(request, consuming(call)),
+    LeaveGroup: (request, call) => leaveGroup(request, consuming(call)),
+    OffsetCommit: (request, call) => offsetCommit(request, consuming(call)),
+    OffsetFetch: (request, call) => offsetFetch(request, viewing(call)),
+    OffsetDelete: (request, call) => offsetDelete(request, consuming(call)),
+    DescribeGroups: (request, call) => describeGroups(request, viewing(call)),
+    ListGroups: (request, call) => listGroups(request, viewing(call)),
+    DeleteGroups: (request, call) => deleteGroups(request, consuming(call)),
+    ConsumerGroupHeartbeat: (request, call) => consumers.heartbeat(request, consuming(call)),
+    ConsumerGroupDescribe: (request, call) => consumers.describe(request, viewing(call)),
   };
 }

@@ -98,7 +98,7 @@ async function fetchGroup(
   const { groupId } = wanted;
   let topics: OffsetFetchResponseGroup["topics"];
   try {
-    const group = await call.open(groupId, "view");
+    const group = await call.open(groupId);
     const { classic } = call.groups;
     const read: ReadOffsets = (streamIds) =>
       isStable ? classic.stableOffsets(group, streamIds, onApplied) : classic.offsets(group, streamIds, onApplied);

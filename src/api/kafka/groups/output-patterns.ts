@@ -70,7 +70,7 @@ function* findMatching(earlier: Follower, prefixes: readonly string[], compile: 
 }
 
 function canMatchUnder(pattern: RE2JS, prefix: string, grant: Grant | null): boolean {
-  const topicPrefix = grant === null || grant.coversPrefix(prefix) ? topicNameOf(prefix, grant) : null;
+  const topicPrefix = grant === null || grant.allowsUnder("read", prefix) ? topicNameOf(prefix, grant) : null;
   if (topicPrefix === null) return false;
   // A pattern that spells out the prefix may be for particular jobs, which no sample would match.
   if (pattern.pattern().replaceAll("\\", "").includes(topicPrefix)) return true;

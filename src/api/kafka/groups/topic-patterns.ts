@@ -6,7 +6,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import type { Grant } from "../../../services/auth/grant.ts";
+import { type Grant, mayConsume } from "../../../services/auth/grant.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { TopicChoice } from "../cluster/topic-choice.ts";
 import { entryNamed, scanTopics, visibleTopicOf } from "../cluster/topic-lookup.ts";
@@ -49,7 +49,7 @@ export class TopicPatterns {
   }
 
   /**
-   * Returns the absolute names of all matches that the token covers. If a group cannot have that many, the first are those to keep.
+   * Returns the absolute names of all matches that the token may read. If a group cannot have that many, the first are those to keep.
    * Rejects with `INVALID_REGULAR_EXPRESSION`.
    */
   async match(pattern: string, grant: Grant | null): Promise<readonly string[]> {
@@ -84,7 +84,7 @@ export class TopicPatterns {
     this.#scanCount += 1;
     for (const [at, name] of candidates.entries()) {
       const entry = entryNamed(metadata.view, name);
-      const topic = entry === null ? null : visibleTopicOf(entry, grant);
+      const topic = entry === null || (grant !== null && !mayConsume(grant, name)) ? null : visibleTopicOf(entry, grant);
       if (topic !== null && compiled.testExact(topic)) names.add(name);
       else names.delete(name);
       // A promise sends the job to the back of its lane, so that a slow pattern does not hold up the others.

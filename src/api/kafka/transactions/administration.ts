@@ -1,4 +1,5 @@
 /** ListTransactions, DescribeTransactions, DescribeProducers, and WriteTxnMarkers for an operator's abort. */
+import { matches } from "../../../domain/auth/matcher.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { KafkaProducerInfo } from "../../../services/streams/partition-transactions.ts";
@@ -13,7 +14,7 @@ import type { Permissions } from "../partitions.ts";
 import { rootOf } from "../transactional-ids.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
-import type { TransactionCall } from "./transaction-call.ts";
+import { scopeOf, type TransactionCall } from "./transaction-call.ts";
 
 const STATES = ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"];
 const CONCURRENT_LOOKUPS_MAX = 16;
@@ -41,19 +42,20 @@ export async function listTransactions(
   try {
     await refreshView(metadata);
     const own = COORDINATOR_STREAMS.filter(
-      (name) => call.mayDescribe && metadata.view.streamByName(name) !== null && call.isCoordinator(name),
+      (name) => call.mayUse("describe") && metadata.view.streamByName(name) !== null && call.isCoordinator(name),
     );
     entries = (await Promise.all(own.map(async (name) => (await transactions.find(name))?.list() ?? []))).flat();
   } catch (error) {
     return { errorCode: call.errorCodeOf(error), unknownStateFilters, transactionStates: [] };
   }
   const root = rootOf(grant);
+  const scope = scopeOf(grant, "describe");
   const states = new Set(body.stateFilters);
   const producerIds = new Set(body.producerIdFilters.map(String));
   const startedBeforeMs = body.durationFilter < 0 ? Number.POSITIVE_INFINITY : metadata.databaseNowMs() - Number(body.durationFilter);
   // As with groups, a token that does not cover all streams sees only the ids that belong to it by name.
   const isVisible = (entry: TransactionEntry) =>
-    entry.id.startsWith(root) && (grant === null || grant.coversAllStreams || call.covers([entry.id, ...sourcesOf(metadata, entry)]));
+    entry.id.startsWith(root) && (scope === undefined || [entry.id, ...sourcesOf(metadata, entry)].every((name) => matches(scope, name)));
   const listed = entries.filter(
     (entry) =>
       (states.size === 0 || states.has(stateOf(entry))) &&
@@ -75,6 +77,7 @@ export async function describeTransactions(
   call: TransactionCall,
 ): Promise<ResponseBody<"DescribeTransactions">> {
   const { metadata, transactions } = call.context;
+  const caller = { scope: scopeOf(call.client.grant, "describe") };
   const budget = new ResponseSize(call);
   const describe = async (transactionalId: string) => {
     const unknown = {
@@ -88,7 +91,7 @@ export async function describeTransactions(
     let entry: TransactionEntry | null;
     try {
       const id = call.authorize(transactionalId, "describe");
-      entry = (await (await transactions.find(await call.requireCoordinator(id)))?.describe(id, call.caller)) ?? null;
+      entry = (await (await transactions.find(await call.requireCoordinator(id)))?.describe(id, caller)) ?? null;
     } catch (error) {
       return { ...unknown, transactionalId, errorCode: call.errorCodeOf(error) };
     }

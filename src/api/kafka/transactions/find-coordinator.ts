@@ -65,7 +65,7 @@ async function findNow({ body, version }: KafkaRequest<"FindCoordinator">, call:
 }
 
 function groupStream(groupId: string, call: GroupCall): string {
-  call.authorize("view");
+  call.authorize();
   return groupStreamName(call.storedNameOf(groupId));
 }
 

@@ -10,7 +10,7 @@ import { TransactionCall } from "./transaction-call.ts";
 export function transactionHandlers(context: KafkaContext): Handlers {
   const callOf = (call: Call) => new TransactionCall(context, call);
   return {
-    FindCoordinator: (request, call) => findCoordinator(request, new GroupCall(context, call)),
+    FindCoordinator: (request, call) => findCoordinator(request, new GroupCall(context, call, "view")),
     InitProducerId: (request, call) => initProducerId(request, callOf(call)),
     AddPartitionsToTxn: (request, call) => addPartitionsToTxn(request, callOf(call)),
     AddOffsetsToTxn: (request, call) => addOffsetsToTxn(request, callOf(call)),

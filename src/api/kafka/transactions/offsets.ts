@@ -17,7 +17,7 @@ export async function txnOffsetCommit(
   call: TransactionCall,
 ): Promise<ResponseBody<"TxnOffsetCommit">> {
   const { context, client } = call;
-  const groupCall = new GroupCall(context, client);
+  const groupCall = new GroupCall(context, client, "consume");
   try {
     const producer = { id: call.authorize(body.transactionalId, "write"), producerId: String(body.producerId) };
     const group = await groupCall.open(body.groupId);

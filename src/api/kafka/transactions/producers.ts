@@ -23,7 +23,8 @@ export async function initProducerId(
 ): Promise<ResponseBody<"InitProducerId">> {
   const { context, client } = call;
   if (body.transactionalId === null) {
-    if (client.grant?.allows("append") === false) return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, producerEpoch: -1 };
+    if (client.grant?.allowsSomewhere("append") === false)
+      return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, producerEpoch: -1 };
     return { producerId: newProducerId(context.random), producerEpoch: 0 };
   }
   try {
@@ -97,7 +98,7 @@ function isLibrdkafka(addVersion: number, { client }: TransactionCall): boolean 
 
 function storedGroupOf(groupId: string, { context, client }: TransactionCall): string {
   if (!isGroupName(groupId)) throw new KafkaError("INVALID_GROUP_ID", "the group id is empty or too long");
-  const call = new GroupCall(context, client);
+  const call = new GroupCall(context, client, "consume");
   try {
     call.authorize();
     return call.storedNameOf(groupId);
@@ -139,7 +140,7 @@ export function enlist(
   request: Enlistment,
   { grant, signal }: Pick<Call, "grant" | "signal">,
 ): Promise<number> {
-  return transactions.enlist({ ...request, scope: scopeOf(grant) }, signal).catch((error: unknown) => {
+  return transactions.enlist({ ...request, scope: scopeOf(grant, "write") }, signal).catch((error: unknown) => {
     throw isPicoError(error, "unavailable") ? error : (rejectionOf(error) ?? error);
   });
 }

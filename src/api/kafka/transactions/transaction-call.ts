@@ -19,7 +19,7 @@ import {
 import { NO_ROOM } from "../../../services/transactions/transaction-budget.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
-import { notAuthorized, storedIdOf } from "../transactional-ids.ts";
+import { ID_PERMISSIONS, type IdUse, notAuthorized, storedIdOf } from "../transactional-ids.ts";
 import { ERROR_CODES, KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 
 /** By the `what` of an error. */
@@ -44,11 +44,15 @@ export function rejectionOf(error: unknown): KafkaError | null {
   return name === undefined ? null : new KafkaError(name, error.message, error);
 }
 
-export function scopeOf(grant: Grant | null): Caller["scope"] {
-  return grant === null || grant.coversAllStreams ? undefined : grant.covered;
+/** Returns the streams whose transactions the token may use in this way, unless those are all. */
+export function scopeOf(grant: Grant | null, use: IdUse): Caller["scope"] {
+  const permissions = ID_PERMISSIONS[use];
+  if (grant === null || permissions.some((permission) => grant.allowsUnder(permission, "/"))) return undefined;
+  return permissions.flatMap((permission) => grant.streamsAllowing(permission));
 }
 
 export class TransactionCall {
+  /** For a request that changes a transaction. */
   readonly caller: Caller;
 
   constructor(
@@ -56,26 +60,20 @@ export class TransactionCall {
     readonly client: Call,
   ) {
     const { grant, connectionNumber } = client;
-    this.caller = { connectionNumber, scope: scopeOf(grant) };
+    this.caller = { connectionNumber, scope: scopeOf(grant, "write") };
   }
 
-  covers(sources: readonly string[]): boolean {
+  /** Whether the token may use some transactional id in this way. */
+  mayUse(use: IdUse): boolean {
     const { grant } = this.client;
-    return grant === null || sources.every((name) => grant.covers(name));
+    return grant === null || ID_PERMISSIONS[use].some((permission) => grant.allowsSomewhere(permission));
   }
 
-  /** A token that may write transactions may also look at them. */
-  get mayDescribe(): boolean {
+  /** Returns the stored id. Throws unless the token may use it in this way. The coordinator checks the id's streams. */
+  authorize(transactionalId: string, use: IdUse): string {
     const { grant } = this.client;
-    return grant === null || grant.allows("append") || grant.allows("view") || grant.allows("head");
-  }
-
-  /** Returns the stored id. Throws unless the token may use it in this way. */
-  authorize(transactionalId: string, use: "write" | "describe"): string {
-    const { grant } = this.client;
-    if (grant !== null && !(use === "write" ? grant.allows("append") : this.mayDescribe))
-      throw notAuthorized(grant.refusal("does not allow the operation append"));
-    return storedIdOf(transactionalId, grant);
+    if (grant !== null && !this.mayUse(use)) throw notAuthorized(grant.refusal("does not allow the operation append"));
+    return storedIdOf(transactionalId, grant, use);
   }
 
   isCoordinator(streamName: string): boolean {

@@ -51,7 +51,8 @@ export const startMessageMoveTask: Action = async (call) => {
     throw invalidParameter("DestinationArn", destination.name, "The destination must be another queue of the same type as the source.");
   }
   const rate = call.input.integer("MaxNumberOfMessagesPerSecond", 1, RATE_MAX);
-  requireMove(call);
+  requireMove(call, source);
+  if (destination !== null) call.grant?.require("append", destination.settings.source);
   const { ready } = await call.queues.describe(source.storedName);
   // If the action is repeated, the task may be stored already.
   const earlier = tasksOf(call, source).filter(({ id }) => id !== call.requestId);
@@ -76,7 +77,7 @@ export const startMessageMoveTask: Action = async (call) => {
 
 export const listMessageMoveTasks: Action = async (call) => {
   const source = await queueOfArn(call, "SourceArn");
-  call.grant?.require("view");
+  call.grant?.require("view", source.settings.source);
   const tasks = tasksOf(call, source).slice(0, call.input.integer("MaxResults", 1, TASKS_KEPT) ?? 1);
   return {
     Results: tasks.map((task) => ({
@@ -96,7 +97,7 @@ export const listMessageMoveTasks: Action = async (call) => {
 export const cancelMessageMoveTask: Action = async (call) => {
   const [name = "", id] = call.input.requiredText("TaskHandle").split(":", 2);
   const source = await call.findQueue(name);
-  requireMove(call);
+  requireMove(call, source);
   if (source === null) throw noSuchResource("SourceArn");
   const task = tasksOf(call, source).find((each) => each.id === id);
   if (task === undefined) throw new SqsError("ResourceNotFoundException", "Task does not exist.");
@@ -110,8 +111,8 @@ async function storeLabels({ context, exchange }: Call, source: Queue, labels: R
   await context.queues.forClient(exchange.request.signal).update(source.storedName, { labels });
 }
 
-function requireMove({ grant }: Call): void {
-  grant?.requireAll(["read", "append"]);
+function requireMove({ grant }: Call, source: Queue | null): void {
+  grant?.requireAll(["read", "append"], source === null ? [] : [{ exact: source.settings.source }]);
 }
 
 async function queueOfArn(call: Call, parameter: string): Promise<Queue> {

@@ -46,13 +46,13 @@ export const createQueue: Action = async (call) => {
     throw new SqsError("QueueNameExists", `A queue already exists with the same name and a different value for attribute ${different}`);
   }
   const isRecent = call.context.clock.nowMs() - queue.createdAtMs < CREATE_RETRY_MS;
-  if (existing === null || (isRecent && mayChangeSource(call))) await applyRetention(call, queue);
+  if (existing === null || (isRecent && mayChangeSource(call, queue))) await applyRetention(call, queue);
   return { QueueUrl: call.urlOf(name) };
 };
 
 /** A repeated create sets the retention that an interrupted one has left out. That changes a source which exists, so it needs the same rights. */
-function mayChangeSource({ grant }: Call): boolean {
-  return grant === null || CHANGE_PERMISSIONS.every((permission) => grant.allows(permission));
+function mayChangeSource({ grant }: Call, queue: Queue): boolean {
+  return grant?.allowsAll(CHANGE_PERMISSIONS, queue.settings.source) ?? true;
 }
 
 function checkName(name: string, isFifo: boolean): void {
@@ -114,7 +114,7 @@ export const getQueueUrl: Action = async (call) => {
 
 export const getQueueAttributes: Action = async (call) => {
   const queue = await call.queue();
-  call.grant?.require("view");
+  call.grant?.require("view", queue.settings.source);
   const names = call.input.texts("AttributeNames");
   const isWanted = (name: string): boolean => names.includes(name) || names.includes("All");
   const attributes = showQueueAttributes(call, queue)
@@ -137,7 +137,7 @@ export const setQueueAttributes: Action = async (call) => {
   if (given.size === 0) throw missingParameter("Attributes");
   const { settings, values } = await readQueueAttributes(call, queue, given);
   if (values.has(RETENTION)) {
-    call.grant?.requireAll(CHANGE_PERMISSIONS);
+    call.grant?.requireAll(CHANGE_PERMISSIONS, [{ exact: queue.settings.source }]);
   }
   const effects = await reviewRetention(call, queue, values.get(RETENTION));
   const changed = await call.queues.update(queue.storedName, settings).finally(() => call.forget(queue));

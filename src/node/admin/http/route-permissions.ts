@@ -26,5 +26,5 @@ export function checkRoute(route: string, need: Need | undefined, grant: Grant |
   if (need === undefined || grant === null) throw new PicoError("permission_denied", `no token may use ${route}`);
   if (need === "any") return;
   if (typeof need === "string") grant.require(need);
-  else if (!need.some((permission) => grant.allows(permission))) grant.require(need[0]);
+  else if (!need.some((permission) => grant.allowsSomewhere(permission))) grant.require(need[0]);
 }

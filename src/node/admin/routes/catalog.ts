@@ -74,7 +74,7 @@ export function catalogRoutes(source: AdminService) {
     "/admin/catalog",
     async ({ request, query }) => {
       const page = await source.catalog({
-        allowed: grantOf(request)?.covered ?? [{ prefix: "" }],
+        allowed: grantOf(request)?.streamsAllowing("list") ?? [{ prefix: "" }],
         prefix: query.prefix || "/",
         search: query.search ?? "",
         hasFolders: query.folders === "true",

@@ -3,7 +3,7 @@
 import { matches } from "../../../domain/auth/matcher.ts";
 import { ACT_TARGETS } from "../../../services/audit/acts.ts";
 import type { AuditEntry } from "../../../services/audit/entry.ts";
-import { type Grant, mayViewConsumers } from "../../../services/auth/grant.ts";
+import { type Grant, mayViewConsumers, mayViewConsumersUnder } from "../../../services/auth/grant.ts";
 import { QueueAccess } from "../../../services/queues/definitions/queue-access.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { AuditedAct } from "../schemas/audit.ts";
@@ -40,9 +40,11 @@ export function confineActivity(grant: Grant | null, activity: Activity): Activi
 /** A token also learns of other tokens only if it may list them, and of the keys of jobs only if it may view jobs. */
 export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act[] {
   if (grant === null) return acts.map(toListed);
-  const mayList = (id: string | null): boolean => id === null || (grant.allows("list_tokens") && matches(grant.scope.tokens, id));
+  const mayList = (id: string | null): boolean => id === null || (grant.allowsSomewhere("list_tokens") && matches(grant.scope.tokens, id));
   const coversQueue = ({ name, queueSource }: AuditEntry): boolean =>
-    queueSource === undefined ? grant.coversAllStreams : new QueueAccess(grant).isListed(name, queueSource);
+    queueSource === undefined ? grant.coversAllStreams : new QueueAccess(grant).covers(name, queueSource);
+  const maySeeJobs = ({ queueSource }: AuditEntry): boolean =>
+    queueSource === undefined ? mayViewConsumersUnder(grant, "/") : mayViewConsumers(grant, queueSource);
   const isVisible = (act: AuditEntry): boolean => {
     const target = ACT_TARGETS[act.act];
     if (target === "token") return mayList(act.name);
@@ -50,7 +52,7 @@ export function confineActs(grant: Grant | null, acts: ClusterActs["acts"]): Act
   };
   const maySeeDetail = (act: AuditEntry): boolean => {
     // A token without streams is not confined, but it may view no job.
-    if (ACT_TARGETS[act.act] === "key") return coversQueue(act) && mayViewConsumers(grant);
+    if (ACT_TARGETS[act.act] === "key") return coversQueue(act) && maySeeJobs(act);
     // An SQS move task names its destination.
     return !(grant.isConfined && act.act === "redrive_dead_letters");
   };

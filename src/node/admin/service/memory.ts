@@ -36,13 +36,13 @@ function describeQueues(service: NodeCore["queues"], grant: Grant | null): Memor
   const access = new QueueAccess(grant?.isConfined === true ? grant : null);
   const weightOf = ({ jobs, ids }: QueueMemory): number => jobs * IDS_PER_JOB + ids;
   const largest = queues
-    .filter((queue) => weightOf(queue) > 0 && access.isListed(queue.name, queue.source))
+    .filter((queue) => weightOf(queue) > 0 && access.covers(queue.name, queue.source))
     .sort((left, right) => weightOf(right) - weightOf(left))
     .slice(0, LARGEST_QUEUES_MAX)
     .map(({ name, jobs, ids }) => ({ name, jobs, ids }));
   const tooLarge = service
     .listTooLarge()
-    .filter(({ name, source }) => access.isListed(name, source))
+    .filter(({ name, source }) => access.covers(name, source))
     .map(({ name }) => name);
   return { count: queues.length, jobs: sum(queues.map(({ jobs }) => jobs)), ids: sum(queues.map(({ ids }) => ids)), largest, tooLarge };
 }

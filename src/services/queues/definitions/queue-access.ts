@@ -1,15 +1,16 @@
 /**
  * Checks that a token allows a request about a queue. There are three rules:
- * - As with a consumer group, the token must be allowed to read the source.
- * - A queue whose name begins with a slash belongs to that part of the namespace, which the token must cover.
+ * - As with a consumer group, the token must allow the operations of the request on the source.
+ * - A queue whose name begins with a slash belongs to that part of the namespace, where the token needs the same operations.
  * - A token that sets a queue up must also be allowed to do whatever the queue will do on its behalf, such as trim the source.
  */
-import type { Matcher } from "../../../domain/auth/matcher.ts";
+import { type Matcher, matchesAllStartingWith } from "../../../domain/auth/matcher.ts";
 import type { Permission } from "../../../domain/auth/scope.ts";
 import type { PicoError } from "../../../lib/errors.ts";
 import { defaultDeadLetters, defaultSource, type QueueSettings } from "../../../wire/queue-settings.ts";
 import type { Payer } from "../../auth/account.ts";
 import {
+  consumerPermissions,
   type Grant,
   mayViewConsumers,
   refuseUserWithoutRole,
@@ -44,20 +45,34 @@ export interface OutputRights {
 }
 
 /**
- * Throws unless the token has the permissions for the action:
+ * Throws unless the token has the permissions for the action on some stream:
  * - `send` needs `append`.
  * - `view` needs the permission to view consumers. `inspect` needs either that or `append`.
  * - `consume` needs the permission to consume. The actions in `ALSO_NEEDED` need that and more.
  */
 export function requireAction(grant: Grant, action: QueueAction): void {
   refuseUserWithoutRole(grant);
-  if (action === "send" || (action === "inspect" && grant.allows("append"))) grant.require("append");
+  if (action === "send" || (action === "inspect" && grant.allowsSomewhere("append"))) grant.require("append");
   else if (action === "inspect" || action === "view") requireViewOfConsumers(grant);
   else if (action === "consume") requireConsume(grant);
   else {
     requireConsumeFor(grant, ...ALSO_NEEDED[action]);
     grant.requireAll(ALSO_NEEDED[action]);
   }
+}
+
+/** Returns the operations that the action needs on a queue's source or name. */
+function permissionsFor(grant: Grant, action: QueueAction, name: string): readonly Permission[] {
+  if (action === "send") return ["append"];
+  if (action === "inspect" && (grant.allows("append", name) || !grant.allowsSomewhere("view"))) return ["append"];
+  if (action === "inspect" || action === "view") return consumerPermissions(grant, "view");
+  const consuming = consumerPermissions(grant, "read");
+  return action === "consume" ? consuming : [...consuming, ...ALSO_NEEDED[action]];
+}
+
+function requireActionOn(grant: Grant, action: QueueAction, name: string, purpose?: string): void {
+  const permissions = permissionsFor(grant, action, name);
+  if (!grant.allowsAll(permissions, name)) grant.requireAll(permissions, [{ exact: name }], purpose);
 }
 
 /**
@@ -70,7 +85,7 @@ export function sourceNotCovered(grant: Grant, queue: string, rights?: OutputRig
   if (grant.covers(usual)) {
     return grant.notCovered(`${what}, which is the stream in that queue's setting source`, rights?.permissions, rights?.purpose);
   }
-  const needsOutputs = rights !== undefined && !grant.coversPrefix(outputDirectory(usual));
+  const needsOutputs = rights !== undefined && !matchesAllStartingWith(grant.covered, outputDirectory(usual));
   const matchers: Matcher[] = needsOutputs ? [{ exact: usual }, { prefix: outputDirectory(usual) }] : [{ exact: usual }];
   const remedy = `unless the queue names another source, grant ${describeMatchers(matchers)}`;
   return grant.notCovered(`${what}; ${remedy}`, rights?.permissions, rights?.purpose);
@@ -80,8 +95,8 @@ export class QueueAccess {
   /** `grant` is null if auth is off. */
   constructor(private readonly grant: Grant | null) {}
 
-  get maySeeJobs(): boolean {
-    return this.grant === null || mayViewConsumers(this.grant);
+  maySeeJobs(source: string): boolean {
+    return this.grant === null || mayViewConsumers(this.grant, source);
   }
 
   /** The accounts that a schedule counts against if this token sets it. */
@@ -94,12 +109,15 @@ export class QueueAccess {
     const { grant } = this;
     if (grant === null) return;
     requireAction(grant, action);
-    if (queue.startsWith("/") && !grant.covers(queue)) grant.requireAll([], [{ exact: queue }], "use a queue of this name");
+    if (queue.startsWith("/")) requireActionOn(grant, action, queue, "use a queue of this name");
   }
 
-  /** Checks that the token covers the queue's source. `rights` is not checked, but a refusal also names what it needs. */
-  checkSource(source: string, queue: string, rights?: OutputRights): void {
-    if (this.grant?.covers(source) === false) throw sourceNotCovered(this.grant, queue, rights);
+  /** Checks the action on the queue's source. `rights` is not checked, but a refusal also names what it needs. */
+  checkSource(source: string, queue: string, action: QueueAction, rights?: OutputRights): void {
+    const { grant } = this;
+    if (grant === null) return;
+    if (!grant.covers(source)) throw sourceNotCovered(grant, queue, rights);
+    requireActionOn(grant, action, source, rights?.purpose);
   }
 
   /**
@@ -109,11 +127,29 @@ export class QueueAccess {
    */
   checkOutputs(source: string, name: string, { permissions, purpose }: OutputRights): void {
     const { grant } = this;
-    if (grant === null) return;
-    grant.requireAll(permissions, grant.covers(name) ? [] : [{ prefix: outputDirectory(source) }], purpose);
+    if (grant === null || grant.allowsAll(permissions, name)) return;
+    const lacksOnlyOperations = grant.covers(name) && !permissions.every((permission) => grant.allowsSomewhere(permission));
+    grant.requireAll(permissions, lacksOnlyOperations ? [] : [{ prefix: outputDirectory(source) }], purpose);
   }
 
   isListed(queue: string, source: string): boolean {
+    return this.#allowsAction("inspect", queue, source);
+  }
+
+  /** Whether the token may read the source, even if it may not look at the queue. */
+  mayViewSource(queue: string, source: string): boolean {
+    return this.allows("view", source) && (!queue.startsWith("/") || this.allows("view", queue));
+  }
+
+  #allowsAction(action: QueueAction, queue: string, source: string): boolean {
+    const { grant } = this;
+    if (grant === null) return true;
+    const isAllowedOn = (name: string): boolean => grant.allowsAll(permissionsFor(grant, action, name), name);
+    return !grant.isUserWithoutRole && isAllowedOn(source) && (!queue.startsWith("/") || isAllowedOn(queue));
+  }
+
+  /** Whether the token has any operation on the queue. That decides what a confined admin operation shows. */
+  covers(queue: string, source: string): boolean {
     const { grant } = this;
     return grant === null || (grant.covers(source) && (!queue.startsWith("/") || grant.covers(queue)));
   }
@@ -123,7 +159,7 @@ export class QueueAccess {
    * signed URL from an operator, so only the queue's own routes have them.
    */
   maySeeErrors(queue: string, source: string): boolean {
-    return this.grant !== null && this.maySeeJobs && this.isListed(queue, source);
+    return this.grant !== null && this.#allowsAction("view", queue, source);
   }
 
   /** Without auth, anyone may view the queue, so there is nothing to refuse. */
@@ -135,15 +171,15 @@ export class QueueAccess {
   }
 
   allows(permission: Permission, name: string): boolean {
-    return this.grant === null || (this.grant.allows(permission) && this.grant.covers(name));
+    return this.grant === null || this.grant.allows(permission, name);
   }
 
   require(permission: Permission, name: string): void {
     this.grant?.require(permission, name);
   }
 
-  requireAll(permissions: readonly Permission[], name: string): void {
-    this.grant?.requireAll(permissions, [{ exact: name }]);
+  requireAll(permissions: readonly Permission[], name: string, purpose?: string): void {
+    this.grant?.requireAll(permissions, [{ exact: name }], purpose);
   }
 
   /**

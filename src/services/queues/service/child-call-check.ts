@@ -56,6 +56,7 @@ export async function checkCall({ access, findQueue }: Rights, jobRef: string, s
     throw isPicoError(error, "not_found") ? invalid(error.message) : error;
   });
   const source = sourceOfQueue(entry);
+  access.requireAll(["append"], source, rights.purpose);
   const prefix = refPrefixOf(queue);
   // A token may have this prefix as a single stream, so each child's output is checked too.
   access.checkOutputs(source, outputPrefix(source, entry.streamId), rights);

@@ -1,6 +1,6 @@
 /** Shows the reader that keeps a queue from trimming. It may be another tenant's, so a token learns its name only if it could list it. */
 import { isPicoError } from "../../../../lib/errors.ts";
-import { type Grant, mayViewConsumers } from "../../../../services/auth/grant.ts";
+import { type Grant, mayViewConsumersUnder } from "../../../../services/auth/grant.ts";
 import type { GroupService } from "../../../../services/groups/core/group-service.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import type { SlowestReader } from "../../../../services/queues/definitions/queue-service.ts";
@@ -29,8 +29,7 @@ export async function readerNameDocument(
 }
 
 async function mayList(groups: GroupService, grant: Grant, reader: ReaderName): Promise<boolean> {
-  if (!mayViewConsumers(grant)) return false;
-  if (reader.kind === "subscription") return grant.coversPrefix(`${reader.root}/`);
+  if (reader.kind === "subscription") return mayViewConsumersUnder(grant, `${reader.root}/`);
   try {
     const page = await groups.list(new GroupAccess(grant).listFilter(reader.name), null, 1);
     return page.groups[0] === reader.name;

@@ -34,7 +34,7 @@ export async function findListedQueues(
   const queueIds = entries.map((entry, queueAt) => {
     const queue = queues[queueAt] ?? "";
     if (entry === null) throw noSuchQueue(queue);
-    access.checkSource(sourceOfQueue(entry), queue);
+    access.checkSource(sourceOfQueue(entry), queue, "consume");
     return entry.streamId;
   });
   // Index the settlements by position in the worker's list. A receipt of a deleted queue is stale, and one of any other queue is an error.
