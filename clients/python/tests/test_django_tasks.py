@@ -241,7 +241,7 @@ class TestATaskThatRaises:
     def test_has_its_traceback_in_its_result_but_not_in_its_output_stream(self, pico, name, run, declared):
         result = run(declared, "ValueError")
         assert [(each.exception_class, "declined" in each.traceback) for each in result.errors] == [(ValueError, True)]
-        with urllib.request.urlopen(pico.signed_url(pico.queue(name).job(result.id).output_stream()).url.partition("?")[0]) as response:
+        with urllib.request.urlopen(pico.signed_url(pico.queue(name).job(result.id).output_stream()).partition("?")[0]) as response:
             events = response.read().decode()
         assert ("the queue hides errors" in events, "declined" in events) == (True, False)
 
