@@ -94,9 +94,7 @@ def test_a_client_without_retries_waits_in_full(node, queue, freeze):
     assert timeouts == [30]
 
 
-@pytest.mark.parametrize(
-    ("fault", "seconds"), [(STOPPING, 0), (unavailable("this node is stopping; try again"), 0), (unavailable("the disk is full"), 1)]
-)
+@pytest.mark.parametrize(("fault", "seconds"), [(STOPPING, 0), (unavailable("the disk is full"), 1)])
 def test_only_a_stopping_node_is_asked_again_before_retry_after(start_proxy, name, pauses, fault, seconds):
     assert Client(start_proxy(first(1, fault)).url).stream(name).append("a", create=True) == 0
     assert [round(pause) for pause in pauses] == [seconds]

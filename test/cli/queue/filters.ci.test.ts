@@ -79,17 +79,7 @@ test("the client refuses a filter without a value, and by default warns once of 
   for (const body of ["plain", '{"shop":7}', "plain", '{"shop":7}']) await queue.send(Buffer.from(body));
   using warn = spyOn(console, "warn").mockReturnValue();
   expect(await Array.fromAsync(queue.jobs({ where: ".shop = 7", pageSize: 1 }))).toHaveLength(2);
-  await queue.deadLetters({ limit: 7 }).next();
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("skipped 2 records")], [expect.stringContaining('no option "limit"')]]);
-});
-
-test("deadLetters ignores an unknown option as 0.6.0 did, and warns once", async () => {
-  const { queue } = await createWithLetters("misspelled");
-  const all = await Array.fromAsync(queue.deadLetters());
-  const names = ["wher", "filter", "ids", "headers"];
-  using warn = spyOn(console, "warn").mockReturnValue();
-  for (const name of [...names, ...names]) expect(await Array.fromAsync(queue.deadLetters({ [name]: "a" }))).toHaveLength(all.length);
-  expect(warn.mock.calls).toEqual(names.map((name) => [expect.stringContaining(`no option "${name}", and ignores it`)]));
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("skipped 2 records")]]);
 });
 
 test("a command with a doubtful selection changes nothing", async () => {

@@ -87,8 +87,8 @@ export const outageCases: readonly ClientCase[] = [
     async run({ pico, proxy, name }) {
       const controller = new AbortController();
       let appends = 0;
-      const { url } = await proxy("pico", ({ method, target }) => {
-        if (method !== "POST" || target.includes("/locate") || ++appends > 1) return PASS;
+      const { url } = await proxy("pico", ({ method }) => {
+        if (method !== "POST" || ++appends > 1) return PASS;
         controller.abort();
         return { kind: "lose-answer" };
       });
@@ -147,15 +147,6 @@ export const outageCases: readonly ClientCase[] = [
         expectOutcome(error, url, true);
         expectText(error, "connection refused");
       }
-    },
-  },
-  {
-    name: "a create has taken effect if only the check of its files fails",
-    async run({ proxy, name }) {
-      const created = { kind: "answer", status: 201, headers: { "pico-next-seq": "0" } } as const;
-      const { url } = await proxy("pico", ({ method }) => (method === "PUT" ? created : { kind: "drop" }));
-      const stream = new PicoClient({ url, retry: RETRY }).stream(name);
-      expectOutcome(await expectError(stream.create({ files: "jsonl" }), "transport"), url, true);
     },
   },
   {

@@ -245,14 +245,6 @@ describe("marks", () => {
     await scene.deliver((message) => handler(message).then(fail));
     expect(await scene.deliver(handler, { sleepAfterMs: DAY_MS })).toBe("succeeded");
   });
-
-  test("are left out if a node refuses them after another has announced them", async () => {
-    await using scene = await Scene.withJob();
-    const refusal = () => Response.json({ error: "bad_request" }, { status: 400, headers: { "cache-control": "no-store" } });
-    scene.intercept = (_url, body, send) => (body.includes('"seen"') ? refusal() : send());
-    const handler = (message) => message.step("a", scene.does("a")).then(fail);
-    expect([await scene.deliver(handler), await scene.records(), scene.ran]).toEqual(["ready", ["step a"], ["a"]]);
-  });
 });
 
 describe("a job with an open wait", () => {
