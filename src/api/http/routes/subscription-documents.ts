@@ -16,6 +16,7 @@ import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import { Count, Nullable } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
+import { shownUrl } from "../webhooks/shown-url.ts";
 import type { ErrorFormat } from "./framework/route.ts";
 
 const TEXT_BYTES_MAX = 4096;
@@ -94,7 +95,13 @@ export const Subscription = t.Object(
     type: Type,
     pattern: Nullable(Text(PATTERN), "if there is none"),
     streams: t.Array(Link),
-    webhook: Nullable(t.Object({ url: t.String(), signing: Signing }, { description: "Where the wakes are sent" }), "for `pull-wake`"),
+    webhook: Nullable(
+      t.Object(
+        { url: Text("With `***` in place of any user, password and query"), signing: Signing },
+        { description: "Where the wakes are sent" },
+      ),
+      "for `pull-wake`",
+    ),
     wake_stream: Nullable(Text(WAKE_STREAM), "for a webhook"),
     lease_ttl_ms: LeaseTtl,
     created_at: Text("In RFC 3339 format"),
@@ -193,7 +200,7 @@ export function subscriptionDocument(
     type: delivery.type,
     pattern: config.pattern,
     streams: links.map((link) => linkDocument(root, link)),
-    webhook: delivery.type === "webhook" ? { url: delivery.url, signing: signing() } : null,
+    webhook: delivery.type === "webhook" ? { url: shownUrl(delivery.url), signing: signing() } : null,
     wake_stream: delivery.type === "pull-wake" ? relativePath(root, delivery.wakeStream) : null,
     lease_ttl_ms: config.leaseTtlMs,
     created_at: formatTimestamp(createdAtMs),

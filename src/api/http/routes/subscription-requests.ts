@@ -17,6 +17,7 @@ import { quoteInput } from "../../../wire/quote-input.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { ISSUED_OFFSET, parseIssuedOffset } from "../server/durable-streams-offset.ts";
 import type { Exchange } from "../server/exchange.ts";
+import { hasHiddenPart } from "../webhooks/shown-url.ts";
 import type { FieldReader } from "./framework/call.ts";
 import type { NewSubscription } from "./subscription-documents.ts";
 
@@ -64,9 +65,15 @@ function readDelivery(root: string, field: ConfigReader): Delivery {
 
 export function readWebhookUrl(url: string | undefined): string {
   if (url === undefined) throw invalidMember("webhook.url", "a URL such as https://worker.example/hooks", url);
-  const protocol = URL.parse(url)?.protocol;
-  if (protocol === "https:" || protocol === "http:") return url;
-  throw rejection("WEBHOOK_URL_REJECTED", `webhook.url must be a URL such as https://worker.example/hooks; it is ${quoteInput(url)}`);
+  const parsed = URL.parse(url);
+  if (parsed?.protocol !== "https:" && parsed?.protocol !== "http:") {
+    throw rejection("WEBHOOK_URL_REJECTED", `webhook.url must be a URL such as https://worker.example/hooks; it is ${quoteInput(url)}`);
+  }
+  if (hasHiddenPart(parsed)) {
+    const problem = `webhook.url ${quoteInput(url)} has *** in place of its credentials or its query`;
+    throw rejection("WEBHOOK_URL_REJECTED", `${problem}; give the whole URL`);
+  }
+  return url;
 }
 
 function readPattern(value: string): string | null {
