@@ -3,13 +3,11 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { runProgram } from "../../src/cli/program.ts";
 import { PicoClient } from "../../src/client/index.ts";
 import { MemoryNode } from "../support/memory-node.ts";
-import { noted } from "../support/noted-log.ts";
 import { FakeProcess } from "./fake-process.ts";
 
-const { log, lines } = noted();
 let node: MemoryNode;
 beforeAll(async () => {
-  node = await MemoryNode.start({}, log);
+  node = await MemoryNode.start();
 });
 afterAll(() => node[Symbol.asyncDispose]());
 
@@ -42,15 +40,6 @@ test("admin space names the sources of queues", async () => {
   await pico("create /debug");
   await pico("queue create emails");
   expect((await pico("admin space")).match(/\S+(?= holds a queue's jobs)/g)).toEqual(["/emails"]);
-});
-
-test("topic set and the node say that a backfill replaces the values of a column that gets another field", async () => {
-  await pico("create /sales");
-  await pico("topic set /sales --files iceberg --columns amount:long");
-  expect(await pico("topic set /sales --columns item:string --backfill")).not.toContain("replaces");
-  const warning = "replaces all values of amount:long";
-  expect(await pico("topic set /sales --columns amount=gross:long,note:string --backfill")).toContain(warning);
-  expect(JSON.stringify(lines)).toContain(warning);
 });
 
 test("admin space names the command that frees results, and that command says what it has kept", async () => {

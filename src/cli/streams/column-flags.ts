@@ -3,7 +3,7 @@ import { ifDenied } from "../../client/http/denied.ts";
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
 import { isWidened, type TypedColumn } from "../../domain/typed-column.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { describeReplacedValues, readColumns, withExistingNames } from "../../services/export/formats/column-list.ts";
+import { readColumns, withExistingNames } from "../../services/export/formats/column-list.ts";
 import { COLUMN_SETTINGS } from "../../wire/stream-settings.ts";
 import type { ClientSettings } from "../connection/client-flags.ts";
 import { openTopic } from "../connection/open-stream.ts";
@@ -65,8 +65,6 @@ export async function changedColumns(
     const note = `with this change, the column ${column} takes ${path} instead of ${other.path}; NAME=FIELD:TYPE chooses another name`;
     self.errors.write(`pico: ${toPlainLine(note)}\n`);
   }
-  const replaced = request.isBackfill ? describeReplacedValues(current, additions) : null;
-  if (replaced !== null) self.errors.write(`pico: ${toPlainLine(replaced)}\n`);
   const widened = keepsWidened ? findWidened(kept, additions, self) : [];
   return [...new Map([...kept, ...additions, ...widened].map((column) => [column.name, column])).values()];
 }

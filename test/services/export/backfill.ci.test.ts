@@ -130,48 +130,52 @@ test("a backfill for a new column keeps the values that another column took from
 
 test.each([
   ["keeps its values during a running backfill", false, [10n, 10n]],
-  ["starts afresh if the same request asks for a backfill", true, [null, null]],
-])("a column that gets another field %s", async (_outcome, isBackfill, expected) => {
+  ["starts afresh if it is dropped first", true, [null, null]],
+])("a column that gets another field %s", async (_outcome, isDropped, expected) => {
   using stage = await startTableStage();
   await stage.setColumns("amount=net:long");
   await startHalfFilled(stage, { net: 10 });
-  await stage.setColumns("amount=gross:long", isBackfill);
+  if (isDropped) await stage.setColumns("[]");
+  await stage.setColumns("amount=gross:long", isDropped);
   stage.store.fault = null;
   await finish(stage);
   expect(await column(stage, "amount")).toEqual(expected);
 });
 
 test.each([
-  ["a restart", null, [5n, 6n, 7n, null]],
-  ["a change of its type", "amount=gross:double", [5, 6, 7, null]],
-  ["a backfill that replaces it", "amount=total:long", [null, null, null, null]],
-])("records that wait for a file when a column gets another field end like exported ones after %s", async (_event, list, expected) => {
+  ["a restart", [], [5n, 6n, 7n, null]],
+  ["a change of its type", ["amount=gross:double"], [5, 6, 7, null]],
+  ["a drop and a backfill", ["[]", "amount=total:long"], [null, null, null, null]],
+])("records that wait for a file when a column gets another field end like exported ones after %s", async (_event, lists, expected) => {
   using stage = await startTableStage();
   await stage.setColumns("amount:long");
   await stage.append({ amount: 5 }, { gross: 6 });
   await stage.clock.advance(100);
   await stage.setColumns("amount=gross:long");
   await stage.append({ gross: 7 }, { amount: 8 });
-  if (list === null) await stage.restart();
-  else await stage.setColumns(list, true);
+  if (lists.length === 0) await stage.restart();
+  for (const list of lists) await stage.setColumns(list, true);
   await stage.flush();
   await finish(stage);
   expect(await column(stage, "amount")).toEqual(expected);
 });
 
-test("the remedy for a field that was renamed along with a backfill brings the old values back", async () => {
+test.each([
+  ["was renamed", "amount=gross:long", [5n, 7n]],
+  ["was wrong", "[]", [null, 7n]],
+])("a backfill cannot give a column another field, but can follow the remedy for a field that %s", async (_cause, remedy, expected) => {
   using stage = await startTableStage();
   await stage.setColumns("amount:long");
   await stage.append({ amount: 5 }, { gross: 7 });
   await stage.flush();
-  for (const list of ["amount=gross:long", "amount:long"]) {
-    await stage.setColumns(list, true);
-    await finish(stage);
+  for (const list of ["amount=gross:long", "amount=gross:double,note:string"]) {
+    await expect(stage.setColumns(list, true)).rejects.toMatchObject({ code: "conflict", message: expect.stringContaining("renamed") });
   }
-  await stage.setColumns("amount=gross:long");
+  expect(await column(stage, "amount")).toEqual([5n, null]);
+  await stage.setColumns(remedy);
   await stage.setColumns("amount=gross:long", true);
   await finish(stage);
-  expect(await column(stage, "amount")).toEqual([5n, 7n]);
+  expect(await column(stage, "amount")).toEqual(expected);
 });
 
 test.each([
@@ -196,15 +200,15 @@ test.each([
 });
 
 test.each([
-  ["outlast two changes of type and a restart", "amount=gross:double", [10, 10]],
-  ["go if the field changes with the type", "amount=total:double", [null, null]],
-])("the values of a renamed field %s", async (_outcome, last, expected) => {
+  ["outlast two changes of type and a restart", ["amount=gross:double"], [10, 10]],
+  ["go if the column is dropped", ["[]", "amount=total:double"], [null, null]],
+])("the values of a renamed field %s", async (_outcome, lists, expected) => {
   using stage = await startTableStage();
   await stage.setColumns("amount=net:long");
   await startHalfFilled(stage, { net: 10 });
   await stage.setColumns("amount=gross:long");
   await stage.setColumns("amount=gross:decimal(20,2)", true);
-  await stage.setColumns(last, true);
+  for (const list of lists) await stage.setColumns(list, true);
   await stage.restart();
   stage.store.fault = null;
   await finish(stage);

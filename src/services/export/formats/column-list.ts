@@ -127,10 +127,15 @@ function invalid(message: string): PicoError {
   return new PicoError("bad_request", message, { what: "columns" });
 }
 
-/** For a change that comes with a backfill. Returns a warning if it gives a column another field, and otherwise null. */
-export function describeReplacedValues(current: readonly TypedColumn[], columns: readonly TypedColumn[]): string | null {
-  const replaced = current.filter((known) => columns.some(({ name, path }) => name === known.name && path !== known.path));
-  if (replaced.length === 0) return null;
-  const problem = `this backfill replaces all values of ${formatColumns(replaced)}, with null in rows that lack the new field`;
-  return `${problem}; if the field was renamed, complete a backfill with the old one, set the new one without a backfill, and backfill again`;
+/**
+ * Throws `conflict` if a change that comes with a backfill gives a column another field. The column's values must stay if the field was
+ * renamed, and must go if it was the wrong one, and the request does not say which.
+ */
+export function checkSameFields(current: readonly TypedColumn[], columns: readonly TypedColumn[]): void {
+  const changed = current.filter((known) => columns.some(({ name, path }) => name === known.name && path !== known.path));
+  if (changed.length === 0) return;
+  const problem = `a backfill cannot give ${formatColumns(changed)} another field, because rows that lack it would lose their values`;
+  const ifRenamed = "If the field was renamed, first set the new one without a backfill, which keeps those values";
+  const ifWrong = "If it was the wrong field, first drop the column (--drop-columns)";
+  throw new PicoError("conflict", `${problem}. ${ifRenamed}. ${ifWrong}`, { what: "columns" });
 }
