@@ -145,6 +145,7 @@ export class TestProvider implements AsyncDisposable {
       extraParams: ["audience"],
       features: {
         devInteractions: { enabled: false },
+        revocation: { enabled: true },
         resourceIndicators: {
           enabled: true,
           defaultResource: (context) => (context.oidc.params?.audience === this.audience ? RESOURCE : []),

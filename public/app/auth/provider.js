@@ -57,19 +57,33 @@ export function refreshTokens({ provider, refreshToken }) {
   });
 }
 
-async function requestTokens(provider, request) {
+/** Does nothing if the provider has no endpoint for that. */
+export async function revokeRefreshToken({ provider, refreshToken }) {
+  const { metadata } = provider;
+  if (metadata.revocation_endpoint === undefined) return;
+  await callProvider(provider, async (oauth, client, options) => {
+    // The user may close the tab right after logging out.
+    const fetchPastClose = (url, request) => fetchFromProvider(url, { ...request, keepalive: true });
+    const revocation = { ...options, [oauth.customFetch]: fetchPastClose, additionalParameters: { token_type_hint: "refresh_token" } };
+    await oauth.processRevocationResponse(await oauth.revocationRequest(metadata, client, oauth.None(), refreshToken, revocation));
+  });
+}
+
+async function callProvider(provider, request) {
   const oauth = await loadLibrary();
   // The times in an ID token are checked, and the browser's clock may be minutes off.
   const client = { client_id: provider.clientId, [oauth.clockSkew]: Math.round((nodeNowMs() - Date.now()) / 1000) };
   // The node has checked the endpoint, and allows plain HTTP only on loopback.
   const options = { [oauth.allowInsecureRequests]: true, [oauth.customFetch]: fetchFromProvider };
-  let tokens;
   try {
-    tokens = await request(oauth, client, options);
+    return await request(oauth, client, options);
   } catch (error) {
     throw error instanceof SignInError ? error : new SignInError(describeFailure(error), { cause: error });
   }
-  const { access_token: token, refresh_token: refreshToken, expires_in: lifeSeconds } = tokens;
+}
+
+async function requestTokens(provider, request) {
+  const { access_token: token, refresh_token: refreshToken, expires_in: lifeSeconds } = await callProvider(provider, request);
   if (token.split(".").length !== 3) {
     throw new SignInError(
       `The provider issued an opaque access token, which the node cannot verify. Set it up to issue a signed JWT for the audience "${provider.audience}".`,

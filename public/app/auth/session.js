@@ -2,7 +2,7 @@
  * The token that this tab sends. It is kept in session storage, so it outlasts a reload but not the tab. A provider's token is
  * renewed while the tab is in use, if the provider has given a refresh token.
  */
-import { refreshTokens } from "./provider.js";
+import { refreshTokens, revokeRefreshToken } from "./provider.js";
 
 const TOKEN_KEY = "pico-admin-token";
 const RENEWAL_KEY = "pico-admin-renewal";
@@ -45,10 +45,12 @@ class Session extends EventTarget {
     this.#change(token, renewal, null);
   }
 
-  /** Dispatches `logout` as well. */
-  logOut() {
+  /** Dispatches `logout` as well. The tab is logged out at once, and the promise rejects if the provider fails to revoke the refresh token. */
+  async logOut() {
+    const renewal = this.#renewal;
     this.dispatchEvent(new Event("logout"));
     this.lock();
+    if (renewal !== null) await revokeRefreshToken(renewal);
   }
 
   lock() {

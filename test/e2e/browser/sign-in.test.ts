@@ -1,6 +1,6 @@
 /** Signing in to the dashboard, against a real OpenID Connect provider. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import type { BrowserContext, Page } from "playwright-core";
+import type { BrowserContext, Page, Response } from "playwright-core";
 import { ALL, ok, ROOT } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 import { TestProvider } from "../../support/oidc-provider.ts";
@@ -8,6 +8,7 @@ import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 const LIVE_VIEW = "#/streams/orders?view=live";
+const ANY_ORIGIN = { "access-control-allow-origin": "*" };
 const SUPPORT = { streams: [{ prefix: "" }], groups: { stream: ALL, admin: { read: true } }, audiences: ["admin"] };
 
 const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
@@ -69,6 +70,13 @@ describeInBrowser("signing in", () => {
 
   async function untilReplaced(page: Page, token: string | null): Promise<void> {
     await eventually("the token is renewed", async () => ![token, null].includes(await storedToken(page)), TEST_MS_MAX);
+  }
+
+  /** Uses the refresh token in a response of the provider, and returns the provider's reply. */
+  async function refreshWith(response: Response): Promise<unknown> {
+    const { refresh_token } = await response.json();
+    const body = new URLSearchParams({ grant_type: "refresh_token", client_id: provider.clientId, refresh_token });
+    return (await fetch(`${provider.issuer}/token`, { method: "POST", body })).json();
   }
 
   async function reloadWithExpiredToken(page: Page): Promise<void> {
@@ -203,11 +211,33 @@ describeInBrowser("signing in", () => {
     await untilLive(page);
   });
 
+  it("a logout revokes the refresh token", async () => {
+    const issued = Promise.withResolvers<Response>();
+    const context = await dashboard.newContext();
+    context.on("response", (response) => response.url().endsWith("/token") && issued.resolve(response));
+    const page = await signIn("supporter", { context });
+    await untilLive(page);
+    await Promise.all([page.waitForResponse("**/token/revocation"), press(page, "Log out")]);
+    expect(await refreshWith(await issued.promise)).toMatchObject({ error: "invalid_grant" });
+  });
+
+  it("a logout says if the provider has not revoked the refresh token", async () => {
+    const page = await signIn("supporter");
+    await untilLive(page);
+    dashboard.expectFailures(/status of 400/);
+    await page.route("**/token/revocation", (route) => route.fulfill({ status: 400, headers: ANY_ORIGIN, json: { error: "invalid_client" } }));
+    await press(page, "Log out");
+    await page.getByText(/has not revoked your sign-in.*invalid_client/).waitFor();
+    expect(await storedToken(page)).toBeNull();
+  });
+
   it("a renewal that ends after a logout does not log in again", async () => {
     const page = await signIn("supporter");
     await untilLive(page);
     const held = Promise.withResolvers<() => Promise<void>>();
     await page.route(`${provider.issuer}/token`, (route) => held.resolve(() => route.continue()));
+    // The provider does not hear of the logout, so that the renewal succeeds.
+    await page.route("**/token/revocation", (route) => route.fulfill({ headers: ANY_ORIGIN }));
     await passMostOfAnHour(page);
     const release = await held.promise;
     await press(page, "Log out");

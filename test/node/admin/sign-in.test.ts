@@ -25,7 +25,7 @@ test("while a provider is down, no sign-in starts, but pages may still renew the
   const provider = { configuration: CONFIGURATION, isFailing: true, refresh: async () => {} };
   const signIn = new DashboardSignIn({ ...SETTINGS, scope: "openid offline_access" }, provider, new ManualClock());
   expect(await signIn.describe()).toMatchObject({ scope: "openid offline_access", metadata: null });
-  expect(signIn.tokenEndpoint).toBe(`${ISSUER}token`);
+  expect(signIn.endpoints).toEqual([`${ISSUER}token`]);
 });
 
 test.each([null, 1, "/token", "javascript:1", "http://login.example.com/token", "http://127.0.0.1/token"])(
@@ -33,6 +33,7 @@ test.each([null, 1, "/token", "javascript:1", "http://login.example.com/token", 
   (endpoint) => {
     expect(readProviderMetadata(CONFIGURATION, ISSUER)).toMatchObject(CONFIGURATION);
     for (const name of Object.keys(CONFIGURATION)) expect(readProviderMetadata({ ...CONFIGURATION, [name]: endpoint }, ISSUER)).toBeNull();
+    expect(readProviderMetadata({ ...CONFIGURATION, revocation_endpoint: endpoint }, ISSUER)).toEqual(readProviderMetadata(CONFIGURATION, ISSUER));
   },
 );
 
@@ -40,7 +41,7 @@ test.each([
   ["https://login.example.com:8443/a/token?p=1", "https://login.example.com:8443/a/token"],
   ["https://login.example.com/t; script-src *,'", "https://login.example.com/t%3B%20script-src%20%2A%2C%27"],
 ])("the token endpoint %p is one source in the policy", (endpoint, source) => {
-  expect(connectSourcesOf(contentSecurityPolicy(endpoint))).toBe(`'self' ${source}`);
+  expect(connectSourcesOf(contentSecurityPolicy([endpoint]))).toBe(`'self' ${source}`);
 });
 
 test("only the page that finishes a sign-in waits for an unknown token endpoint", async () => {

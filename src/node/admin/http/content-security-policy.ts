@@ -1,10 +1,10 @@
 /**
  * The Content-Security-Policy of the dashboard and the API explorer. They show stream names and records from users, so injected markup must
- * never run. They connect only to their own listener, and the dashboard also to its provider's token endpoint.
+ * never run. They connect only to their own listener, and the dashboard also to its provider's endpoints for tokens.
  */
 
-export function contentSecurityPolicy(tokenEndpoint: string | null): string {
-  const connectSources = tokenEndpoint === null ? "'self'" : `'self' ${sourceOf(tokenEndpoint)}`;
+export function contentSecurityPolicy(providerEndpoints: readonly string[]): string {
+  const connectSources = ["'self'", ...providerEndpoints.map(sourceOf)].join(" ");
   return `default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src ${connectSources}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'`;
 }
 

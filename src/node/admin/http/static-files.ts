@@ -45,7 +45,7 @@ export class StaticFiles {
 
   constructor(
     files: readonly EmbeddedAsset[],
-    private readonly signIn: Pick<DashboardSignIn, "tokenEndpoint" | "refresh"> | null = null,
+    private readonly signIn: Pick<DashboardSignIn, "endpoints" | "refresh"> | null = null,
   ) {
     for (const file of files) for (const path of pathsOf(file.path)) this.#files.set(path, toStaticFile(file));
     if (!this.#files.has("/"))
@@ -62,18 +62,18 @@ export class StaticFiles {
     if (file === undefined) return null;
     if (exchange.method !== "GET" && exchange.method !== "HEAD") return methodNotAllowedResponse(exchange, ["GET", "HEAD"]);
     const signIn = DASHBOARD_PATHS.includes(exchange.rawPath) ? this.signIn : null;
-    const respond = () => fileResponse(exchange, file, signIn?.tokenEndpoint ?? null);
+    const respond = () => fileResponse(exchange, file, signIn?.endpoints ?? []);
     // The sign-in may have begun on another node. Only its last step waits for the provider, so pasting a token never does.
-    const needsEndpoint = signIn?.tokenEndpoint === null && new URLSearchParams(exchange.rawQuery).has("code");
+    const needsEndpoint = signIn?.endpoints.length === 0 && new URLSearchParams(exchange.rawQuery).has("code");
     return needsEndpoint ? signIn.refresh().then(respond) : respond();
   }
 }
 
-function fileResponse(exchange: Exchange, file: StaticFile, tokenEndpoint: string | null): MaybePromise<Response> {
-  if (file.content !== null) return contentResponse(exchange, file, file.content, tokenEndpoint);
+function fileResponse(exchange: Exchange, file: StaticFile, providerEndpoints: readonly string[]): MaybePromise<Response> {
+  if (file.content !== null) return contentResponse(exchange, file, file.content, providerEndpoints);
   return file.load().then((content) => {
     file.content = content;
-    return contentResponse(exchange, file, content, tokenEndpoint);
+    return contentResponse(exchange, file, content, providerEndpoints);
   });
 }
 
@@ -100,8 +100,8 @@ function toStaticFile(file: EmbeddedAsset): StaticFile {
   };
 }
 
-function contentResponse(exchange: Exchange, file: StaticFile, { body, etag }: Content, tokenEndpoint: string | null): Response {
-  const policy = contentSecurityPolicy(tokenEndpoint);
+function contentResponse(exchange: Exchange, file: StaticFile, { body, etag }: Content, providerEndpoints: readonly string[]): Response {
+  const policy = contentSecurityPolicy(providerEndpoints);
   const headers: ResponseHeaders = { ...SECURITY_HEADERS, "content-security-policy": policy, "cache-control": file.cacheControl, etag };
   if (exchange.headers["if-none-match"] === etag) return adminResponse(exchange, 304, null, headers);
   return adminResponse(exchange, 200, body, { ...headers, "content-type": file.contentType });

@@ -11,6 +11,7 @@ const ProviderMetadata = t.Object(
     issuer: t.String({ description: "The provider's name for itself" }),
     authorization_endpoint: t.String({ description: "The login page" }),
     token_endpoint: t.String({ description: "Exchanges a code or a refresh token for an access token" }),
+    revocation_endpoint: t.Optional(t.String({ description: "Revokes a refresh token. Absent if the provider has no such endpoint" })),
     authorization_response_iss_parameter_supported: t.Boolean({ description: "Whether a response must have the parameter `iss`" }),
     id_token_signing_alg_values_supported: t.Array(t.String(), { description: "The algorithms that an ID token may have" }),
   },

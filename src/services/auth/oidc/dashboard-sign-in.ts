@@ -1,6 +1,6 @@
 /**
  * What the dashboard needs to sign a user in. It comes from the node's own discovery, so the page calls nothing at the provider except
- * the token endpoint.
+ * the endpoints that issue and revoke tokens.
  */
 import { type OidcSettings, SIGN_IN_SCOPE_DEFAULT } from "../../../domain/auth/oidc-settings.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
@@ -16,6 +16,7 @@ export interface ProviderMetadata {
   readonly issuer: string;
   readonly authorization_endpoint: string;
   readonly token_endpoint: string;
+  readonly revocation_endpoint?: string;
   readonly authorization_response_iss_parameter_supported: boolean;
   readonly id_token_signing_alg_values_supported: string[];
 }
@@ -36,9 +37,10 @@ export class DashboardSignIn {
     private readonly clock: Clock,
   ) {}
 
-  /** The last one known, even while the provider is down. */
-  get tokenEndpoint(): string | null {
-    return this.#metadata?.token_endpoint ?? null;
+  /** The endpoints that the page calls. They are the last ones known, even while the provider is down. */
+  get endpoints(): string[] {
+    const metadata = this.#metadata;
+    return [metadata?.token_endpoint, metadata?.revocation_endpoint].filter((url) => url !== undefined);
   }
 
   async describe(): Promise<SignInDescription> {
@@ -63,11 +65,13 @@ export function readProviderMetadata(configuration: JsonObject, issuer: string):
   const authorizationUrl = endpointOf(configuration.authorization_endpoint, issuer);
   const tokenUrl = endpointOf(configuration.token_endpoint, issuer);
   if (authorizationUrl === null || tokenUrl === null) return null;
+  const revocationUrl = endpointOf(configuration.revocation_endpoint, issuer);
   const algorithms = configuration.id_token_signing_alg_values_supported;
   return {
     issuer,
     authorization_endpoint: authorizationUrl,
     token_endpoint: tokenUrl,
+    ...(revocationUrl !== null && { revocation_endpoint: revocationUrl }),
     authorization_response_iss_parameter_supported: configuration.authorization_response_iss_parameter_supported === true,
     id_token_signing_alg_values_supported: Array.isArray(algorithms) ? algorithms.filter((name) => typeof name === "string") : ["RS256"],
   };
