@@ -225,7 +225,9 @@ describeInBrowser("signing in", () => {
     const page = await signIn("supporter");
     await untilLive(page);
     dashboard.expectFailures(/status of 400/);
-    await page.route("**/token/revocation", (route) => route.fulfill({ status: 400, headers: ANY_ORIGIN, json: { error: "invalid_client" } }));
+    await page.route("**/token/revocation", (route) =>
+      route.fulfill({ status: 400, headers: ANY_ORIGIN, json: { error: "invalid_client" } }),
+    );
     await press(page, "Log out");
     await page.getByText(/has not revoked your sign-in.*invalid_client/).waitFor();
     expect(await storedToken(page)).toBeNull();

@@ -33,7 +33,9 @@ test.each([null, 1, "/token", "javascript:1", "http://login.example.com/token", 
   (endpoint) => {
     expect(readProviderMetadata(CONFIGURATION, ISSUER)).toMatchObject(CONFIGURATION);
     for (const name of Object.keys(CONFIGURATION)) expect(readProviderMetadata({ ...CONFIGURATION, [name]: endpoint }, ISSUER)).toBeNull();
-    expect(readProviderMetadata({ ...CONFIGURATION, revocation_endpoint: endpoint }, ISSUER)).toEqual(readProviderMetadata(CONFIGURATION, ISSUER));
+    expect(readProviderMetadata({ ...CONFIGURATION, revocation_endpoint: endpoint }, ISSUER)).toEqual(
+      readProviderMetadata(CONFIGURATION, ISSUER),
+    );
   },
 );
 
