@@ -43,7 +43,7 @@ export function readConsumerGroups(values: FlagValues): { readonly consumerGroup
   return consumerGroups.length === 0 ? {} : { consumerGroups };
 }
 
-/** A prefix is literal, so one that is written as a pattern would match nothing. Throws `settings`. */
+/** Refuses a needless `*`, which would be taken for a part of the name. Throws `settings`. */
 export function parsePrefix(given: RawValue): string {
   if (!given.text.endsWith("*")) return given.text;
   throw invalidFlagValue(given, `is a pattern, but a prefix is literal; write ${shellQuote(given.text.replace(/\*+$/, "") || "/")}`);
