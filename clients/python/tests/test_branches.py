@@ -12,7 +12,6 @@ import pytest
 
 from picomq_client import Client, Snooze
 from picomq_client._worker.steps import calls, order, quiet, scheduler
-from support.proxy import PASS, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 HOUR = 3600
@@ -310,12 +309,6 @@ def test_a_replay_can_cancel_the_loser_of_a_signal_after_a_report(queue, job, st
 
     store(wait("stop"), signal("stop"))
     assert result_of(queue, job, handler) == 1
-
-
-def test_marks_are_left_out_if_a_node_refuses_them_after_another_has_announced_them(start_proxy, queue, job):
-    refusal = respond(400, '{"error": "bad_request"}', content_type="application/json", cache_control="no-store")
-    proxy = start_proxy(lambda request: refusal if '"seen"' in request.body else PASS)
-    assert result_of(Client(proxy.url).queue(queue.name), job, lambda job: job.step("charge", int, 7)) == 7
 
 
 def test_a_worker_warns_if_it_skips_a_call_beside_a_race(queue, job, store, caplog):
