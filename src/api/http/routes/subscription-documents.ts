@@ -16,8 +16,8 @@ import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import { Count, Nullable } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
-import { shownUrl } from "../webhooks/shown-url.ts";
 import type { ErrorFormat } from "./framework/route.ts";
+import { shownUrl } from "./webhook-url.ts";
 
 const TEXT_BYTES_MAX = 4096;
 

@@ -17,9 +17,9 @@ import { quoteInput } from "../../../wire/quote-input.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { ISSUED_OFFSET, parseIssuedOffset } from "../server/durable-streams-offset.ts";
 import type { Exchange } from "../server/exchange.ts";
-import { hasHiddenPart } from "../webhooks/shown-url.ts";
 import type { FieldReader } from "./framework/call.ts";
 import type { NewSubscription } from "./subscription-documents.ts";
+import { hasHiddenPart } from "./webhook-url.ts";
 
 const SEGMENT_QUERY = /\?(partition|segment)=\d+$/;
 
