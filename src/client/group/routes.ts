@@ -161,11 +161,12 @@ export async function* listNames(
   transport: Transport,
   listPath: string,
   options: GroupListOptions,
+  filters: Readonly<Record<string, string>> = {},
 ): AsyncGenerator<string, void, undefined> {
   const { prefix, pageSize, signal } = options;
   let cursor: string | undefined;
   do {
-    const path = `${listPath}${queryOf({ prefix, limit: pageSize, cursor })}`;
+    const path = `${listPath}${queryOf({ ...filters, prefix, limit: pageSize, cursor })}`;
     const page = readGroupList(readDocument((await transport.request({ method: "GET", path, isRepeatable: true, signal })).body));
     yield* page.names;
     cursor = page.next ?? undefined;

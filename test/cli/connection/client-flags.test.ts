@@ -146,7 +146,7 @@ const server = Bun.serve({
       "content-type": "text/plain",
       "pico-producer-seq": "0",
     };
-    if (pathname === "/") return Response.json({ items: [] });
+    if (pathname === "/" || pathname === "/_sys/queues") return Response.json({ items: [] });
     return new Response(request.method === "GET" ? new Uint8Array([1, 0, 0, 0, 0]) : null, { headers });
   },
 });

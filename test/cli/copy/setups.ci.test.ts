@@ -183,7 +183,7 @@ test.each([
     await server.json("POST", "/_sys/queues/mail/messages", { body: "plain" });
     await server.succeed("backup", "--data-dir", data, "--to", archive);
     if (trimmedBelow === null) await server.json("POST", "/_sys/queues/mail/purge");
-    else await server.succeed("trim", "/mail", "--seq", String(trimmedBelow));
+    else await server.succeed("trim", "/mail", "--seq", String(trimmedBelow), "--force");
     if (trims) await untilTrimmed(server);
 
     const { exitCode, errors } = await server.pico(["copy", "/mail", "--from", archive, "--append"]);
@@ -201,7 +201,7 @@ test(
     const [data, before, after] = [join(folder.path, "data"), join(folder.path, "before"), join(folder.path, "after")];
     await using node = await startKafkaNode(setupIn(data, "picomq"));
     const server = new Server(node.http.pico);
-    const discardBelow = (offset: number) => server.succeed("trim", "/mail", "--seq", String(offset));
+    const discardBelow = (offset: number) => server.succeed("trim", "/mail", "--seq", String(offset), "--force");
     await server.succeed("queue", "create", "mail");
     await server.append("/mail", "one", "two");
     await server.succeed("backup", "--data-dir", data, "--to", before);
