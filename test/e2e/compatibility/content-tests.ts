@@ -1,5 +1,6 @@
 /** The tests of a recording's content. They are the same for a data directory, a backup and a restored copy. */
 import { expect, test } from "bun:test";
+import { expectedResponses } from "./changed-responses.ts";
 import { fetchWithRetry, runPico, THIS_CHECKOUT } from "./checkout.ts";
 import type { Sample } from "./features/table.ts";
 import { type FixtureNode, ROOT_TOKEN, statusOf } from "./fixture/node.ts";
@@ -55,7 +56,7 @@ export function testContent(opened: Opened, samples: readonly Sample[]): void {
       const { node, recording } = opened();
       const released = recording.responses[name];
       if (released === undefined) throw new Error(`the recording lacks ${name}; run record.ts for this release`);
-      expect(await feature.read(node, name, recording.held[name])).toMatchObject(released);
+      expect(await feature.read(node, name, recording.held[name])).toMatchObject(expectedResponses(name, released));
     });
   }
 }

@@ -130,13 +130,7 @@ export const RELEASES = [
 ] as const satisfies readonly Release[];
 
 const FIRST_RELEASE = RELEASES[0].commit;
-export const SECOND_RELEASE = RELEASES[1].commit;
-export const THIRD_RELEASE = RELEASES[2].commit;
-export const FIFTH_RELEASE = RELEASES[4].commit;
-export const SIXTH_RELEASE = RELEASES[5].commit;
-export const EIGHTH_RELEASE = commitOf("0.8.0");
-export const NINTH_RELEASE = commitOf("0.9.0");
-/** The oldest release whose nodes can run together with those of this checkout. The newest row may be this checkout's own code. */
+/** The release whose programs work with this checkout, and whose nodes can run together with its nodes. */
 export const FLOOR_COMMIT = commitOf(FLOOR_RELEASE);
 
 export const RELEASE_MISSING = `the git history lacks the released commit ${FIRST_RELEASE}; use a full clone`;

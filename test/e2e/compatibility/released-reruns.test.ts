@@ -38,7 +38,7 @@ test.skipIf(!isReleaseThere())("workers of the floor release follow a rerun from
   const node = await ServeProcess.start(CURRENT_PROGRAM);
   const runIn = async (runtime: string, cases: Case[]): Promise<void> => {
     const workerCommand = await RUNTIMES[runtime](release.checkout, scratch.path);
-    const histories = await runBatch({ nodeUrl: node.picoUrl, isNodeReleased: false, workerCommand, releasedWorkerCommand: [] }, cases);
+    const histories = await runBatch({ nodeUrl: node.picoUrl, workerCommand, releasedWorkerCommand: [] }, cases);
     for (const history of histories) {
       const violations = judge(history).filter(({ law }) => law !== LAW_WITH_DEADLINE);
       expect(violations, `${runtime}\n${history}`).toEqual([]);

@@ -47,7 +47,7 @@ const CASES: readonly Case[] = [
   { setup: "a cluster", name: "a backup", situation: backup },
   { setup: "a cluster", name: "a running node that freezes and wakes", situation: frozenPeer, sample: "0.8.0" },
   { setup: "a cluster", name: "its own restore", situation: restoredByRelease, appliesTo: ({ name }) => name === "0.5.0" },
-  { setup: "a cluster with --wal meta", name: "kill -9", situation: crash, appliesTo: hasWalMeta },
+  { setup: "a cluster with --wal meta", name: "kill -9", situation: crash, appliesTo: hasWalMeta, sample: "0.10.0" },
   { setup: "a cluster with local WALs", name: "kill -9", situation: crash },
 ];
 

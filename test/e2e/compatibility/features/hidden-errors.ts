@@ -1,16 +1,18 @@
 /** A queue with `hideErrors`. One job is dead, and a worker holds another. */
 import { expect } from "bun:test";
-import { call } from "../fixture/node.ts";
+import { call, type FixtureNode, readBodies } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
-import { PROGRESS, readEvents, startWithProgress } from "./outputs.ts";
+import { PROGRESS, startWithProgress } from "./outputs.ts";
 import { describeQueue, LEASE_MS, queueUrl, settle, snapshotQueue, waitForDeadLetters } from "./queues.ts";
 import type { Delivery } from "./steps.ts";
 
 const ERROR = "the database has refused the password";
 
-async function checkHidden(url: string, { ref }: Delivery): Promise<void> {
-  expect(await readEvents(url, ref)).toEqual([PROGRESS, { type: "dead", error: "the job has failed" }]);
-  expect(await call("GET", `${url}/messages/${ref}`)).toMatchObject({ state: "dead", error: ERROR });
+/** Reads the output as a page does, by the name of its stream. */
+async function checkHidden(node: FixtureNode, name: string, { ref }: Delivery): Promise<void> {
+  const events = (await readBodies(`${node.pico}/${name}/output/${ref}`)).map((body) => JSON.parse(body ?? "null"));
+  expect(events).toEqual([PROGRESS, { type: "dead", error: "the job has failed" }]);
+  expect(await call("GET", `${queueUrl(node, name)}/messages/${ref}`)).toMatchObject({ state: "dead", error: ERROR });
 }
 
 export const hiddenErrors: Feature<{ dead: Delivery; running: Delivery }> = {
@@ -27,7 +29,7 @@ export const hiddenErrors: Feature<{ dead: Delivery; running: Delivery }> = {
 
   async read(node, name, { dead }) {
     const url = queueUrl(node, name);
-    await checkHidden(url, dead);
+    await checkHidden(node, name, dead);
     return { queue: await describeQueue(url) };
   },
 
@@ -35,6 +37,6 @@ export const hiddenErrors: Feature<{ dead: Delivery; running: Delivery }> = {
     const url = queueUrl(node, name);
     await settle(url, { reject: [{ receipt: running.receipt, error: ERROR }] });
     await waitForDeadLetters(url, 2);
-    await checkHidden(url, running);
+    await checkHidden(node, name, running);
   },
 };

@@ -3,7 +3,8 @@ import { expect } from "bun:test";
 import { cp, mkdir, rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { parquetMetadata } from "hyparquet";
-import { FLOOR_RELEASE, FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
+import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
+import { FLOOR_RELEASE } from "../../../../src/metadata/commands/floor.ts";
 import { ANY_PORTS } from "../../../support/child-server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
@@ -15,8 +16,6 @@ import { Deployment, OLD_RECORD, SETUPS } from "./deployment.ts";
 export type Situation = (deployment: Deployment, release: Release & ReleasedSources) => Promise<void>;
 
 const REMEDIES = `Either upgrade all nodes to ${FLOOR_RELEASE} first, one at a time, or stop all nodes`;
-/** The registrations of a backup to a directory are ended with commands of this version, which every release reads. */
-const BACKUP_VERSION = 2;
 
 function isBeforeFloor(release: Release): boolean {
   return releasesBefore(release).length < RELEASES.findIndex(({ name }) => name === FLOOR_RELEASE);
@@ -24,7 +23,8 @@ function isBeforeFloor(release: Release): boolean {
 
 async function upgrade(deployment: Deployment, nodeIds?: number[]): Promise<void> {
   await deployment.start(CURRENT_PROGRAM, nodeIds);
-  expect(await deployment.logVersion()).toBe(FLOOR_VERSION);
+  // A node of the floor release that has not stopped cleanly must be fenced first.
+  await eventually("the log is raised", async () => (await deployment.logVersion()) === COMMAND_VERSION, WAIT_MS_MAX, 500);
 }
 
 export const cleanStop: Situation = async (deployment, release) => {
@@ -34,13 +34,8 @@ export const cleanStop: Situation = async (deployment, release) => {
   await deployment.expectStreamsContinue();
 
   expect(await deployment.node(1).process.stop()).toBe(0);
-  if (isBeforeFloor(release)) {
-    const errors = expect.stringMatching(new RegExp(`version ${FLOOR_VERSION}`));
-    expect(await deployment.failToStart(release.program)).toEqual({ exitCode: 1, errors });
-  } else {
-    await deployment.start(release.program, [1]);
-    expect(await readBodies(`${deployment.url()}/of-1`)).toEqual([OLD_RECORD, "new"]);
-  }
+  const errors = expect.stringContaining(`version ${COMMAND_VERSION}`);
+  expect(await deployment.failToStart(release.program)).toEqual({ exitCode: 1, errors });
 };
 
 /** Node 2 never comes back, unless no other node can read its WAL. */
@@ -48,12 +43,12 @@ export const crash: Situation = async (deployment, release) => {
   await deployment.startAndWrite(release.program);
   await deployment.kill();
   expect([...(await deployment.readView()).objects()].filter(({ state }) => state === "live")).toEqual([]);
-  await upgrade(deployment, [1]);
   const { isCluster, wal } = SETUPS[deployment.setup];
+  await deployment.start(CURRENT_PROGRAM, [1]);
   const log = await Bun.file(deployment.node(1).logPath).text();
   // On one host, a lock proves the crash.
   expect(log.includes("watching its heartbeats")).toBe(isCluster && isBeforeFloor(release));
-  if (wal === "local") await upgrade(deployment, [2]);
+  await upgrade(deployment, wal === "local" ? [2] : []);
   await deployment.expectStreamsContinue();
 };
 
@@ -123,14 +118,14 @@ export const backup: Situation = async (deployment, release) => {
 
   await using restored = await Deployment.create(deployment.servers, deployment.setup);
   await restored.mustRun(THIS_CHECKOUT, "restore", "--from", dataDirectory);
-  expect(await restored.logVersion()).toBe(FLOOR_VERSION);
+  expect(await restored.logVersion()).toBe(COMMAND_VERSION);
   await upgrade(restored, [1]);
   await restored.expectStreamsContinue();
 
   // The backup of a cluster is an archive, on which no node starts.
   if (SETUPS[deployment.setup].isCluster) return;
-  expect(await copy.logVersion()).toBe(Math.max(version, BACKUP_VERSION));
-  await copy.start(release.program);
+  expect(await copy.logVersion()).toBe(COMMAND_VERSION);
+  await copy.start(CURRENT_PROGRAM);
   await copy.expectStreamsContinue();
 };
 
@@ -139,7 +134,7 @@ export const lostDatabase: Situation = async (deployment, release) => {
   await deployment.stop();
   await rm(deployment.node(1).dataDirectory, { recursive: true });
   await deployment.mustRun(THIS_CHECKOUT, "restore");
-  expect(await deployment.logVersion()).toBe(FLOOR_VERSION);
+  expect(await deployment.logVersion()).toBe(COMMAND_VERSION);
   await upgrade(deployment);
   await deployment.expectStreamsContinue();
 };
