@@ -136,7 +136,8 @@ export const QUEUE_ACTIONS: Actions = {
     },
   },
   "make a queue trim a source that exists": {
-    prepare: createStream,
+    // A stream with records becomes a source only if the queue names it.
+    prepare: ({ client }, { stream }) => client.stream(stream).create(),
     ways: {
       HTTP: request("PUT", "", { trim: true }),
       async client(caller, scene) {
