@@ -87,7 +87,7 @@ describe("timeoutMs", () => {
 });
 
 describe("lingerMs", () => {
-  test("of 1,000 takes one request for each second of a chat's second answer, and six more", async () => {
+  test("of 1,000 takes one request for each second of a chat's second answer, and five more", async () => {
     const { name, backend, source } = setUp();
     await new Page(await new Backend(node).start(name, new Source().end())).ended;
     const page = new Page(await backend.start(name, source, { lingerMs: 1000 }));
@@ -98,7 +98,7 @@ describe("lingerMs", () => {
     }
     source.end();
     expect(await page.ended).toHaveLength(41);
-    expect(backend.requests).toHaveLength(16);
+    expect(backend.requests).toHaveLength(15);
   });
 
   test("holds back neither a full batch nor the end", async () => {

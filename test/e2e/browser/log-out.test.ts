@@ -19,19 +19,20 @@ const press = (page: Page, name: string) => page.getByRole("button", { name, exa
 const follow = (page: Page, name: string) => page.getByRole("link", { name, exact: true }).first().click();
 
 /** Playwright's own waits lose track of a page that comes back from the cache. */
-function until(page: Page, condition: string): Promise<unknown> {
+function untilTrue(page: Page, condition: string): Promise<unknown> {
   return eventually(condition, () => page.evaluate<boolean>(`(async () => ${condition})()`).catch(() => false), WAIT_MS_MAX);
 }
 
-const untilExplorer = (page: Page, lock: "locked" | "unlocked") => until(page, `document.querySelector(".btn.authorize.${lock}") !== null`);
-const untilLoginForm = (page: Page) => until(page, 'document.querySelector("input[type=password]") !== null');
-const untilLoggedIn = (page: Page) => until(page, 'document.getElementById("log-out")?.hidden === false');
+const untilExplorer = (page: Page, lock: "locked" | "unlocked") =>
+  untilTrue(page, `document.querySelector(".btn.authorize.${lock}") !== null`);
+const untilLoginForm = (page: Page) => untilTrue(page, 'document.querySelector("input[type=password]") !== null');
+const untilLoggedIn = (page: Page) => untilTrue(page, 'document.getElementById("log-out")?.hidden === false');
 
 /** Goes through the tab's history, to a page that the browser has kept. */
 async function restore(page: Page, steps: number): Promise<void> {
   const before = await page.evaluate<number>("Number(localStorage.restoredCount ?? 0)");
   await page.evaluate(`void setTimeout(() => history.go(${steps}))`);
-  await until(page, `localStorage.restoredCount > ${before}`);
+  await untilTrue(page, `localStorage.restoredCount > ${before}`);
 }
 
 describeInBrowser("the back/forward cache", () => {
@@ -106,7 +107,7 @@ describeInBrowser("the back/forward cache", () => {
       const renewed = await renew();
       expect(renewed).toBeString();
       await restore(page, -2);
-      await until(page, `${SESSION}.token === "${renewed}"`);
+      await untilTrue(page, `${SESSION}.token === "${renewed}"`);
       await untilLoggedIn(page);
       expect([null, renewed]).not.toContain(await renew());
     },

@@ -4,6 +4,7 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { runProgram } from "../../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../../src/client/index.ts";
 import { MIB } from "../../../../../src/lib/units.ts";
+import { withAddedDefaults } from "../../../../../src/services/queues/definitions/settings.ts";
 import { QUEUE_RECORD } from "../../../../../src/services/queues/state/format/record-format.ts";
 import { toStorableEnd, withinTotal } from "../../../../../src/services/queues/workflows/children/end-limits.ts";
 import { Parents } from "../../../../../src/services/queues/workflows/children/parents.ts";
@@ -46,7 +47,7 @@ describe("the stored form", () => {
 
   test.each([
     { entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { call: "bill" }]] },
-    { config: { settings: {}, hasCalls: true } },
+    { config: { settings: withAddedDefaults({}), hasCalls: true } },
     { originals: [["--0-2-6", 0, 1, 5, "a-0-1-5"]] },
   ])("of the queue's record %j is read and written unchanged", (stored) => {
     const record = QUEUE_RECORD.decode(stored);
