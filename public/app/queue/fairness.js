@@ -27,7 +27,7 @@ export function makeFairness(name, refresh) {
 }
 
 function describeOrder({ fair, outOfView = 0 }) {
-  if (fair !== true)
+  if (!fair)
     return "Priorities are ignored, and one key's backlog delays the other keys. A fair queue obeys them, and lets keys take turns.";
   const rule = "The highest priority goes first, and then the key with the fewest running jobs.";
   if (outOfView === 0) return rule;

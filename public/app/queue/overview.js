@@ -85,7 +85,7 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
       queue === null ? [] : settingTags(queue),
     );
     if (queue === null) return;
-    isFair = queue.fair === true;
+    isFair = queue.fair;
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
     renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));

@@ -151,8 +151,8 @@ export interface TopicService {
   head(name: string): Promise<TopicEntry>;
   /** Like `head`. Also describes a plain stream. */
   describe(name: string, listener: ListenerKind, isActiveOnly: boolean): Promise<TopicLayout>;
-  /** Lists the producers of `pico import` in a topic or a plain stream. Returns null if an owner is too old to do that. */
-  importsOf(name: string, listener: ListenerKind): Promise<readonly ImportProducer[] | null>;
+  /** Lists the producers of `pico import` in a topic or a plain stream. */
+  importsOf(name: string, listener: ListenerKind): Promise<readonly ImportProducer[]>;
   /** Returns a segment, so that it can be used as a stream. Throws `gone` if it has been removed. */
   segment(name: string, segmentId: number): MaybePromise<SegmentEntry>;
   /** `isNew` is false if the topic already exists with the same settings. Different settings, or a plain stream, throw `conflict`. */

@@ -61,13 +61,10 @@ export const Layout = t.Object(
     segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
     decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
     listsStoredParts: t.Optional(t.Boolean({ description: "The error `fenced` lists the `parts` that other segments have stored" })),
-    imports: t.Optional(
-      Nullable(t.Array(ImportProducer, { description: "Only with `imports=true`" }), "if an owner is too old to list them"),
-    ),
+    imports: t.Optional(t.Array(ImportProducer, { description: "Only with `imports=true`" })),
   },
   { $id: "TopicLayout" },
 );
 
 export type TopicLayout = Document<typeof Layout>;
 export type SegmentLayout = Document<typeof Segment>;
-export type DecisionLayout = Document<typeof Decision>;

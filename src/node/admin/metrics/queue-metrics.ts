@@ -13,7 +13,7 @@ function perQueue(name: string, help: string, read: (sample: QueueSample) => num
 /** The queue stores `succeeded` and `failed`, so they continue after a restart or a move. `forgottenIds` starts again from 0. */
 function totalPerQueue(name: string, help: string, total: "succeeded" | "failed" | "forgottenIds"): MetricDefinition {
   return labelled("counter", name, help, ["queue"], ({ queues }) =>
-    queues.queues.map((sample) => ({ labels: { queue: sample.queue }, value: sample[total] ?? 0 })),
+    queues.queues.map((sample) => ({ labels: { queue: sample.queue }, value: sample[total] })),
   );
 }
 

@@ -14,12 +14,11 @@ export interface ImportProducersDeps {
   readonly dispatcher: Dispatcher;
 }
 
-/** Returns null if an owner runs a version that does not list them. */
 export async function findImportProducers(
   { clock, view, dispatcher }: ImportProducersDeps,
   name: string,
   listener: ListenerKind,
-): Promise<ImportProducer[] | null> {
+): Promise<ImportProducer[]> {
   for (const reroutes = new Reroutes(clock); ; ) {
     const stream = view.streamByName(name);
     const parts = (stream === null ? view.topics.activeOf(requireTopic(view, name)) : [stream]).map(({ streamId }) => ({ streamId }));
@@ -30,7 +29,6 @@ export async function findImportProducers(
     const lists = results.flatMap((result) =>
       result.kind === "done" && (isStream || !result.value.isSealed) ? [result.value.imports] : [],
     );
-    if (lists.includes(undefined)) return null;
     if (lists.length === parts.length) {
       const byProgress = lists.flatMap((list) => list ?? []).sort((left, right) => left.lastSeq - right.lastSeq);
       return [...new Map(byProgress.map((producer) => [producer.id, producer])).values()];

@@ -47,7 +47,7 @@ export class AdmittedResults implements Disposable {
     return new AdmittedResults(account, results);
   }
 
-  /** Notes which results are stored, and returns the response's member that lists them. An older coordinator gives no list. */
+  /** Notes which results are stored, and returns the response's member that lists them. */
   confirm(finished: readonly string[] = []): { readonly finished: readonly string[] } {
     for (const receipt of finished) this.#unconfirmed.delete(receipt);
     return { finished };
