@@ -41,7 +41,7 @@ export function decodingNote(record) {
 /** Returns the record with only the start of a large body. Its `original` field then describes the whole body. */
 export function truncateBody(record) {
   if (typeof record.body === "string" && record.body.length > RETAINED_CHARS_MAX) {
-    const original = { bytes: sizeOf(record), chars: record.body.length, isJson: isJson(record.body) };
+    const original = { bytes: sizeOf(record), chars: record.body.length, isJson: isJsonText(record.body) };
     return { ...record, body: copyOfStart(record.body), original };
   }
   if (typeof record.body_b64 === "string" && record.body_b64.length > RETAINED_CHARS_MAX) {
@@ -121,7 +121,7 @@ function formatHex(record) {
  * Indents JSON text, or returns null if it is invalid. Works on tokens so that numbers, escapes and key order stay as written:
  * parsing and printing would round large numbers. If `text` is only the start of a body, `isValid` says whether the whole is JSON.
  */
-export function indentJson(text, isValid = isJson(text)) {
+export function indentJson(text, isValid = isJsonText(text)) {
   if (!isValid) return null;
   let out = "";
   let depth = 0;
@@ -145,7 +145,7 @@ export function indentJson(text, isValid = isJson(text)) {
   return out;
 }
 
-function isJson(text) {
+export function isJsonText(text) {
   try {
     JSON.parse(text);
     return true;

@@ -4,7 +4,7 @@ import { restrict } from "../auth/restrict.js";
 import { showToast } from "../dialogs.js";
 import { choiceRow, element, field, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
-import { isJsonType } from "../record-body.js";
+import { isJsonText, isJsonType } from "../record-body.js";
 import { errorMessage, UnreachableError } from "../requests.js";
 import { streamHref } from "../routes.js";
 import { appendRecords } from "../streams-api.js";
@@ -128,13 +128,4 @@ function makeRecords({ text, key, headerText, mode, isJson }) {
       message: `${mode === "lines" ? `Line ${invalidIndex + 1}` : "The body"} is not JSON, and this is a JSON stream.`,
     };
   return { records: bodies.map((body) => ({ ...common, body })) };
-}
-
-function isJsonText(text) {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
 }

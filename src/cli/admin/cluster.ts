@@ -1,9 +1,11 @@
 /** `pico admin cluster`: the cluster as one node sees it. */
+
 import { ADMIN_ITEMS_MAX } from "../../domain/limits.ts";
 import type { ClusterResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
+import { timeOrDash } from "../output/stream-lines.ts";
 import { AdminClient } from "./client.ts";
 import { describeHold, printReply, textOrDash } from "./output.ts";
 
@@ -46,14 +48,11 @@ function describeHistory({ failovers, moves }: typeof ClusterResponse.static): r
   return [
     ...failovers.map(
       ({ nodeId, streamCount, fencedByNode, fencedAtMs, recoveredAtMs, heirNode }) =>
-        `failover node=${nodeId} streams=${streamCount} by=${fencedByNode} at=${instant(fencedAtMs)} recovered=${instant(recoveredAtMs)} heir=${heirNode ?? "-"}`,
+        `failover node=${nodeId} streams=${streamCount} by=${fencedByNode} at=${timeOrDash(fencedAtMs)} recovered=${timeOrDash(recoveredAtMs)} heir=${heirNode ?? "-"}`,
     ),
     ...moves.map(
-      ({ fromNode, toNode, streamCount, lastAtMs }) => `moved streams=${streamCount} from=${fromNode} to=${toNode} at=${instant(lastAtMs)}`,
+      ({ fromNode, toNode, streamCount, lastAtMs }) =>
+        `moved streams=${streamCount} from=${fromNode} to=${toNode} at=${timeOrDash(lastAtMs)}`,
     ),
   ];
-}
-
-function instant(atMs: number | null): string {
-  return atMs === null ? "-" : new Date(atMs).toISOString();
 }

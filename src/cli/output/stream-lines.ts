@@ -35,3 +35,7 @@ export function encodeStreamJson(stream: StreamSummary): string {
 export function describeShape({ partitions, minSegments, maxSegments }: TopicShape): string {
   return partitions === null ? `segments=${minSegments}..${maxSegments}` : `partitions=${partitions}`;
 }
+
+export function timeOrDash(ms: number | null): string {
+  return ms === null ? "-" : new Date(ms).toISOString();
+}

@@ -1,15 +1,15 @@
 /** `pico queue pause-key`, `resume-key` and `keys`. */
 
-import type { QueueKeys } from "../../client/queue/keys.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
+import type { QueueKeys } from "../../wire/queue-keys.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_LISTED_KEYS_MAX } from "../../wire/queue-settings.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
-import { printLines } from "../output/stream-lines.ts";
+import { printLines, timeOrDash } from "../output/stream-lines.ts";
 import { TerminalTable } from "../output/terminal-table.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { readDuration } from "./setting-flags.ts";
@@ -35,7 +35,7 @@ const PAUSE_KEY_COMMAND: CommandDefinition = {
     if (forMs === undefined) throw new PicoError("settings", "--for is required; pass a duration such as 10m", { flag: "--for" });
     return withQueue(call, async ({ queue }) => {
       const untilMs = await queue.pauseKey(key, forMs);
-      await call.self.errors.write(`paused-until=${formatPauseEnd(untilMs)}\n`);
+      await call.self.errors.write(`paused-until=${timeOrDash(untilMs)}\n`);
     });
   },
 };
@@ -92,8 +92,8 @@ function rowsOf({ backlogs, paused }: QueueKeys): string[][] {
   const listed = new Set(backlogs.map(({ key }) => key));
   const others = paused.filter(({ key }) => !listed.has(key));
   return [
-    ...backlogs.map(({ key, waiting, running, pausedUntilMs }) => [key, String(waiting), String(running), formatPauseEnd(pausedUntilMs)]),
-    ...others.map(({ key, untilMs }) => [key, "-", "-", formatPauseEnd(untilMs)]),
+    ...backlogs.map(({ key, waiting, running, pausedUntilMs }) => [key, String(waiting), String(running), timeOrDash(pausedUntilMs)]),
+    ...others.map(({ key, untilMs }) => [key, "-", "-", timeOrDash(untilMs)]),
   ];
 }
 
@@ -106,8 +106,4 @@ async function printRows(self: ProgramProcess, rows: readonly (readonly string[]
   const table = new TerminalTable(self, COLUMNS);
   for (const row of rows) await table.add(row);
   await table.flush();
-}
-
-function formatPauseEnd(untilMs: number | null): string {
-  return untilMs === null ? "-" : new Date(untilMs).toISOString();
 }

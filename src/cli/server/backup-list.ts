@@ -1,4 +1,5 @@
 /** `pico backup --list`: prints an archive's generations, and tells a monitor whether the newest can be relied on. */
+
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
 import { type GenerationStatus, listGenerations } from "../../node/ops/backup/archive/list.ts";
@@ -8,7 +9,8 @@ import type { CommandCall } from "../framework/command-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import { formatDuration, invalidDuration, parseDuration } from "../framework/quantities.ts";
-import { printLines, withProgress } from "./copy-command.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { withProgress } from "./copy-command.ts";
 
 export async function listBackups(call: CommandCall, place: StorageSettings): Promise<number> {
   const { values, self } = call;

@@ -2,7 +2,6 @@
 
 import { MemoryGuard } from "../../domain/memory/memory-guard.ts";
 import { systemMemory } from "../../io/process-memory.ts";
-import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
 import { ignoredParameterWarnings } from "../../node/config/bucket-parameters.ts";
@@ -15,7 +14,6 @@ import type { CommandCall } from "../framework/command-definition.ts";
 import { invalidFlagAddress } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
-import { toOutputLines } from "../framework/terminal-text.ts";
 import { chooseMemoryLimit } from "./serve-memory.ts";
 import { readStorageLocations, readStoreRoot } from "./serve-settings.ts";
 
@@ -95,10 +93,6 @@ export function describeCopy(verb: "backed up" | "restored", report: CopyReport)
     `${verb} the cluster as of ${formatMoment(atMs)}`,
     `${formatCount(streams, "stream")}, ${formatCount(walSegments, "WAL segment")}, ${formatCount(objects, "object")} (${sizes})`,
   ];
-}
-
-export function printLines(self: ProgramProcess, lines: readonly string[]): Promise<void> {
-  return self.output.write(toOutputLines(utf8Encoder.encode(`${lines.join("\n")}\n`), self.isOutputTerminal));
 }
 
 export function printWarnings(self: ProgramProcess, warnings: readonly string[]): void {

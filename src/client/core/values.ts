@@ -11,6 +11,12 @@ export function parseJson(text: string): unknown {
   }
 }
 
+export function readText(item: JsonObject, name: string): string {
+  const value = item[name];
+  if (typeof value === "string") return value;
+  throw malformed(`${name} is not a string`);
+}
+
 export function readInteger(item: JsonObject, name: string): number {
   const value = item[name];
   if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;

@@ -2,7 +2,7 @@
 
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { malformed } from "../core/errors/stream-error.ts";
-import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
+import { parseJson, readInteger, readObjects, readOptionalInteger, readText } from "../core/values.ts";
 
 /** A consumer group's members and progress, as `PicoGroup.describe` returns them. */
 export interface GroupDescription {
@@ -136,12 +136,6 @@ export function readOffsets({ offsets }: JsonObject): Record<string, GroupOffset
 
 export function readGroupList(document: JsonObject): { readonly names: readonly string[]; readonly next: string | null } {
   return { names: readTexts(document, "items"), next: readOptionalText(document, "next") };
-}
-
-function readText(item: JsonObject, name: string): string {
-  const value = item[name];
-  if (typeof value === "string") return value;
-  throw malformed(`${name} is not a string`);
 }
 
 function readOptionalText(item: JsonObject, name: string): string | null {

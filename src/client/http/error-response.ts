@@ -1,6 +1,6 @@
 /** Error handling shared by both protocols: chooses the code and decides whether to retry. */
 
-import { isObject } from "../../lib/encoding/json-value.ts";
+import { tryParseObject } from "../../lib/encoding/json-value.ts";
 import { SUBCODE_HEADER } from "../../wire/header-names.ts";
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/errors/stream-error.ts";
 import { type ErrorResponse, isRead } from "./transport.ts";
@@ -51,12 +51,7 @@ export interface ParsedError {
 
 /** Parses a JSON error body. Returns an empty object for anything else, such as a gateway's error page. */
 export function parseErrorBody(text: string): Readonly<Record<string, unknown>> {
-  try {
-    const body: unknown = JSON.parse(text);
-    return isObject(body) ? body : {};
-  } catch {
-    return {};
-  }
+  return tryParseObject(text) ?? {};
 }
 
 export function toStreamError(response: ErrorResponse, parsed: ParsedError): StreamError {

@@ -2,6 +2,7 @@
 
 import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { isIntegerIn } from "../core/arguments/numbers.ts";
 import { checkSignal } from "../core/arguments/option-names.ts";
 import { StreamError } from "../core/errors/stream-error.ts";
 
@@ -21,10 +22,6 @@ export function checkProducerOptions(options: CheckedOptions, idBytesMax = PRODU
   for (const name of ["batchBytesMax", "queueBytesMax", "queueRecordsMax"] as const) {
     if (!isIntegerIn(options[name] ?? 1, 1, OFFSET_MAX)) throw invalidOption(name, "a whole number above 0");
   }
-}
-
-export function isIntegerIn(value: number, min: number, max: number): boolean {
-  return Number.isSafeInteger(value) && value >= min && value <= max;
 }
 
 export function invalidOption(option: string, expected: string): StreamError {

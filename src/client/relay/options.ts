@@ -2,7 +2,7 @@
 
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { describeValue, invalidInput } from "../core/arguments/input.ts";
-import { showNumber } from "../core/arguments/numbers.ts";
+import { isIntegerIn, showNumber } from "../core/arguments/numbers.ts";
 import { checkOptionNames } from "../core/arguments/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { featuresOfVersion, type SdkFeatures } from "./ai-sdk.ts";
@@ -57,7 +57,7 @@ export interface RelaySettings {
 export function toRelaySettings(options: RelayOptions): RelaySettings {
   checkOptionNames("relay", options, ["ttlSeconds", "aiSdkVersion"]);
   const { ttlSeconds = TTL_SECONDS_DEFAULT } = options;
-  if (!isIntegerBetween(ttlSeconds, 1)) throw invalidOption("ttlSeconds", ttlSeconds, "a whole number of seconds from 1 up, such as 86400");
+  if (!isIntegerIn(ttlSeconds, 1)) throw invalidOption("ttlSeconds", ttlSeconds, "a whole number of seconds from 1 up, such as 86400");
   return { ttlSeconds, sdk: featuresOfVersion(options.aiSdkVersion) };
 }
 
@@ -68,8 +68,8 @@ export function checkStart(produce: unknown, options: RelayStartOptions): void {
   const { continues = false, timeoutMs = 1, lingerMs = 0 } = options;
   if (typeof continues !== "boolean" && !isMessage(continues))
     throw invalidOption("continues", continues, "true, false, or the last message of the chat, with its id, role and parts");
-  if (!isIntegerBetween(timeoutMs, 1)) throw invalidOption("timeoutMs", timeoutMs, "a whole number of milliseconds from 1 up");
-  if (!isIntegerBetween(lingerMs, 0, ALIVE_MS)) throw invalidOption("lingerMs", lingerMs, `a whole number from 0 to ${ALIVE_MS}`);
+  if (!isIntegerIn(timeoutMs, 1)) throw invalidOption("timeoutMs", timeoutMs, "a whole number of milliseconds from 1 up");
+  if (!isIntegerIn(lingerMs, 0, ALIVE_MS)) throw invalidOption("lingerMs", lingerMs, `a whole number from 0 to ${ALIVE_MS}`);
   for (const name of ["waitUntil", "onError"] as const) {
     if (options[name] !== undefined && typeof options[name] !== "function") throw invalidOption(name, options[name], "a function");
   }
@@ -83,10 +83,6 @@ export function checkResume(options: RelayResumeOptions): void {
 export function isMessage(value: unknown): boolean {
   if (!isObject(value) || typeof value.id !== "string" || typeof value.role !== "string" || !Array.isArray(value.parts)) return false;
   return value.parts.every((part) => isObject(part) && typeof part.type === "string");
-}
-
-function isIntegerBetween(value: number, min: number, max = Number.POSITIVE_INFINITY): boolean {
-  return Number.isSafeInteger(value) && value >= min && value <= max;
 }
 
 function invalidOption(name: string, value: unknown, expected: string): Error {

@@ -14,3 +14,9 @@ export function tryParseJson(text: string): unknown {
     return undefined;
   }
 }
+
+/** Returns null if the text is not a JSON object. */
+export function tryParseObject(text: string): JsonObject | null {
+  const value = tryParseJson(text);
+  return isObject(value) ? value : null;
+}

@@ -7,7 +7,6 @@ import datetime
 import decimal
 import enum
 import json
-import math
 import os
 import uuid
 from collections.abc import Callable, Mapping
@@ -16,7 +15,7 @@ from typing import Any
 from ._errors import JobError
 from ._lazy_text import is_lazy_text, resolve_keys, resolve_text
 from ._model_json_fields import with_json_fields_as_text
-from ._model_losses import MASK, first_loss, is_secret, with_nulls
+from ._model_losses import MASK, first_loss, is_not_finite, is_secret, with_nulls
 from ._value_paths import Path, describe, find
 
 #: A JSON object from the server.
@@ -39,7 +38,7 @@ def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None, 
     except RecursionError:
         raise ValueError("the value is nested too deeply for JSON; flatten it") from None
     except ValueError as error:
-        place = converter.place_of(_is_not_finite)
+        place = converter.place_of(is_not_finite)
         raise ValueError(f"{place} cannot be encoded as JSON: {error}; replace NaN, NaT, an infinity or a cycle in it") from None
     except TypeError as error:
         if converter.converting is not None:
@@ -161,10 +160,6 @@ def _to_text(value: object, convert: Callable[[object], object]) -> str:
 
 def _is_model(value: object) -> bool:
     return callable(getattr(value, "model_dump", None))
-
-
-def _is_not_finite(value: object) -> bool:
-    return isinstance(value, float) and not math.isfinite(value)
 
 
 def _has_invalid_key(value: object) -> bool:

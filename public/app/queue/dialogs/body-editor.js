@@ -1,5 +1,7 @@
 /** The field in which a job's body is edited. The body stays text throughout, so that numbers keep their digits. */
+
 import { choiceRow, element, field } from "../../dom.js";
+import { isJsonText } from "../../record-body.js";
 import { BODY_FORMATS, requireJson } from "../sending.js";
 
 /** Returns `{ nodes, read() }`. `read` returns the body as the members of a send, and throws if it is invalid. */
@@ -8,11 +10,11 @@ export function makeBodyEditor({ body = null, body_b64: encoded }) {
   // A text area turns every line break into \n. That can be undone only if all of them are alike.
   const lineBreaks = [...new Set(text.match(/\r\n?|\n/g))];
   // A short message of Protocol Buffers is often valid UTF-8.
-  const hasControlCharacters = !isJson(text) && /(?![\t\r\n])\p{Cc}/u.test(text);
+  const hasControlCharacters = !isJsonText(text) && /(?![\t\r\n])\p{Cc}/u.test(text);
   if (encoded !== undefined || lineBreaks.length > 1 || hasControlCharacters) return makeBinaryEditor(encoded ?? toBase64(text));
 
   const area = makeArea(text);
-  let format = isJson(text) || /^\s*[[{]/.test(text) ? "json" : "text";
+  let format = isJsonText(text) || /^\s*[[{]/.test(text) ? "json" : "text";
   const formats = choiceRow("Format", BODY_FORMATS, format, (chosen) => {
     format = chosen;
   });
@@ -41,13 +43,4 @@ function makeArea(text) {
 
 function toBase64(text) {
   return btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
-}
-
-function isJson(text) {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
 }

@@ -10,6 +10,7 @@ import { emptyPeerMessage, type PeerTransport } from "../../../services/ownershi
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
 import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
 import { FORWARD_HEADERS } from "../server/forward-headers.ts";
+import { singleChunk } from "../server/request-body.ts";
 import { ConnectionPool, type PeerTls } from "./connection-pool.ts";
 import { HANDOVER_HEADER } from "./headers.ts";
 import { ConnectionLost, OwnerRequest } from "./owner-request.ts";
@@ -96,7 +97,7 @@ export class PeerClient implements PeerTransport {
       "content-length": String(message.length),
     };
     const path = (url.pathname === "/" ? "" : url.pathname) + PEER_PATH;
-    const body = { length: message.length, chunks: once(message) };
+    const body = { length: message.length, chunks: singleChunk(message) };
     return new OwnerRequest(this.#pool.request(url, { method: "POST", path, headers }), body, this.clock, () => {});
   }
 
@@ -117,10 +118,6 @@ export class PeerClient implements PeerTransport {
       throw responseLost(nodeId, error);
     }
   }
-}
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
 }
 
 function readWhole(response: IncomingMessage): Promise<Uint8Array> {

@@ -221,7 +221,7 @@ export class RequestBodies {
     const length = this.#checkedLength(exchange, Number.MAX_SAFE_INTEGER);
     const { body } = exchange.request;
     releaseUnreadBody(exchange);
-    return { length, chunks: body === null ? once(EMPTY_BYTES) : this.#receive(exchange, body) };
+    return { length, chunks: body === null ? singleChunk(EMPTY_BYTES) : this.#receive(exchange, body) };
   }
 
   /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */
@@ -373,10 +373,6 @@ function chargeAppend({ traffic, grant }: Exchange, bytes: number): void {
   if (traffic === "append") grant?.account.charge("append", bytes);
 }
 
-async function* once(body: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield body;
-}
-
 /** If a connection fails before the last slice, the request is known to have had no effect. */
 async function* slicesOf(body: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < body.length; at += SMALL_BYTES_MAX) yield body.subarray(at, at + SMALL_BYTES_MAX);
@@ -394,4 +390,8 @@ function tooLarge(limit: number, size: number): PicoError {
     `request body has ${size} bytes or more, the limit is ${limit}; send less at a time or raise --max-request-size`,
     { limit, size },
   );
+}
+
+export async function* singleChunk(body: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield body;
 }

@@ -1,4 +1,5 @@
 /** Calls webhooks. It resolves the host itself and connects to an address that the policy has allowed, so DNS cannot change its mind. */
+
 import { lookup } from "node:dns/promises";
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
@@ -10,6 +11,7 @@ import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/units.ts";
 import type { WebhookRequest, WebhookResponse, WebhookTransport } from "../../../services/subscriptions/subscription-service.ts";
 import { ConnectionLost, OwnerRequest } from "../proxy/owner-request.ts";
+import { singleChunk } from "../server/request-body.ts";
 import { hostOf, type WebhookPolicy } from "./policy.ts";
 
 const RESOLVE_MS_MAX = 5000;
@@ -88,7 +90,7 @@ export class WebhookClient implements WebhookTransport {
       agent: false,
     };
     const outgoing = (url.protocol === "https:" ? https : http).request(options);
-    const request = new OwnerRequest(outgoing, { length: body.length, chunks: once(body) }, this.clock, onSent);
+    const request = new OwnerRequest(outgoing, { length: body.length, chunks: singleChunk(body) }, this.clock, onSent);
     const abort = () => request.abort("it was cancelled");
     signal.addEventListener("abort", abort, { once: true });
     try {
@@ -99,10 +101,6 @@ export class WebhookClient implements WebhookTransport {
       outgoing.destroy();
     }
   }
-}
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
 }
 
 /** Returns nothing for a body over the limit, and does not read the rest of it. */

@@ -23,3 +23,7 @@ export function invalidNumber(option: string, value: unknown, expected: string):
 export function checkTimeout(option: string, value: unknown): void {
   if (value !== undefined && Number.isNaN(Number(value))) throw invalidInput(notMilliseconds(option, value));
 }
+
+export function isIntegerIn(value: number, min: number, max = Number.POSITIVE_INFINITY): boolean {
+  return Number.isSafeInteger(value) && value >= min && value <= max;
+}

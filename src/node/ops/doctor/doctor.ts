@@ -19,10 +19,12 @@
  * - `oidc.ts`: the OpenID Connect provider's discovery document and keys.
  * - `system.ts`: open files, and the clock.
  */
+
 import { join } from "node:path";
 import { createHostNetwork } from "../../../io/host-network.ts";
 import { findDirectoryHolder } from "../../../io/storage/file/fs-wal-directory.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { readClocks } from "../../../lib/clock-reading.ts";
 import { automaticRangeWarning } from "../../config/node-id.ts";
 import { authWarning, formatListenAddress, type Settings, schemeOf, unreachableAddressWarning } from "../../config/settings.ts";
 import { unservedAddressWarnings } from "../../config/unserved-addresses.ts";
@@ -35,7 +37,7 @@ import { checkOutbox } from "./outbox.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
 import { checkStart } from "./start-checks.ts";
 import { checkIdentity, checkMissingDatabase } from "./stores.ts";
-import { checkClock, checkMemory, checkOpenFiles, readClocks } from "./system.ts";
+import { checkClock, checkMemory, checkOpenFiles } from "./system.ts";
 import { checkTls } from "./tls.ts";
 import { checkWal } from "./wal.ts";
 

@@ -2,7 +2,7 @@
 
 import fs from "node:fs/promises";
 import { DATABASE_CLOCK_JUMP_MS } from "../../../domain/limits.ts";
-import type { Clock } from "../../../lib/clock.ts";
+import type { ClockReading } from "../../../lib/clock-reading.ts";
 import { describeMemory, memoryWarning } from "../../config/memory.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
@@ -13,15 +13,6 @@ const OWN_FILES = 256;
 const CONNECTIONS_RECOMMENDED = 4096;
 /** A clock that shows a time before 2025 has never been set. */
 const CLOCK_MS_MIN = Date.UTC(2025, 0, 1);
-
-export interface Clocks {
-  readonly wallMs: number;
-  readonly monotonicMs: number;
-}
-
-export function readClocks(clock: Clock): Clocks {
-  return { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() };
-}
 
 export function checkMemory(settings: Settings): Finding {
   const warning = memoryWarning(settings);
@@ -50,7 +41,7 @@ export function describeOpenFiles(limits: string | null): Finding {
 }
 
 /** `lastWriteMs` is the time of the latest database write. */
-export function checkClock(before: Clocks, after: Clocks, lastWriteMs: number | null): Finding {
+export function checkClock(before: ClockReading, after: ClockReading, lastWriteMs: number | null): Finding {
   const what = "clock";
   const remedy = "synchronize the clock with NTP";
   const time = new Date(after.wallMs).toISOString();

@@ -3,11 +3,11 @@
  * (`state/keys/waiting-counts.ts`). The state has only the hash of a key, so its text comes from the record of one of its jobs.
  */
 import { LruMap } from "../../../lib/collections/lru-map.ts";
+import type { KeyBacklog, QueueKeys } from "../../../wire/queue-keys.ts";
 import { QUEUE_LISTED_KEYS_MAX } from "../../../wire/queue-settings.ts";
 import type { QueueContext } from "../core/context.ts";
 import type { Core } from "../core/delivery/wiring.ts";
 import { isStored } from "../core/records.ts";
-import type { KeyBacklog, KeyList } from "../definitions/queue-service.ts";
 import { keyOf, type Position } from "../state/entries/entry.ts";
 import { isRedriving } from "../state/format/cursors.ts";
 import { Highest } from "./highest.ts";
@@ -20,7 +20,7 @@ export class KeyLister {
 
   constructor(private readonly core: Core) {}
 
-  async list(limit: number): Promise<KeyList> {
+  async list(limit: number): Promise<QueueKeys> {
     const { context, intake, fairReading } = this.core;
     const { state } = context;
     requireKeys(context);

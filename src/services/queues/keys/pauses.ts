@@ -1,9 +1,9 @@
 /** Pauses single keys, and lists those that are paused. `state/keys/key-windows.ts` stores the pauses, and ends them. */
 import { PicoError } from "../../../lib/errors.ts";
 import { subcode } from "../../../wire/error-subcodes.ts";
+import type { PausedKey } from "../../../wire/queue-keys.ts";
 import { adviceForMoreRoom } from "../core/capacity.ts";
 import type { QueueContext } from "../core/context.ts";
-import type { PausedKey } from "../definitions/queue-service.ts";
 import { keyOf } from "../state/entries/entry.ts";
 import { tracksKeys } from "../state/entries/needed-fields.ts";
 import type { QueueState } from "../state/state.ts";

@@ -1,4 +1,5 @@
 /** Parses the JSON of Cloud Storage's responses. A success that lacks a required field is an error. */
+import { tryParseObject } from "../../../../lib/encoding/json-value.ts";
 import type { ListedObject } from "../../object-store.ts";
 import type { RawPage } from "../transport/dialect.ts";
 import { asRetryable, BucketError, badResponse, errorResponse } from "../transport/errors.ts";
@@ -37,11 +38,7 @@ function digitsOf(value: unknown): string | null {
 
 /** A body that is not JSON counts as an empty object. */
 export function documentOf({ body }: ObjectResponse): JsonObject {
-  try {
-    return objectOf(JSON.parse(new TextDecoder().decode(body)));
-  } catch {
-    return {};
-  }
+  return tryParseObject(new TextDecoder().decode(body)) ?? {};
 }
 
 export function parseObject(response: ObjectResponse, key: string): ObjectResource {
