@@ -165,7 +165,9 @@ describe("--append to a queue", () => {
     const archive = await site.backUp();
     await site.server.succeed("queue", "delete", "mail", "--keep-source");
     await site.server.succeed("delete", "/mail");
-    expect(await site.copy(archive, "--append")).toMatchObject(succeeds("there is no queue mail here"));
+    const flags = "--source /mail --trim on";
+    expect(await site.copy(archive, "--append")).toMatchObject(succeeds(`there is no queue mail here; create it with ${flags}`));
+    await site.server.succeed("queue", "create", "mail", ...flags.split(" "));
   });
 });
 

@@ -31,7 +31,7 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
   const missing = here.length === 0 ? former : [];
   for (const { queue, trim } of missing) {
     const flag = trim ? "--trim on" : "--start now, or it runs every record as a job";
-    report(`there is no queue ${queue} here; create it with ${flag}`);
+    report(`there is no queue ${queue} here; create it with --source ${target.name} ${flag}`);
   }
   // A queue does not trim by default if a producer has created its source again first.
   const isTrimmed = [...here, ...former].some(({ trim }) => trim);
