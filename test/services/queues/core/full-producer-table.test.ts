@@ -22,7 +22,7 @@ test("a schedule fires on a source whose producer slots are all in use", async (
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
   const tail = await fillWithProducers(node, "/jobs");
-  await settled(node.queues.create("jobs", {}));
+  await settled(node.queues.create("jobs", { source: "/jobs" }));
   await settled(node.queues.putSchedule("jobs", { name: "tick", timing: { everyMs: 10_000 }, record: record("tick") }));
   await nodes.clock.advance(12_000);
   expect((await settled(node.queues.describe("jobs"))).stalled).toBeNull();

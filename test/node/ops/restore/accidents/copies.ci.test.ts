@@ -386,7 +386,7 @@ test("a copy with --pause-retention still has everything a month later", async (
     await original.createStream(node, name, settings);
     await original.appendTo(name, "kept");
   }
-  await world.request(() => node.queues.create("jobs", { trim: true }));
+  await world.request(() => node.queues.create("jobs", { source: "/jobs", trim: true }));
   const { messages } = await world.request(() => node.queues.receive("jobs", { max: 1, waitMs: 0, leaseMs: null }, AbortSignal.any([])));
   await world.request(() => node.queues.settle("jobs", { ack: [messages[0].receipt] }));
   const copy = new Application(await FORMS["an archive"](original.cluster, {}));
