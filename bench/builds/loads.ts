@@ -1,7 +1,9 @@
 /** The loads that `run.ts` puts on a node. Each has its own streams, and little work on the client's side. */
 import { randomBytes } from "node:crypto";
 import { PicoClient } from "../../src/client/index.ts";
+import { formatToken, generateToken } from "../../src/domain/auth/token-format.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
+import { systemRandom } from "../../src/lib/random.ts";
 import { MANY_APPENDS_PATH, MANY_APPENDS_TYPE, MANY_APPENDS_VERSION, writeAppendEntry } from "../../src/wire/many-streams.ts";
 import { encodePicoNewRecord } from "../../src/wire/pico-binary-batch.ts";
 import { produceAll } from "../../test/api/kafka/data/requests.ts";
@@ -10,7 +12,9 @@ import { buildBatch } from "../../test/api/kafka/support/batches.ts";
 import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import type { RunningServer } from "../chats/servers.ts";
 import { createTopic } from "../kafka/brokers.ts";
+import { runFanOut } from "../lib/fan-out.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
+import type { Protocol } from "../lib/stream-client.ts";
 import { runWrk } from "../lib/wrk.ts";
 import { CONCURRENCY, type Job, jobOf, workOn } from "../queues/systems.ts";
 
@@ -25,6 +29,8 @@ const BATCH_RECORDS = 150;
 const PRODUCES_PER_SENDER = 100;
 const FETCH_PASSES = 4;
 const JOB_COUNT = 10_000;
+const READER_COUNT = 100;
+const ROOT_TOKEN = formatToken(generateToken("root", systemRandom));
 
 /** Runs one turn, and resolves with the number of operations. */
 export type Turn = () => Promise<number>;
@@ -32,6 +38,8 @@ export type Turn = () => Promise<number>;
 export interface Load {
   /** What one operation is. */
   readonly unit: string;
+  /** Further flags for the node. */
+  readonly flags?: readonly string[];
   /** Creates the streams. `resources` releases what the turns use. */
   prepare(server: RunningServer, resources: AsyncDisposableStack): Promise<Turn>;
 }
@@ -40,12 +48,12 @@ function newRecord() {
   return { key: null, headers: [], body: randomBytes(RECORD_BYTES) };
 }
 
-function clientOf({ pico }: RunningServer): PicoClient {
-  return new PicoClient({ url: String(pico) });
+function clientOf({ pico }: RunningServer, token?: string): PicoClient {
+  return new PicoClient({ url: String(pico), token });
 }
 
-async function createStreams(server: RunningServer, prefix: string): Promise<string[]> {
-  const client = clientOf(server);
+async function createStreams(server: RunningServer, prefix: string, token?: string): Promise<string[]> {
+  const client = clientOf(server, token);
   const paths = Array.from({ length: STREAM_COUNT }, (_, index) => `${prefix}-${index}`);
   await Promise.all(paths.map((path) => client.stream(path).create({ contentType: CONTENT_TYPE })));
   return paths;
@@ -74,15 +82,46 @@ export const JOBS: Load = {
   },
 };
 
-const APPENDS: Load = {
-  unit: "plain append",
+async function prepareAppends(server: RunningServer, resources: AsyncDisposableStack, token?: string): Promise<Turn> {
+  const paths = await createStreams(server, "/appends/stream", token);
+  const directory = resources.adopt(makeTempDirectory(), removeDirectory);
+  const load = { url: String(server.pico), paths, bodyBytes: RECORD_BYTES, connections: STREAM_COUNT, seconds: 1, directory };
+  const headers = [`Content-Type: ${CONTENT_TYPE}`];
+  if (token !== undefined) headers.push(`Authorization: Bearer ${token}`);
+  return async () => (await runWrk({ ...load, method: "POST", headers })).requests;
+}
+
+const APPENDS: Load = { unit: "plain append", prepare: prepareAppends };
+
+const TOKEN_APPENDS: Load = {
+  unit: "append with a token",
+  flags: ["--auth", "required", "--auth-bootstrap-token", ROOT_TOKEN],
   async prepare(server, resources) {
-    const paths = await createStreams(server, "/appends");
-    const directory = resources.adopt(makeTempDirectory(), removeDirectory);
-    const load = { url: String(server.pico), paths, bodyBytes: RECORD_BYTES, connections: STREAM_COUNT, seconds: 1, directory };
-    return async () => (await runWrk({ ...load, method: "POST", headers: [`Content-Type: ${CONTENT_TYPE}`] })).requests;
+    const scope = { streams: [{ prefix: "/appends" }], ops: ["create", "append"], audiences: ["pico"] };
+    const headers = { authorization: `Bearer ${ROOT_TOKEN}`, "content-type": "application/json" };
+    const response = await fetch(`${server.admin}/admin/tokens`, {
+      method: "POST",
+      headers,
+      body: JSON.stringify({ id: "writer", scope }),
+    });
+    if (!response.ok) throw new Error(`the token was not issued: ${await response.text()}`);
+    const { token } = (await response.json()) as { token: string };
+    return prepareAppends(server, resources, token);
   },
 };
+
+/** One writer appends a record at a time, so that each delivery is an event of its own. */
+function eventsOver(protocol: Protocol): Load {
+  return {
+    unit: `100 server-sent events (${protocol})`,
+    async prepare(server) {
+      const path = "/events";
+      await clientOf(server).stream(path).create({ contentType: "text/plain" });
+      const load = { target: { url: String(server[protocol]), protocol }, path, readers: READER_COUNT, seconds: 1, pauseMs: 5 };
+      return async () => (await runFanOut(load)).deliveries / 100;
+    },
+  };
+}
 
 /** Each entry has one record, a producer and an expected tail, like a token of the relay. */
 const ENTRIES: Load = {
@@ -156,4 +195,13 @@ const FETCH: Load = {
   },
 };
 
-export const LOADS: Readonly<Record<string, Load>> = { jobs: JOBS, appends: APPENDS, entries: ENTRIES, produce: PRODUCE, fetch: FETCH };
+export const LOADS: Readonly<Record<string, Load>> = {
+  jobs: JOBS,
+  appends: APPENDS,
+  token: TOKEN_APPENDS,
+  events: eventsOver("pico"),
+  "ds-events": eventsOver("durableStreams"),
+  entries: ENTRIES,
+  produce: PRODUCE,
+  fetch: FETCH,
+};

@@ -1,11 +1,11 @@
 /**
- * Compares executables that were built from the same sources, but with other flags or another Bun.
+ * Compares executables, such as two releases, or builds with other flags or another Bun.
  *
- *   bun bench/builds/run.ts [--loads fresh,jobs,appends,entries,produce,fetch] [--rounds 9] [--warm-ups 20] EXECUTABLE...
+ *   bun bench/builds/run.ts [--loads fresh,jobs,appends,token,events,ds-events,entries,produce,fetch] [--rounds 9] [--warm-ups 20] EXECUTABLE...
  *
  * `fresh` starts a new node in each round, and measures its start, its first jobs and its memory. Each other load gets new nodes, warms them
  * up, and then runs on all of them at the same time, so that a change in the machine's speed affects them alike. Ratios are to the first
- * executable. `appends` needs `wrk`.
+ * executable. `appends` and `token` need `wrk`.
  *
  * To try Bun's `--aot`:
  * - In `compile.sh`, build once with `--aot` instead of the bytecode flags.
@@ -63,11 +63,11 @@ async function measureFresh(executable: string): Promise<Figures> {
   };
 }
 
-async function compareWarm({ unit, prepare }: Load): Promise<void> {
+async function compareWarm({ unit, flags, prepare }: Load): Promise<void> {
   await using resources = new AsyncDisposableStack();
   const servers = resources.use(new Servers());
   const contenders = await Array.fromAsync(executables, async (label) => {
-    const server = await servers.startPico(label);
+    const server = await servers.startPico(label, flags);
     const turn = await prepare(server, resources);
     return { label, measure: () => measureTurn(server.pid, turn) };
   });

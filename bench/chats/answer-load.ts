@@ -9,7 +9,7 @@ import { forEachParallel } from "../lib/stream-client.ts";
 
 export const TOKEN_INTERVAL_MS = 25;
 /** Ends each token's text, and occurs nowhere else in what a server sends. */
-export const MARK = "~";
+export const MARK = "^";
 export const TOKEN = { type: "text-delta", id: "0", delta: ` word${MARK}` };
 /** The delays of the first tokens are left out, because they include the end of the set-up. */
 const SETTLE_MS = 500;

@@ -11,6 +11,8 @@ export interface RunningServer extends Endpoints {
   readonly pid: number;
   /** Only PicoMQ listens on it. */
   readonly kafkaPort: number;
+  /** The listener that reports readiness. For PicoMQ, that is the admin listener. */
+  readonly admin: string;
 }
 
 export class Servers {
@@ -29,7 +31,7 @@ export class Servers {
     const place = join(this.#directory, String(this.running.length));
     const prepared = await prepare(place);
     const started = await ServerProcess.start(prepared, `${place}.log`);
-    const server = { ...prepared.endpoints, label, pid: started.pid, kafkaPort };
+    const server = { ...prepared.endpoints, label, pid: started.pid, kafkaPort, admin: new URL(prepared.probe.url).origin };
     this.#processes.push(started);
     this.running.push(server);
     return server;

@@ -7,7 +7,7 @@ import { eventually } from "../../test/support/eventually.ts";
 import { append, type StreamTarget } from "./stream-client.ts";
 
 /** Ends each record, and occurs nowhere else in what a server sends. */
-const MARK = 0x7e;
+const MARK = "^".charCodeAt(0);
 const RECORD_BYTES = 100;
 const WRITERS = 4;
 /** One reader in this many records its delays. A prime, so that the sample does not follow the server's batches of readers. */
@@ -48,8 +48,8 @@ export async function runFanOut({ target, path, readers, seconds, pauseMs }: Fan
   let lastMs = 0;
   const sentMs: number[] = [];
   const delaysMs: number[] = [];
-  const live = target.protocol === "pico" ? "offset=now" : "offset=now&live=sse";
-  const request = `GET ${path}?${live} HTTP/1.1\r\nHost: ${hostname}:${port}\r\nAccept: text/event-stream\r\n\r\n`;
+  const start = target.protocol === "pico" ? "seq=now" : "offset=now";
+  const request = `GET ${path}?${start}&live=sse HTTP/1.1\r\nHost: ${hostname}:${port}\r\nAccept: text/event-stream\r\n\r\n`;
   const openSocket = (index: number) =>
     Bun.connect<Reader>({
       hostname,
