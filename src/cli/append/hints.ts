@@ -7,7 +7,7 @@
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { repeatFlags, serverFlags } from "../connection/server-flags.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
-import type { InputEncoding } from "./input-encoding.ts";
+import { ADD_ENCODING, type InputEncoding } from "./input-encoding.ts";
 import type { InputRemedy } from "./invalid-input.ts";
 
 export class AppendHints {
@@ -41,15 +41,13 @@ export class AppendHints {
       case "correct":
         return `correct it, then resume with: ${this.resume(remedy.line)}`;
       case "decode":
-        return `to read it in that encoding: ${this.resume(remedy.line, remedy.encoding)}`;
+        return `if the input has another encoding, ${ADD_ENCODING}; otherwise correct it; then resume with: ${this.resume(remedy.line)}`;
       case "decompress":
         return `to decompress it: ${remedy.compression} -dc FILE | ${this.#append(this.#repeat("--from-line", "--encoding"))}`;
-      case "convert":
-        return `convert it to UTF-8, then resume with: ${this.resume(remedy.line, "utf-8")}`;
       case "nul": {
         // `--encoding` applies to the whole input, also to the lines that are skipped.
-        const ifUtf16 = remedy.line === 1 ? "add --encoding utf-16le or utf-16be" : "convert it to UTF-8 and resume there";
-        return `if so, ${ifUtf16}; to keep NUL bytes: ${this.resume(remedy.line, "utf-8")}`;
+        const ifUtf16 = remedy.line === 1 ? "save it as UTF-8, or add --encoding utf-16le or utf-16be" : "convert the rest to UTF-8";
+        return `if the input is UTF-16, ${ifUtf16}; to keep NUL bytes: ${this.resume(remedy.line, "utf-8")}`;
       }
     }
   }

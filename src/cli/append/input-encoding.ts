@@ -1,5 +1,5 @@
 /** Converts a user's text to UTF-8. Its encoding is that of its byte order mark, or else that of `--encoding`, or else UTF-8. */
-import { isAscii, isUtf8 } from "node:buffer";
+import { isUtf8 } from "node:buffer";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { byteOrderMarkOf } from "../../lib/encoding/saved-text.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
@@ -15,8 +15,7 @@ export const ENCODING_FLAG: FlagDefinition = defineCallFlag(
   "utf-8",
 );
 
-/** Bytes shown on each side of the first one that is not ASCII. */
-const EXCERPT_BYTES = 20;
+export const ADD_ENCODING = "add --encoding with its name, such as windows-1252";
 
 export class InputDecoder {
   readonly encoding: InputEncoding;
@@ -31,7 +30,7 @@ export class InputDecoder {
     this.encoding = mark?.encoding ?? given ?? "utf-8";
     this.markBytes = mark?.bytes.length ?? 0;
     this.#decoder = new TextDecoder(this.encoding, { fatal: true, ignoreBOM: true });
-    this.#allowsNul = given === "utf-8" && !this.isUtf16;
+    this.#allowsNul = given !== null;
   }
 
   /** Such input must pass through `convertUtf16` first, because the bytes of its characters include those of line feeds and quotes. */
@@ -50,28 +49,17 @@ export class InputDecoder {
 
   /** Returns a line or a value as valid UTF-8. `subject` names it in an error, and `line` is where to resume. Throws `InvalidInput`. */
   toUtf8(bytes: Uint8Array, subject: string, line: number): Uint8Array {
-    if (this.encoding === "windows-1252") return this.#convertWindows1252(bytes, subject, line);
+    this.refuseNul(bytes, subject, line);
+    if (this.encoding === "windows-1252") return utf8Encoder.encode(this.#decoder.decode(bytes));
     if (isUtf8(bytes)) return bytes;
     const problem = `${subject} is not UTF-8`;
     // `--encoding` is no remedy here, because the mark takes precedence.
     if (this.markBytes > 0) throw new InvalidInput(`${problem}, despite the input's byte order mark`, { kind: "skip", lastLine: line });
-    const at = bytes.findIndex((byte) => byte >= 0x80);
-    const excerpt = new TextDecoder("windows-1252").decode(bytes.subarray(Math.max(0, at - EXCERPT_BYTES), at + EXCERPT_BYTES));
-    const message = `${problem}: in Windows-1252 (Latin-1) it reads ${JSON.stringify(excerpt)}`;
-    throw new InvalidInput(message, { kind: "decode", line, encoding: "windows-1252" });
+    throw new InvalidInput(problem, { kind: "decode", line });
   }
 
-  /** UTF-16 without a mark is often valid UTF-8 as well, so only its NUL bytes keep it from being misread. Throws `InvalidInput`. */
+  /** Text has no NUL bytes unless `--encoding` is given, because UTF-16 without a mark is often valid UTF-8 as well. */
   refuseNul(bytes: Uint8Array, subject: string, line: number): void {
-    if (this.#allowsNul || !bytes.includes(0)) return;
-    if (this.isUtf16) throw new InvalidInput(`${subject} has a NUL character, so it may be UTF-32`, { kind: "convert", line });
-    throw new InvalidInput(`${subject} has a NUL byte, so it may be UTF-16`, { kind: "nul", line });
-  }
-
-  /** Any bytes are valid in this encoding. But its accented letters almost never form valid UTF-8, so text that does is refused. */
-  #convertWindows1252(bytes: Uint8Array, subject: string, line: number): Uint8Array {
-    if (isAscii(bytes)) return bytes;
-    if (!isUtf8(bytes)) return utf8Encoder.encode(this.#decoder.decode(bytes));
-    throw new InvalidInput(`${subject} is UTF-8, which --encoding windows-1252 would garble`, { kind: "decode", line, encoding: "utf-8" });
+    if (!this.#allowsNul && bytes.includes(0)) throw new InvalidInput(`${subject} has a NUL byte`, { kind: "nul", line });
   }
 }

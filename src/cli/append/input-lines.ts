@@ -1,7 +1,7 @@
 /** Turns the input of `pico append` into numbered lines of valid UTF-8. Holds at most one unfinished line. */
 import { REQUEST_BYTES_DEFAULT } from "../../domain/limits.ts";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
-import { CARRIAGE_RETURN, LINE_FEED } from "../../lib/encoding/ascii.ts";
+import { LINE_FEED } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { compressionOf, MAGIC_BYTES } from "./compression.ts";
 import { InputDecoder, type InputEncoding } from "./input-encoding.ts";
@@ -108,9 +108,6 @@ export class InputLines {
 
   #check(decoder: InputDecoder, bytes: Uint8Array): Uint8Array {
     const line = ++this.#number;
-    // Elsewhere a NUL byte is data. But `>>` in Windows PowerShell appends UTF-16 to a file of any encoding, with lines that end like this.
-    const endsAsUtf16 = bytes.at(-1) === 0 && bytes.at(-2) === CARRIAGE_RETURN;
-    if (line === this.#options.fromLine || endsAsUtf16) decoder.refuseNul(bytes, `line ${line}`, line);
     return decoder.toUtf8(bytes, `line ${line}`, line);
   }
 }

@@ -6,10 +6,8 @@ export type InputRemedy =
   | { readonly kind: "skip"; readonly lastLine: number }
   /** It is not known where the record that starts on `line` ends, so it has to be corrected. */
   | { readonly kind: "correct"; readonly line: number }
-  /** The input is in `encoding`, at least from `line` on. */
-  | { readonly kind: "decode"; readonly line: number; readonly encoding: "utf-8" | "windows-1252" }
-  /** From `line` on, the input is not in any encoding that `--encoding` could name. */
-  | { readonly kind: "convert"; readonly line: number }
+  /** `line` is not UTF-8. Either the input has another encoding, or it is damaged. */
+  | { readonly kind: "decode"; readonly line: number }
   /** `line` has a NUL byte. Either the encoding is wrong, or the byte is meant. */
   | { readonly kind: "nul"; readonly line: number }
   | { readonly kind: "decompress"; readonly compression: Compression };

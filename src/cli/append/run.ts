@@ -188,7 +188,7 @@ export class AppendRun {
   #remedyFor({ remedy }: InvalidInput): InputRemedy {
     const line = this.#json?.openLine ?? null;
     if (line === null || (remedy.kind === "skip" && remedy.lastLine === line)) return remedy;
-    return remedy.kind === "decode" || remedy.kind === "convert" ? { ...remedy, line } : { kind: "correct", line };
+    return remedy.kind === "decode" ? { ...remedy, line } : { kind: "correct", line };
   }
 
   /** Says what is durable, and how to resume, after `failure` ended the producer. */

@@ -6,6 +6,7 @@ import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { isJson, membersOf } from "../../lib/encoding/json-text.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { quoteNotFinite } from "../../services/values/json-body.ts";
+import { ADD_ENCODING } from "../append/input-encoding.ts";
 import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";
 import { encodedBytesOf } from "./batches.ts";
@@ -86,10 +87,7 @@ function inFile({ name }: Source, error: unknown): unknown {
 }
 
 function remedyOf({ remedy }: InvalidInput): string {
-  if (remedy.kind === "decode" && remedy.encoding === "utf-8")
-    return "import the file without --encoding, and save all of it as UTF-8 if that fails";
-  if (remedy.kind === "decode") return `use --encoding ${remedy.encoding}, or save the file as UTF-8`;
-  if (remedy.kind === "nul") return "use --encoding utf-16le or utf-16be, or save the file as UTF-8; --encoding utf-8 keeps NUL bytes";
-  if (remedy.kind === "decompress") return "decompress it first";
-  return remedy.kind === "convert" ? "save the file as UTF-8" : "correct or remove it";
+  if (remedy.kind === "decode") return `if the file has another encoding, ${ADD_ENCODING}; otherwise correct it`;
+  if (remedy.kind === "nul") return "if the file is UTF-16, add --encoding utf-16le or utf-16be; to keep NUL bytes, add --encoding utf-8";
+  return remedy.kind === "decompress" ? "decompress it first" : "correct or remove it";
 }

@@ -40,22 +40,22 @@ test("a broken UTF-16 character is rejected by line number", () => {
 test.each(["hi\n", "Привет\nмир\n", "你好\n世界\n", "こんにちは\r\n", '{"a":1}'])(
   "%j in UTF-16 without a mark is refused at once",
   (text) => {
-    for (const encode of [utf16le, utf16be]) {
-      for (const encoding of [null, "windows-1252"] as const) {
-        expect(() => linesOf(encode(text), 100, { encoding })).toThrow("line 1 has a NUL byte");
-      }
-    }
+    for (const encode of [utf16le, utf16be]) expect(() => linesOf(encode(text), 100)).toThrow("line 1 has a NUL byte");
   },
 );
 
-test.each(["one", "four"])("UTF-16 after the UTF-8 line %j is refused at its own line", (line) => {
-  const bytes = Buffer.concat([Buffer.from(`${line}\n`), utf16le("some more text\r\n")]);
-  expect(() => linesOf(bytes, 100)).toThrow("line 2 has a NUL byte");
+test.each(["cd\r\n", "cd\nef\n", "\ufeffcd\n"])("%j in UTF-16 after a line of UTF-8 is refused at its own line", (text) => {
+  expect(() => linesOf(Buffer.concat([Buffer.from("one\n"), utf16le(text)]), 100)).toThrow("line 2 has a NUL byte");
+});
+
+test("--encoding windows-1252 is obeyed even if a line is valid UTF-8 too", () => {
+  const bytes = Buffer.from("Jos\xe9\nNESTL\xc9\xae\nCAF\xc9\x92S\n", "latin1");
+  expect(linesOf(bytes, 100, { encoding: "windows-1252" })).toEqual(["1:José", "2:NESTLÉ®", "3:CAFÉ’S"]);
 });
 
 test("UTF-32, whose mark starts with that of UTF-16, is refused", () => {
   const bytes = new Uint8Array(Uint32Array.from("\ufeffone\n", (character) => character.charCodeAt(0)).buffer);
-  expect(() => linesOf(bytes, 100)).toThrow("line 1 has a NUL character");
+  expect(() => linesOf(bytes, 100)).toThrow("line 1 has a NUL byte");
 });
 
 test("--encoding utf-8 accepts input that looks like UTF-16", () => {

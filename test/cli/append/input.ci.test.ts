@@ -78,8 +78,8 @@ describe.each(["pico", "ds"])("over %s", (protocol) => {
   test("a Latin-1 byte inside a pretty-printed value resumes at the start of the value", async () => {
     await using file = await prepare(protocol, "application/json", latin1('1\n{\n"a": "caf\xe9"\n}\n'));
     const { message, hint } = await file.append();
-    expect(message).toContain("line 3 is not UTF-8: in Windows-1252 (Latin-1)");
-    expect((await file.shell(hint)).exitCode).toBe(0);
+    expect(message).toContain("line 3 is not UTF-8");
+    expect((await file.shell(`${hint} --encoding windows-1252`)).exitCode).toBe(0);
     expect(await file.records()).toEqual(["1", '{"a":"café"}']);
   });
 
@@ -102,20 +102,21 @@ test.each([
   expect(await file.records()).toEqual(["one", "café €", "naïve"]);
 });
 
-test("Windows-1252 is refused, and the suggested command appends the text", async () => {
+test("Windows-1252 is refused, and the suggested command appends the text with --encoding", async () => {
   await using file = await prepare("ds", "text/plain", latin1("one\ncaf\xe9 \x80\nna\xefve\n"));
-  const { exitCode, hint } = await file.append();
-  expect([exitCode, hint]).toEqual([1, expect.stringContaining("--encoding windows-1252")]);
-  expect((await file.shell(hint)).exitCode).toBe(0);
+  const { exitCode, message, hint } = await file.append();
+  expect([exitCode, message]).toEqual([1, expect.stringContaining("add --encoding")]);
+  expect((await file.shell(`${hint} --encoding windows-1252`)).exitCode).toBe(0);
   expect(await file.records()).toEqual(["one", "café €", "naïve"]);
 });
 
-test("UTF-8 after Windows-1252 is not garbled, and the suggested commands append both", async () => {
-  await using file = await prepare("ds", "text/plain", Buffer.concat([latin1("one\ncaf\xe9 \x80\n"), Buffer.from("naïve\n")]));
-  const { message, hint } = await file.shell((await file.append()).hint);
-  expect(message).toContain("line 3 is UTF-8");
+test("the suggested command does not garble damaged UTF-8, and appends it once it is corrected", async () => {
+  await using file = await prepare("ds", "text/plain", latin1("ok\nCaf\xc3\xa9 \xc3\n"));
+  const { hint } = await file.append();
+  expect((await file.shell(hint)).exitCode).toBe(1);
+  file.save("ok\nCafé é\n");
   expect((await file.shell(hint)).exitCode).toBe(0);
-  expect(await file.records()).toEqual(["one", "café €", "naïve"]);
+  expect(await file.records()).toEqual(["ok", "Café é"]);
 });
 
 test.each([
@@ -137,18 +138,12 @@ test("compressed input is named, and the suggested command appends the text", as
   expect(await file.records()).toEqual(["a", "b"]);
 });
 
-test("a text stream keeps blank lines, unbalanced brackets and NULs", async () => {
+test("a text stream keeps blank lines and unbalanced brackets, and NUL bytes with the suggested command", async () => {
   await using file = await prepare("pico", "text/plain", "{\n\nfirst\0second\0\n");
-  expect((await file.append()).exitCode).toBe(0);
-  expect(await file.records()).toEqual(["{", "", "first\0second\0"]);
-});
-
-test("a NUL in the first line is kept with the suggested command", async () => {
-  await using file = await prepare("pico", "text/plain", "first\0second\n");
   const { message, hint } = await file.append();
-  expect(message).toContain("line 1 has a NUL byte");
+  expect(message).toContain("line 3 has a NUL byte");
   expect((await file.shell(hint)).exitCode).toBe(0);
-  expect(await file.records()).toEqual(["first\0second"]);
+  expect(await file.records()).toEqual(["{", "", "first\0second\0"]);
 });
 
 test("lines that end in carriage returns alone do not become one record, unless a line feed ends it", async () => {

@@ -176,7 +176,7 @@ test("an invalid line ends the run once the lines before it are durable", async 
     [
       ["a\nb\n", new Uint8Array([0x63, 0xff, 0x0a]), "d\n"],
       true,
-      'line 3 is not UTF-8: in Windows-1252 (Latin-1) it reads "cÿ"; 2 lines are durable; to read it in that encoding: pico append /s --from-line 3 --encoding windows-1252 < FILE',
+      "line 3 is not UTF-8; 2 lines are durable; if the input has another encoding, add --encoding with its name, such as windows-1252; otherwise correct it; then resume with: pico append /s --from-line 3 < FILE",
     ],
     [
       ["a\n\nb\n"],
@@ -186,7 +186,7 @@ test("an invalid line ends the run once the lines before it are durable", async 
     [
       ["a\0b\0"],
       true,
-      "line 1 has a NUL byte, so it may be UTF-16; no line is durable; if so, add --encoding utf-16le or utf-16be; to keep NUL bytes: pico append /s --encoding utf-8 < FILE",
+      "line 1 has a NUL byte; no line is durable; if the input is UTF-16, save it as UTF-8, or add --encoding utf-16le or utf-16be; to keep NUL bytes: pico append /s --encoding utf-8 < FILE",
     ],
   ];
   for (const [chunks, allowsEmptyRecords, message] of cases) {

@@ -141,8 +141,14 @@ describe("CSV", () => {
     expect((await importFile("a.csv", content, "--header-line 1")).exitCode).toBe(0);
   });
 
-  test("a NUL byte that pads a cell is kept", async () => {
-    expect((await importFile("a.csv", "name\nAda\0\0\n")).records).toEqual([String.raw`null {"name":"Ada\u0000\u0000"}`]);
+  test("a NUL byte that pads a cell is kept with --encoding", async () => {
+    const { records } = await importFile("a.csv", "name\nAda\0\0\n", "--encoding utf-8");
+    expect(records).toEqual([String.raw`null {"name":"Ada\u0000\u0000"}`]);
+  });
+
+  test("--encoding windows-1252 is obeyed even if a line is valid UTF-8 too", async () => {
+    const { records } = await importFile("a.csv", Buffer.from("name\nJosé\nNESTLÉ®\n", "latin1"), "--encoding windows-1252");
+    expect(records).toEqual(['null {"name":"José"}', 'null {"name":"NESTLÉ®"}']);
   });
 
   test.each([
@@ -175,8 +181,7 @@ describe("CSV", () => {
     ['line 1 should be the header, but "007" looks like data', CLEAN.replace(/.*\n/, "")],
     ['the header on line 1 has two columns named "a"', "a,b,a\n1,2,3\n"],
     ["line 2 is not UTF-8", Buffer.from(CLEAN, "latin1")],
-    ["line 1 has a NUL byte, so it may be UTF-16; use --encoding utf-16le or utf-16be", utf16(CLEAN)],
-    ["line 2 is UTF-8, which --encoding windows-1252 would garble", CLEAN, "--encoding windows-1252"],
+    ["line 1 has a NUL byte; if the file is UTF-16, add --encoding utf-16le or utf-16be", utf16(CLEAN)],
     ['the header on line 1 has no column "key", only "id", "name", "note"', CLEAN, "-k key"],
     ['line 5 has no value in the key column "note"', CLEAN, "-k note"],
     ["--header-line 9 is past the end", CLEAN, "--header-line 9"],
@@ -308,7 +313,7 @@ test.each(["", " "])("a JSON document is one record, wherever the sample of its 
 
 test.each(['{"name":"Zoë"}', '[{"name":"Zoë"}]'])("%s in Windows-1252 is imported with --encoding, which the error names", async (text) => {
   const bytes = Buffer.from(text, "latin1");
-  expect(await importFile("a.json", bytes)).toEqual(rejected("use --encoding windows-1252"));
+  expect(await importFile("a.json", bytes)).toEqual(rejected("add --encoding with its name, such as windows-1252"));
   expect((await importFile("a.json", bytes, "--encoding windows-1252")).records).toEqual(['null {"name":"Zoë"}']);
 });
 
