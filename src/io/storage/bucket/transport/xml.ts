@@ -12,14 +12,21 @@ export interface ErrorDocument {
   readonly region: string | null;
 }
 
-/** Any body but an `<Error>` document has no code, and did not come from such a store. */
+/**
+ * A body without an `<Error>` element has no code, and did not come from such a store. Each value is parsed by itself, because a store may
+ * quote an object's key without escaping it, and the code must survive that.
+ */
 export function readErrorDocument(body: Uint8Array): ErrorDocument {
-  const error = childOf(parseXml(body), "Error");
-  const code = textOf(error, "Code");
+  const error = /<Error[\s>].*/s.exec(new TextDecoder().decode(body))?.[0] ?? "";
+  const read = (name: string): string | null => {
+    const element = new RegExp(`<${name}>[^<]*</${name}>`).exec(error)?.[0] ?? "";
+    return textOf(parseXml(Buffer.from(element)), name);
+  };
+  const code = read("Code");
   return {
     code: code !== null && CODE.test(code) ? code : null,
-    message: textOf(error, "Message")?.slice(0, MESSAGE_LENGTH_MAX) ?? null,
-    region: textOf(error, "Region"),
+    message: read("Message")?.slice(0, MESSAGE_LENGTH_MAX) ?? null,
+    region: read("Region"),
   };
 }
 

@@ -11,3 +11,11 @@ test.each(["", "Bad Gateway", "<html><body><hr><Code>502</Code></body></html>", 
   "finds no code in %j",
   (text) => expect(readErrorDocument(Buffer.from(text)).code).toBeNull(),
 );
+
+test.each([
+  '\n<?xml version="1.0"?><Error><Code>NoSuchKey</Code></Error>',
+  "<Error><Code>NoSuchKey</Code><Resource>/a&b</Resource></Error>",
+  "<Error><Code>NoSuchKey</Code><Message>no key a&b</Message></Error>",
+  "<Error><Code>NoSuchKey</Code><Key>a\x01b</Key></Error>",
+  "<ErrorResponse><Error><Code>NoSuchKey</Code></Error></ErrorResponse>",
+])("finds the code in %j", (text) => expect(readErrorDocument(Buffer.from(text)).code).toBe("NoSuchKey"));
