@@ -59,8 +59,14 @@ async function status({ values, self }: CommandCall): Promise<number> {
   if (!isChecked) return report(`${line}authenticated`, 0, "the server accepts any token, because it runs without --auth required");
   await report(`${line}authenticated${denial !== null && settings.protocol === "pico" ? " (out of scope for listing)" : ""}`, 0, null);
   // Scripts read the one line on stdout. `pico admin tokens issue` prints a scope on stderr too.
-  const identity = await readIdentityLine(settings);
-  if (identity !== null) self.errors.write(`${identity}\n`);
+  try {
+    const identity = await readIdentityLine(settings);
+    if (identity !== null) self.errors.write(`${identity}\n`);
+  } catch (error) {
+    // The token is valid even if a proxy does not let this request through.
+    if (!isStreamError(error)) throw error;
+    printNote(self, `cannot read the token's scope: ${error.message}`);
+  }
   return 0;
 }
 

@@ -141,6 +141,26 @@ test("status shows the subject and the expiry of a signed token", async () => {
   expect(errors).toMatch(/^id=root subject=user-7 streams=\/chat\/1 ops=read,head audiences=\S+ expires=\d{4}-/m);
 });
 
+test.each([403, 404])(
+  "status succeeds if a proxy responds to the request for the token's scope with %d",
+  async (status) => {
+    await using proxy = Bun.serve({
+      hostname: "127.0.0.1",
+      port: 0,
+      fetch({ url, headers }) {
+        const { pathname, search } = new URL(url);
+        if (pathname === "/_sys/identity") return new Response("<html>", { status });
+        return fetch(`${cluster.redirecting.pico}${pathname}${search}`, { headers: { authorization: headers.get("authorization") ?? "" } });
+      },
+    });
+    expect(await user.run(`auth status --token ${ROOT} --endpoint ${proxy.url.origin}`)).toMatchObject({
+      ...failure("cannot read the token's scope", 0),
+      output: expect.stringContaining("status=authenticated"),
+    });
+  },
+  CASE_MS_MAX,
+);
+
 test(
   "status says if the server does not check tokens",
   async () => {
