@@ -197,11 +197,9 @@ def test_the_400_of_the_server_is_raised_and_changes_nothing():
     assert server.send(RECEIVE)["lostRequests"] == [lost]
 
 
-def test_the_400_of_a_gateway_is_temporary_three_times_in_a_row():
+def test_the_400_of_a_gateway_is_temporary_however_often_it_comes():
     server = Server()
     errors = [PicoError("bad request", status=400, outcome_unknown=True) for _ in range(5)]
-    for error in errors[:4]:
+    for error in errors:
         server.fail(error)
-    server.send(RECEIVE)
-    server.fail(errors[4])
-    assert [error.is_temporary for error in errors] == [True, True, True, False, True]
+    assert [error.is_temporary for error in errors] == [True] * 5

@@ -325,9 +325,9 @@ describe("a snooze", () => {
     expect(() => new SnoozeError("later" as never)).toThrow('the delay of a snooze is "later"; pass a number of milliseconds');
   });
 
-  test("that meets an outage holds up no acknowledgement, and is sent later with the rest of its delay", async () => {
+  test.each([503, 400])("that meets a gateway's %d holds up no acknowledgement, and is sent with the rest of its delay", async (status) => {
     const server = new ScriptedQueue().work(snoozeFirst(HOUR_MS), { concurrency: 2 });
-    server.snoozeReply = 503;
+    server.snoozeReply = status;
     await server.deliver(["0.1", "1.1"]);
     await server.clock.advance(60_000);
     expect([server.outcomes, server.extended.at(-1), server.end]).toEqual([["ack 1.1"], "0.1", null]);
@@ -340,9 +340,9 @@ describe("a snooze", () => {
 
   test("that the server rejects ends the worker, like any other outcome", async () => {
     const server = new ScriptedQueue().work(snoozeFirst(5000));
-    server.snoozeReply = 400;
+    server.snoozeReply = 403;
     await server.deliver("0.1");
     await server.clock.advance(10_000);
-    expect([server.outcomes, server.end]).toEqual([[], expect.stringContaining("400")]);
+    expect([server.outcomes, server.end]).toEqual([[], expect.stringContaining("403")]);
   });
 });

@@ -55,6 +55,18 @@ test("a retry whose request is lost is repeated, with the job's tag", async () =
   expect([await job.retry(), hasTag, await queue.fates(ref), await job.retry()]).toEqual([true, true, ["ready"], false]);
 });
 
+test("a retry waits for the tag of a dead letter that is being stored", async () => {
+  const lookups = [{ state: "dead" }, { state: "dead", deadAt: 1, retryTag: "dead-1" }];
+  const queries: string[] = [];
+  const send = async (url) => {
+    if (!url.includes("/retry")) return Response.json({ ref: "q-0-0-5", ...lookups.shift() });
+    queries.push(new URL(url).search);
+    return Response.json({ changed: false });
+  };
+  await new PicoClient({ url: "http://127.0.0.1:1", seams: { fetch: send } }).queue("jobs").job("q-0-0-5").retry();
+  expect(queries).toEqual(["?tag=dead-1"]);
+});
+
 test("a retry that arrives after the job has reached its next wait changes nothing", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);

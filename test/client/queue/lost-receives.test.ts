@@ -70,9 +70,11 @@ test("an extension names no lost receive", async () => {
   expect(bodies.map(({ lostRequests }) => lostRequests)).toEqual([undefined, undefined, idOf(0)]);
 });
 
-test("a gateway's 400 can be retried three times in a row", async () => {
-  const { queue } = clientWith("gateway", "gateway", "gateway", "gateway");
-  for (const isRetryable of [true, true, true, false]) await expect(queue.receive()).rejects.toMatchObject({ status: 400, isRetryable });
+test("a gateway's 400 can be retried, for any number of receives and settles", async () => {
+  const { queue } = clientWith(...Array<Failure>(5).fill("gateway"));
+  const retryable = { status: 400, isRetryable: true };
+  await expect(queue.settle({ ack: ["1"] })).rejects.toMatchObject(retryable);
+  for (let count = 0; count < 4; count++) await expect(queue.receive()).rejects.toMatchObject(retryable);
 });
 
 test("in a long outage, a queue keeps the first and the last ids", () => {

@@ -130,5 +130,5 @@ export class OutageRetrier {
 
 /** Whether the server has rejected the request for a reason that no retry can change. */
 export function isRejection(error: unknown): boolean {
-  return isStreamError(error) && REJECTIONS.includes(error.code);
+  return isStreamError(error) && REJECTIONS.includes(error.code) && !error.isRetryable;
 }
