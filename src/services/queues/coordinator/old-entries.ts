@@ -10,7 +10,7 @@ import { UNKNOWN_SEND_TIME } from "../state/format/record.ts";
 /** Bounds the memory, because the records of a page are kept with their bodies. */
 const PAGE_ENTRIES = 32;
 
-/** An entry whose record is gone stays as it is. The next snapshot stores the others. */
+/** An entry whose record cannot be read now is completed at its delivery. The next snapshot stores the others. */
 export async function completeOldEntries(deps: RestoreCheckDeps, context: OriginContext): Promise<void> {
   const old = context.state.entries.all().filter(({ sentAtMs }) => sentAtMs === UNKNOWN_SEND_TIME);
   for (const [streamId, entries] of Map.groupBy(old, (entry) => entry.streamId)) {
@@ -19,10 +19,7 @@ export async function completeOldEntries(deps: RestoreCheckDeps, context: Origin
     for (let at = 0; at < offsets.length; at += PAGE_ENTRIES) {
       for (const record of await readSurvivingRecords(deps, streamId, offsets.slice(at, at + PAGE_ENTRIES))) {
         const entry = context.state.entries.find(streamId, record.offset);
-        if (entry === undefined) continue;
-        noteOrigin(context, entry, record);
-        // A job that has been delivered may have stored its result.
-        if (entry.leaseId !== 0 && entry.traits?.hasOutput === true) entry.noteResult("unknown");
+        if (entry !== undefined) noteOrigin(context, entry, record);
       }
     }
   }

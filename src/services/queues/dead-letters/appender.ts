@@ -19,7 +19,7 @@ import type { Producer } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { BatchAppender, type BatchStamp } from "../core/batch-appender.ts";
-import { causeOfMissing, noteFirstOrigin, type QueueContext, sentJobOfEntry } from "../core/context.ts";
+import { causeOfMissing, noteOrigin, type QueueContext, sentJobOfEntry } from "../core/context.ts";
 import { endEntry, retireDeadEntries } from "../core/endings/endings.ts";
 import type { Reservation } from "../core/record-budget.ts";
 import type { Found } from "../core/records.ts";
@@ -194,7 +194,7 @@ export class DeadLetterAppender extends BatchAppender<LetterBatch> {
     const firstUnread = entries.findIndex((entry) => !found.has(entry));
     const read = firstUnread < 0 ? entries : entries.slice(0, firstUnread);
     for (const [entry, record] of found) {
-      if (record !== "missing" && !(record instanceof PicoError)) noteFirstOrigin(context, entry, record);
+      if (record !== "missing" && !(record instanceof PicoError)) noteOrigin(context, entry, record);
     }
     // A job whose result is stored succeeds instead of getting a dead letter. Once its entry is in a batch, it is too late for that,
     // because the dead letter may have been appended already.

@@ -1,4 +1,5 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { PicoError } from "../../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { UNKNOWN_SEND_TIME } from "../../../../src/services/queues/state/format/record.ts";
 import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
@@ -116,7 +117,7 @@ test("the stored form of version 1 is read, and a snapshot keeps its rows", () =
   state.finishLoad(2000);
   expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
   const completed = [
-    { ...head, config: { settings: ADDED_DEFAULTS } },
+    { ...head, config: { settings: { ...ADDED_DEFAULTS, hideErrors: undefined } } },
     { atMs: 2000, entries: entries.map((row) => [...row, UNKNOWN_SEND_TIME]) },
   ];
   expect<unknown>(
@@ -138,4 +139,49 @@ test("after a restore, the cancel of a lost job does not skip the job that reuse
   node = await start(nodes);
   for (const body of ["a", "b", "c"]) await append(node, "/jobs", body);
   expect(await settled(receive(node))).toEqual([0, 1, 2]);
+});
+
+async function restart(nodes: NodeGroup): Promise<NodeCore> {
+  for (const each of nodes.nodes) each.abandon();
+  await nodes.clock.advance(10_000);
+  return start(nodes);
+}
+
+test("a job of version 1 whose record cannot be read at the load is not taken to outlast the retention", async () => {
+  using nodes = new NodeGroup();
+  let node = await start(nodes);
+  await settled(node.queues.create("jobs", {}));
+  await append(node, "/jobs", "a");
+  const { streamId } = entryOf(node, "/jobs");
+  await settled(node.topics.changeStream(streamId, { kind: "retention", retention: { ms: 86_400_000 } }));
+  const entries = [[streamId, 0, 1, 0, 0, 0, 0, 0, 1, 0, null]];
+  await append(node, "queue jobs", JSON.stringify({ version: 1, cursors: [[streamId, 1, null]], entries }));
+  node = await restart(nodes);
+  const unreadable = spyOn(node.cluster, "readRange").mockRejectedValue(new PicoError("corrupt", "the record cannot be read"));
+  await settled(node.queues.info("jobs"));
+  expect(unreadable).toHaveBeenCalled();
+  unreadable.mockRestore();
+  const { messages } = await settled(node.queues.receive("jobs", { max: 1, waitMs: 0, leaseMs: null }, NEVER));
+  await settled(node.queues.settle("jobs", { retry: [{ receipt: messages[0].receipt, delayMs: 60_000 }] }));
+  expect(await settled(node.queues.describe("jobs"))).toMatchObject({ delayed: 1, dead: 0 });
+});
+
+test.each([false, true])("a queue that was stored without hideErrors gets it from the first create, with update %p", async (updates) => {
+  using nodes = new NodeGroup();
+  let node = await start(nodes);
+  const { hideErrors: _, ...settings } = (await settled(node.queues.create("jobs", {}))).settings;
+  await append(
+    node,
+    "queue jobs",
+    JSON.stringify({ version: 8, config: { settings, hasCreatedSource: true, createdAtMs: 1, updatedAtMs: 1 } }),
+  );
+  node = await restart(nodes);
+  // Neither a change of another setting nor a rejected create decides it.
+  expect((await settled(node.queues.create("jobs", { attemptsMax: 9 }, true))).settings.hideErrors).toBe(true);
+  await expect(settled(node.queues.create("jobs", { hideErrors: false, attemptsMax: 2 }))).rejects.toThrow("with attemptsMax 9");
+  node = await restart(nodes);
+  expect((await settled(node.queues.info("jobs"))).settings.hideErrors).toBe(true);
+  expect((await settled(node.queues.create("jobs", { hideErrors: false }, updates))).settings.hideErrors).toBe(false);
+  node = await restart(nodes);
+  await expect(settled(node.queues.create("jobs", { hideErrors: true }))).rejects.toThrow("already exists with hideErrors false");
 });

@@ -71,7 +71,7 @@ export function jobOfEntry(state: QueueState, entry: Entry): EndingJob {
     position: entry,
     origin: partialOriginOf(state, entry),
     attempts: entry.attempts,
-    hasOutput: entry.traits?.hasOutput === true,
+    hasOutput: entry.sentAtMs === UNKNOWN_SEND_TIME ? null : entry.traits?.hasOutput === true,
     ids: null,
   };
 }

@@ -3,7 +3,7 @@
  * entries at consecutive offsets that are equal in everything else. `entry.ts` explains the fields. Pure.
  */
 
-import type { EntriesRow, RangeRow } from "../format/record.ts";
+import { type EntriesRow, type RangeRow, UNKNOWN_SEND_TIME } from "../format/record.ts";
 import { Entry, type MutableEntry, type Position } from "./entry.ts";
 import { toShared } from "./shared-traits.ts";
 
@@ -89,8 +89,9 @@ export function fromEntryRow(row: EntriesRow, offset: number): LoadedEntry {
   entry.traits = row.traits === null ? null : toShared(row.traits);
   entry.sentAtMs = row.sentAtMs;
   // The row does not say whether its job has stored a result. The job may have, if it has an output and has been delivered, which a lease
-  // id other than 0 shows.
-  if (row.leaseId !== 0 && row.traits?.hasOutput === true) entry.result = "unknown";
+  // id other than 0 shows. A row without the time of its send has no traits either, so its job may have an output.
+  const mayHaveOutput = row.sentAtMs === UNKNOWN_SEND_TIME || row.traits?.hasOutput === true;
+  if (row.leaseId !== 0 && mayHaveOutput) entry.result = "unknown";
   return { entry, kind: row.kind };
 }
 

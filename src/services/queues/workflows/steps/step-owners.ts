@@ -9,7 +9,7 @@
  * - The reference of a job that has been rerun leads to its replacement, except for the job's own workers.
  */
 import type { JobOrigin } from "../../../../wire/jobs.ts";
-import { noteFirstOrigin, type QueueContext } from "../../core/context.ts";
+import { noteOrigin, type QueueContext } from "../../core/context.ts";
 import { firstOriginOfEntry } from "../../core/endings/ending-job.ts";
 import type { Intake } from "../../core/intake/intake.ts";
 import type { DeadLetterReader } from "../../dead-letters/reader.ts";
@@ -104,7 +104,7 @@ export class StepOwners {
     const { context } = this;
     const entry = context.state.entries.find(found.streamId, found.offset);
     if (found.record === null) return entry === undefined ? null : this.ofEntry(entry);
-    if (entry !== undefined) noteFirstOrigin(context, entry, found.record);
+    if (entry !== undefined) noteOrigin(context, entry, found.record);
     const first = firstOriginOf(context.queue, found.job.record) ?? originOf(found.job);
     // A record outside the source is a dead letter. A job that has just died still has its entry, but loses it once the dead letter is
     // stored, which may be before the caller asks for the step.
