@@ -144,7 +144,7 @@ test(
     const rejected = await PicoCommand.run(["append", "/bytes"], input, pico());
     expect(rejected).toMatchObject({
       exitCode: 1,
-      errors: expect.stringMatching(/^start=1 next=2\npico: line 2 is not UTF-8: .+; 1 line is durable; /),
+      errors: expect.stringMatching(/^start=1 next=2\npico: line 2 is not UTF-8; 1 line is durable; /),
     });
   },
   TEST_MS,
