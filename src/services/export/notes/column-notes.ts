@@ -4,6 +4,7 @@
  * People run a printed command without weighing it, and one stray value is enough to print it. So a note has a command only if the new
  * type holds every value of the current one unchanged.
  */
+
 import { exportedName } from "../../../domain/standard-columns.ts";
 import {
   type ColumnType,
@@ -16,25 +17,10 @@ import {
   type TypedColumn,
 } from "../../../domain/typed-column.ts";
 import { shellQuote } from "../../../lib/shell-quote.ts";
+import type { ColumnNote, Remedy } from "../../../wire/files-status.ts";
 import { EPOCH_UNITS } from "../../values/column-values.ts";
 import { columnsFlag, unusedColumnName } from "../formats/column-list.ts";
 import { digitCountIn, type Mark, type TimeUnit } from "../formats/column-marks.ts";
-
-export interface ColumnNote {
-  /** Null for the kind `bodies`, which concerns all columns. */
-  readonly column: string | null;
-  readonly kind: "misfits" | "bodies" | "timeUnit";
-  readonly message: string;
-  /** The first is the usual one. There is none unless a wider type holds the misfits and every value that fits today. */
-  readonly remedies: readonly Remedy[];
-}
-
-export interface Remedy {
-  /** What the command is for, as in "to widen the column". */
-  readonly purpose: string;
-  /** For a POSIX shell. */
-  readonly command: string;
-}
 
 export interface ExportedColumns {
   /** Of the stream or topic. */

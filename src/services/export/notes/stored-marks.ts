@@ -4,6 +4,7 @@
  * Each mark is an option of its own, `column:{column id}:{mark}`, with the value true. So the owners of several partitions can add theirs
  * at the same time. A column gets a new id with its new type, and so starts without marks.
  */
+
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isDeletedScope, streamsOfScope, tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { StreamOptions } from "../../../metadata/commands/stream-options.ts";
@@ -11,8 +12,9 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { originalName } from "../../../metadata/state/final-export.ts";
 import { isRunning, type StoredColumn, widenedColumnsOf } from "../../../metadata/state/table-export.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import type { ColumnNote } from "../../../wire/files-status.ts";
 import { type ColumnMarks, essentialMarks, type Mark } from "../formats/column-marks.ts";
-import { bodiesNote, type ColumnNote, type ExportedColumns, misfitNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
+import { bodiesNote, type ExportedColumns, misfitNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
 
 const OPTION_PREFIX = "column:";
 
