@@ -19,13 +19,13 @@ import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { GROUP_FLAG, PREFIX_HELP, parsePrefix, readConsumerGroups, readWords } from "../connection/scope-flags.ts";
+import { readStreams, readStreamsWithRights } from "../connection/stream-rights.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { invalidDuration, parseDuration } from "../framework/quantities.ts";
 import { decodeText, readInputText } from "../framework/text-file.ts";
-import { readStreams, readStreamsWithRights } from "./token-streams.ts";
 
 const STREAM_AUDIENCES: readonly Audience[] = ["pico", "durable_streams", "kafka"];
 const LIFETIME_MS_MAX = 36_500 * 86_400_000;
@@ -114,7 +114,7 @@ function buildScope(values: FlagValues): ScopeInput {
   const scope = { streams, tokens, groups, ops, audiences, autoPrefixStreams, ...readConsumerGroups(values), ...readLimits(values) };
 
   const ofRole = role === null ? [] : STREAM_PERMISSIONS.filter((permission) => sharedPermissionsOf(role).has(permission));
-  const withRights = readStreamsWithRights(values, ofRole);
+  const withRights = readStreamsWithRights(values, "--stream /a --read --prefix /b/ --write", ofRole);
   if (withRights === null) return scope;
   const otherOps = ops.filter((operation) => !isStreamPermission(operation));
   return { ...scope, streams: withRights, groups: { tokens: groups.tokens, admin: groups.admin }, ops: otherOps };

@@ -1,5 +1,5 @@
 /**
- * The streams of `pico admin tokens issue`. If streams and rights alternate on the command line, as in
+ * The streams of `pico admin tokens issue` and `pico auth sign`. If streams and rights alternate on the command line, as in
  * `--stream /a --read --prefix /b/ --write`, each right applies to the streams before it.
  */
 
@@ -8,9 +8,9 @@ import { VIEW_OPERATIONS } from "../../domain/auth/roles.ts";
 import { OPERATION_GROUPS, STREAM_PERMISSIONS, type StreamMatcher, type StreamPermission } from "../../domain/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { parseStreamOperand } from "../connection/open-stream.ts";
-import { parseStreamPrefix } from "../connection/scope-flags.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";
+import { parseStreamOperand } from "./open-stream.ts";
+import { parseStreamPrefix } from "./scope-flags.ts";
 
 const OPERATIONS_OF_SWITCH: Readonly<Record<string, readonly StreamPermission[]>> = {
   "--view": VIEW_OPERATIONS,
@@ -18,7 +18,7 @@ const OPERATIONS_OF_SWITCH: Readonly<Record<string, readonly StreamPermission[]>
   "--write": OPERATION_GROUPS.stream.write,
 };
 const STREAM_FLAGS = ["--prefix", "--stream"];
-const RIGHT_FLAGS = [...Object.keys(OPERATIONS_OF_SWITCH), "--op"];
+const RIGHT_FLAGS = [...Object.keys(OPERATIONS_OF_SWITCH), "--op", "--ops"];
 
 /** Some flags that name streams, and the rights that follow them. Only the first may lack streams, and only the last rights. */
 interface Section {
@@ -33,18 +33,23 @@ export function readStreams(values: FlagValues): Matcher[] {
 
 /**
  * Returns the streams with the operations of each, which include those of a role. Returns null if all have the same. Throws `settings`
- * if the order of the flags does not tell which right is for which stream.
+ * if the order of the flags does not tell which right is for which stream. That error shows `example`, a clear order in the command's flags.
  */
-export function readStreamsWithRights(values: FlagValues, ofRole: readonly StreamPermission[]): StreamMatcher[] | null {
+export function readStreamsWithRights(
+  values: FlagValues,
+  example: string,
+  ofRole: readonly StreamPermission[] = [],
+): StreamMatcher[] | null {
   const sections = sectionsOf(values);
   const withStreams = sections.filter(({ streams }) => streams.length > 0);
   const withRights = sections.filter(({ rights }) => rights.length > 0);
-  if (withStreams.length <= 1) return null;
+  const isOneList = withStreams.length <= 1 && withRights.length <= 1;
+  if (isOneList || readStreams(values).length <= 1) return null;
   const operationsOfSection = ({ rights }: Section): StreamPermission[] => [...new Set([...ofRole, ...rights.flatMap(operationsOf)])];
   // Without a role, streams that no right follows would allow nothing. So they are meant to have those that are named.
   const compared = ofRole.length === 0 ? withRights : sections;
   if (new Set(compared.map((section) => operationsOfSection(section).sort().join())).size === 1) return null;
-  if (withStreams.length < sections.length || withRights.length < sections.length) throw unclearOrder(sections);
+  if (withStreams.length < sections.length || withRights.length < sections.length) throw unclearOrder(reorder(sections) ?? example);
   return sections.flatMap((section) => section.streams.map((given) => ({ ...matcherOf(given), ops: operationsOfSection(section) })));
 }
 
@@ -73,11 +78,16 @@ function operationsOf({ origin, text }: RawValue): readonly StreamPermission[] {
   return OPERATIONS_OF_SWITCH[origin] ?? STREAM_PERMISSIONS.filter((permission) => words.includes(permission));
 }
 
-function unclearOrder(sections: readonly Section[]): PicoError {
-  const spell = ({ origin, text }: RawValue): string => (origin in OPERATIONS_OF_SWITCH ? origin : `${origin} ${shellQuote(text)}`);
+/** If each right comes before its streams, returns the flags with each right after them. */
+function reorder(sections: readonly Section[]): string | null {
   const hasRightsFirst = sections[0]?.streams.length === 0 && sections.at(-1)?.rights.length === 0;
+  if (!hasRightsFirst) return null;
+  const spell = ({ origin, text }: RawValue): string => (origin in OPERATIONS_OF_SWITCH ? origin : `${origin} ${shellQuote(text)}`);
   const swapped = sections.slice(1).flatMap(({ streams }, at) => [...streams, ...(sections[at]?.rights ?? [])]);
-  const example = hasRightsFirst ? swapped.map(spell).join(" ") : "--stream /a --read --prefix /b/ --write";
+  return swapped.map(spell).join(" ");
+}
+
+export function unclearOrder(example: string): PicoError {
   const message = `it is unclear which streams each right is for; follow each stream with its rights, as in ${example}`;
   return new PicoError("settings", message, { flag: "--stream" });
 }
