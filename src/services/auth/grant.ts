@@ -12,7 +12,7 @@ import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "./account.ts";
 import { describeMatchers, describeOperations, spellingOf } from "./missing-rights.ts";
-import { namePrefixOf } from "./scope-input.ts";
+import { namePrefixOf, resolveName } from "./scope-input.ts";
 import { isConfined } from "./scope-rules.ts";
 
 /** A `user` has signed in with an OpenID Connect provider. A `database` grant proves access to the cluster secret, so it may issue any token. */
@@ -163,9 +163,7 @@ export class Grant {
 
   /** Returns the absolute form of a name from a request. */
   resolve(name: string): string {
-    const prefix = this.namePrefix;
-    if (prefix === null || name.startsWith(prefix)) return name;
-    return `${prefix}${prefix.endsWith("/") ? "" : "/"}${name.replace(/^\/+/, "")}`;
+    return resolveName(this.namePrefix, name);
   }
 
   /** The inverse of `resolve`, with a leading slash. A name stays absolute if its shorter form would resolve to another stream. */

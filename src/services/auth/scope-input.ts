@@ -1,6 +1,6 @@
 /** Turns the id and the scope that a client sent into checked values. */
 
-import { endsBetweenSegments, type Matcher, textOf } from "../../domain/auth/matcher.ts";
+import { endsBetweenSegments, type Matcher, matchesAllStartingWith, textOf, toTextMatchers, withText } from "../../domain/auth/matcher.ts";
 import { AUDIENCES, type GroupFlags, type Permission, type Scope, type ScopeInput, type StreamMatcher } from "../../domain/auth/scope.ts";
 import { hasOwnOperations, isStreamPermission, permissionsOf, sharedPermissionsOf } from "../../domain/auth/scope-operations.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
@@ -34,7 +34,6 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
     audiences: [...new Set(audiences)],
     autoPrefixStreams,
     expiresAtMs,
-    ...(input.consumerGroups && { consumerGroups: input.consumerGroups.map(withoutNeedlessText) }),
   };
   checkSharedOperations(scope, [...sharedPermissionsOf(scope)].filter(isStreamPermission));
   if (permissionsOf(scope).size === 0) throw invalid("scope", 'allows no operation; add "ops", or "groups": {"stream": {"read": true}}');
@@ -42,7 +41,6 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
   if (autoPrefixStreams && namePrefixOf(scope) === null) {
     throw invalid("scope", 'has autoPrefixStreams, so "streams" must be exactly one prefix, such as [{"prefix": "/tenant/"}]');
   }
-  checkGroupsUnder(namePrefixOf(scope), scope.consumerGroups ?? []);
   if (id === ANONYMOUS_ID && audiences.includes("admin")) {
     throw invalid("scope", "of the anonymous token has the audience admin, but the admin listener always needs a token; remove it");
   }
@@ -52,7 +50,9 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
       `has expiresAtMs ${expiresAtMs}, which is in the past; send Unix milliseconds, such as ${Math.round(nowMs) + 3_600_000}`,
     );
   }
-  return scope;
+  if (input.consumerGroups === undefined) return scope;
+  const resolve = (group: Matcher): Matcher => withText(group, resolveName(namePrefixOf(scope), textOf(group)));
+  return { ...scope, consumerGroups: input.consumerGroups.map(resolve).map(withoutNeedlessText) };
 }
 
 /** Throws `bad_request` if `shared` would apply to no stream, because its author then expects it to apply to all. */
@@ -61,20 +61,21 @@ export function checkSharedOperations(scope: Pick<Scope, "streams">, shared: rea
   throw invalid("ops", `would allow ${shared.join(", ")} nowhere, because each entry of "streams" has its own; add them to those entries`);
 }
 
-/** The stored name of each group of a token with an automatic prefix begins with that prefix. */
-function checkGroupsUnder(namePrefix: string | null, groups: readonly Matcher[]): void {
-  const outside = namePrefix ? groups.map(textOf).find((name) => !name.startsWith(namePrefix)) : undefined;
-  if (outside === undefined) return;
-  throw invalid(
-    "consumerGroups",
-    `has ${JSON.stringify(outside)}, which matches nothing; begin it with the automatic prefix ${namePrefix}`,
-  );
+/** A token without `consumerGroups` gets those of the token that issues it. Throws `bad_request` if a consumer could use none of them. */
+export function withConsumerGroups(scope: Scope, issuer: Scope | null): Scope {
+  const inherited = issuer?.consumerGroups;
+  if (scope.consumerGroups !== undefined || inherited === undefined) return scope;
+  const namePrefix = namePrefixOf(scope);
+  if (namePrefix !== null && inherited.length > 0 && permissionsOf(scope).has("read") && !hasGroupUnder(namePrefix, inherited)) {
+    const problem = `could join no consumer group, because none of its issuer's is under the automatic prefix ${namePrefix}`;
+    throw invalid("scope", `${problem}; use an issuer that has such a group, or allow view instead of read`);
+  }
+  return { ...scope, consumerGroups: inherited };
 }
 
-/** A token without `consumerGroups` gets those of the token that issues it. */
-export function withConsumerGroups(scope: Scope, issuer: Scope | null): Scope {
-  const consumerGroups = scope.consumerGroups ?? issuer?.consumerGroups;
-  return consumerGroups === undefined ? scope : { ...scope, consumerGroups };
+/** The stored name of each group of a token with an automatic prefix begins with that prefix. */
+function hasGroupUnder(namePrefix: string, groups: readonly Matcher[]): boolean {
+  return groups.some((group) => textOf(group).startsWith(namePrefix)) || matchesAllStartingWith(toTextMatchers(groups), namePrefix);
 }
 
 /** Adds the limits that a token asks for, and those that it inherits from the token that issues it. Throws `bad_request`. */
@@ -91,6 +92,12 @@ export function withLimits(scope: Scope, { limits: given }: ScopeInput, issuer: 
 export function namePrefixOf({ streams, autoPrefixStreams }: Scope): string | null {
   const [only] = streams;
   return autoPrefixStreams && streams.length === 1 && only !== undefined && !("exact" in only) ? textOf(only) : null;
+}
+
+/** Returns the absolute form of a name that a token with this `namePrefixOf` uses. */
+export function resolveName(prefix: string | null, name: string): string {
+  if (prefix === null || name.startsWith(prefix)) return name;
+  return `${prefix}${prefix.endsWith("/") ? "" : "/"}${name.replace(/^\/+/, "")}`;
 }
 
 /** Returns the matcher in its usual spelling. Hidden streams have no leading slash, so this also keeps a matcher from naming one. */

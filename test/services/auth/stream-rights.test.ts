@@ -16,9 +16,9 @@ let root: Caller;
 let etl: Caller;
 let issuedCount = 0;
 
-async function issueWith(flags: string) {
+async function issueWith(flags: string, issuer = root) {
   const id = `t${++issuedCount}`;
-  const [json = ""] = (await root.pico(`admin tokens issue ${id} ${flags} --json`)).split("issued id=");
+  const [json = ""] = (await issuer.pico(`admin tokens issue ${id} ${flags} --json`)).split("issued id=");
   const issued = JSON.parse(json);
   return { ...issued, caller: new Caller(node.http, id, issued.token) };
 }
@@ -62,7 +62,7 @@ describe("pico admin tokens issue", () => {
   test.each([
     "--stream /a --stream /b --op read --op append",
     "--op read --op append --stream /a --stream /b",
-    "--op read --stream /a --stream /b --op append",
+    "--op read,append --stream /a --stream /b --op append --op read",
     "--stream /a --op read,append --stream /b",
     "--stream /a --op read,append --stream /b --op append --op read",
   ])("gives all streams the same rights with %s", async (flags) => {
@@ -74,8 +74,77 @@ describe("pico admin tokens issue", () => {
     ["--read --stream /x --op append --prefix /y/", "as in --stream /x --read --prefix /y/ --op append"],
     ["--stream /x --read --stream /y --write --stream /z", "follow each stream with its rights"],
     ["--role viewer --stream /x --write --stream /y", "follow each stream with its rights"],
+    ["--read --stream /x --prefix /y/ --write", "follow each stream with its rights"],
+    ["--write --prefix /y/ --stream /x --read", "follow each stream with its rights"],
   ])("refuses %s", async (flags, remedy) => {
     await expect(issueWith(flags)).rejects.toThrow(remedy);
+  });
+
+  test("takes rights on both sides of a single stream", async () => {
+    expect((await issueWith("--op read --stream /a --op append")).scope.ops).toEqual(["read", "append"]);
+  });
+});
+
+describe("pico auth sign", () => {
+  async function identityOf(flags: string) {
+    const { token } = JSON.parse(await root.pico(`auth sign ${flags} --json`));
+    return new Caller(node.http, "signed", token).http("GET", "/_sys/identity");
+  }
+
+  test("binds each right to the streams before it, and narrows the groups", async () => {
+    const { fullScope } = await identityOf("--stream /a --ops view,head --prefix /b/ --ops append --group etl --group etl-*");
+    expect(fullScope).toMatchObject({
+      streams: [
+        { exact: "/a", ops: ["head", "view"] },
+        { prefix: "/b/", ops: ["append"] },
+      ],
+      ops: [],
+      consumerGroups: [{ exact: "etl" }, { startsWith: "etl-" }],
+    });
+  });
+
+  test.each(["/a --prefix /b/ --ops view,append", "--stream /a --prefix /b/ --ops view --ops append"])(
+    "gives all streams the same rights with %s",
+    async (flags) => {
+      const { scope, fullScope } = await identityOf(flags);
+      expect([new Set(scope.streams), scope.ops, fullScope]).toEqual([
+        new Set([{ exact: "/a" }, { prefix: "/b/" }]),
+        ["view", "append"],
+        undefined,
+      ]);
+    },
+  );
+
+  test.each([
+    "/a --ops view /b --ops append",
+    "/a --ops view --prefix /b/ --ops append",
+    "--ops view --prefix /a/ --prefix /b/ --ops append",
+  ])("refuses %s", async (flags) => {
+    await expect(identityOf(flags)).rejects.toThrow("as in --stream /a --ops view --prefix /b/ --ops append");
+  });
+});
+
+describe("the groups of a token with an automatic prefix", () => {
+  const TENANT = "--prefix /fleet/ --auto-prefix";
+  const issuerOf = async (groups: string): Promise<Caller> => (await issueWith(`--prefix / --read --all-tokens ${groups}`)).caller;
+
+  test("are relative to that prefix", async () => {
+    const { caller, fullScope } = await issueWith(`${TENANT} --read --group own --group /fleet/other-*`);
+    expect(fullScope.consumerGroups).toEqual([{ exact: "/fleet/own" }, { startsWith: "/fleet/other-" }]);
+    const statusOfReset = (group: string) => statusFor(caller, "PUT", `/_groups/${group}/offsets`, resetTo("/telemetry"));
+    expect([await statusOfReset("own"), await statusOfReset("foreign")]).toEqual([204, 403]);
+  });
+
+  test("are not inherited by a consumer that could join none of them", async () => {
+    const issuer = await issuerOf("--group etl");
+    await expect(issueWith(`${TENANT} --read`, issuer)).rejects.toThrow("could join no consumer group");
+    await expect(issueWith(`${TENANT} --read --group etl`, issuer)).rejects.toThrow("wider than its own");
+    expect((await issueWith(`${TENANT} --view`, issuer)).fullScope.consumerGroups).toEqual([{ exact: "etl" }]);
+  });
+
+  test.each(["/fleet/etl", "/fl*"])("are inherited if %s is among them", async (group) => {
+    const { caller } = await issueWith(`${TENANT} --read`, await issuerOf(`--group etl --group ${group}`));
+    expect(await statusFor(caller, "PUT", "/_groups/etl/offsets", resetTo("/telemetry"))).toBe(204);
   });
 });
 
