@@ -114,6 +114,22 @@ describe("a token of 0.10.0", () => {
     ]);
   });
 
+  test("that loses only a queue or a group is reported too", async () => {
+    await storeAsRelease("old-app", "/app");
+    const urlOf = (path: string, name: string): string => `${node.pico}${path}/${encodeURIComponent(name)}`;
+    const addQueue = (name: string) => ok(ROOT, urlOf("/_sys/queues", name), { method: "PUT", body: { source: "/app/jobs" } });
+    const addGroup = (name: string) =>
+      ok(ROOT, `${urlOf("/_groups", name)}/offsets`, { method: "PUT", body: { offsets: { "/app/jobs": { position: 0 } } } });
+    const details = () => checkTokenPrefixes(metadata.view, Date.now()).flatMap(({ detail }) => (detail.includes("old-app") ? detail : []));
+    await addQueue("/app/jobs");
+    await addGroup("/app/workers");
+    expect(details()).toEqual([]);
+    await addGroup("/app-workers");
+    expect(details()).toEqual([expect.stringContaining('the group "/app-workers"')]);
+    await addQueue("/apples");
+    expect(details()).toEqual([expect.stringContaining('the queue "/apples"')]);
+  });
+
   test("is listed with the scope that it had, and with its meaning beside that", async () => {
     const { scope, fullScope } = await ok(await storeAsRelease("old-listed", "/mail-"), `${node.pico}/_sys/identity`);
     expect([scope.streams, fullScope.streams]).toEqual([[{ prefix: "/mail-" }], [{ startsWith: "/mail-" }]]);
