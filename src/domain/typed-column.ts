@@ -24,7 +24,7 @@ export interface TypedColumn {
   readonly type: ColumnType;
   /** The field, with a dot between the levels of nested objects: `user.id`. */
   readonly path: string;
-  /** For a column of numbers: the server widens its type when a number does not fit, which would otherwise be null. @default false */
+  /** The server widens its type when a number does not fit, which would otherwise be null. @default false */
   readonly autoWiden?: boolean;
 }
 
@@ -49,6 +49,11 @@ export function nearestDecimalType(precision: number, scale: number): ColumnType
 
 export function isNumberType(type: ColumnType): boolean {
   return type === "long" || type === "double" || kindOf(type) === "decimal";
+}
+
+/** Whether some numbers do not fit the type. */
+export function canWiden(type: ColumnType): boolean {
+  return type !== "string" && type !== "json";
 }
 
 /**

@@ -13,11 +13,11 @@ import type { Misfits } from "../commands/table-commands.ts";
 import { isTableProgress, NO_PROGRESS, scopeIdOf } from "../state/file-export.ts";
 import { type Backfill, isStaleFile, type StoredColumn, type TablePointer, withFilesDue } from "../state/table-export.ts";
 import type { MetadataState } from "../tables/state.ts";
-import { finishWidening } from "./columns.ts";
 import type { ApplyContext } from "./context.ts";
 import { finishedFile } from "./files.ts";
 import { exportedStream, isRejection } from "./stream.ts";
 import { changeTableExport, streamsOfScope, tableExportOf } from "./table-scope.ts";
+import { finishWidening } from "./widening.ts";
 
 /** A file waits for those of other segments for this share of the interval, so that they need only one snapshot. */
 const COMMIT_DELAY_SHARE = 1 / 5;

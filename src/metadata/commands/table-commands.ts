@@ -76,9 +76,15 @@ export const TABLE_COMMANDS = {
     fields: { scopeId: varint, columns: list(struct({ ...COLUMN_FIELDS, autoWiden: flag })), isBackfill: flag },
   },
   /** Gives columns with `autoWiden` wider types: at once for plain files, and at the end of a backfill for a table. */
-  widen_columns: { number: 181, since: 17, fields: { scopeId: varint, columns: list(struct({ columnId: varint, type: columnType })) } },
+  widen_columns: {
+    number: 181,
+    since: 17,
+    fields: { scopeId: varint, columns: list(struct({ columnId: varint, from: columnType, to: columnType })) },
+  },
   /** Precedes the encoding of the first plain Parquet file. */
   freeze_column_names: { number: 182, since: 17, fields: { scopeId: varint } },
+  /** Drops the pending columns and turns `autoWiden` off, so that a final export need not wait for a backfill that fails. */
+  stop_widening: { number: 183, since: 17, fields: { scopeId: varint } },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

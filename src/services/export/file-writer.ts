@@ -127,14 +127,16 @@ export class FileWriter {
     if (format === "parquet" && this.#exportOf(entry).standardNames?.isFrozen === false) {
       await this.propose({ type: "freeze_column_names", scopeId });
     }
-    if (format === "iceberg" && this.#canWiden(entry) && this.#exportOf(entry).widening?.pending.length) throw new Superseded();
+    if (format === "iceberg" && this.#exportOf(entry).widening?.pending.length) {
+      if (this.#mustStopWaiting(entry)) await this.propose({ type: "stop_widening", scopeId });
+      throw new Superseded();
+    }
     const key = this.#keyOf(entry, range);
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
     const bytesMax = isTyped ? Math.min(this.fileBytes, this.#budgets.typedFileBytes) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
-      const name = sourceName(this.deps.metadata.view, entry);
-      if (this.#canWiden(entry) && (await widenColumns(this.deps, { scopeId, name }, file.columns, file.marks))) throw new Superseded();
+      await this.#requireWideColumns(entry, file);
       const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : file.sizeBytes };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
@@ -167,7 +169,12 @@ export class FileWriter {
     const exists = (await store.size(plan.key)) !== null;
     // With typed columns it is encoded again, to count the values that do not fit.
     if (exists && plan.format === "iceberg" && this.#columnsOf(entry).length === 0) return { to: plan.to, misfits: [] };
-    if (!exists) return this.#encode(entry, from, plan.to, unlimited, (file) => this.#create(plan, file));
+    if (!exists) {
+      return this.#encode(entry, from, plan.to, unlimited, async (file) => {
+        await this.#requireWideColumns(entry, file);
+        await this.#create(plan, file);
+      });
+    }
     const { misfits } = await this.#encode(entry, from, Math.min(end, plan.to), unlimited, (file) => this.#checkFound(plan, file));
     return { to: plan.to, misfits };
   }
@@ -180,10 +187,16 @@ export class FileWriter {
     for (const { count } of misfits) this.counts.misfits += count;
   }
 
-  /** The columns of a deleted stream no longer change, so its last files must not wait for that. */
-  #canWiden(entry: StreamEntry): boolean {
+  /** Throws `Superseded` if a number of the file needs a wider column. */
+  async #requireWideColumns(entry: StreamEntry, { columns, marks }: EncodedFile): Promise<void> {
+    const scope = { scopeId: scopeIdOf(entry), name: sourceName(this.deps.metadata.view, entry) };
+    if (await widenColumns(this.deps, scope, columns, marks)) throw new Superseded();
+  }
+
+  /** Nobody can state a type for a deleted stream, and its export is given up if it keeps failing. Rows with nulls still have their bodies. */
+  #mustStopWaiting(entry: StreamEntry): boolean {
     const scope = tableExportOf(this.deps.metadata.view, scopeIdOf(entry));
-    return scope !== null && !isDeletedScope(scope);
+    return scope !== null && isDeletedScope(scope) && Boolean(scope.backfill?.error ?? scope.table?.error ?? entry.files?.error);
   }
 
   #exportOf(entry: StreamEntry): TableExport {

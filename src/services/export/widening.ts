@@ -2,13 +2,27 @@
  * Widens the columns with `autoWiden` when a number does not fit, before any reader can see a null in its place.
  *
  * The file that has met the number is discarded, and is encoded again once the column is wider. A table first gets the wider column in all
- * its rows, by a backfill. If that meets an earlier number which the wider type cannot hold, the column is widened again. Each step leads
- * away from `long` and towards `string`, which holds every number as it is written, so this ends.
+ * its rows, by a backfill. If that meets an earlier number which the wider type cannot hold, the column is widened again. This ends, because
+ * each step leads to the right, and `string` holds every number as it is written:
+ *
+ * ```
+ *  long ─▶ decimals of up to 9 places ─▶ double ─▶ decimals of more places ─▶ string
+ * ```
  */
-import { type ColumnType, DECIMAL_PRECISION_MAX, DEFAULT_DECIMAL, decimalDigitsOf, decimalType } from "../../domain/typed-column.ts";
+import {
+  type ColumnType,
+  DECIMAL_PRECISION_MAX,
+  DEFAULT_DECIMAL,
+  decimalDigitsOf,
+  decimalType,
+  isNumberType,
+  type TypedColumn,
+} from "../../domain/typed-column.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { FileColumn } from "./formats/column-extractor.ts";
+import { columnsFlag } from "./formats/column-list.ts";
 import { type ColumnMarks, digitCountIn, type Mark } from "./formats/column-marks.ts";
 
 const DEFAULT_SCALE = decimalDigitsOf(DEFAULT_DECIMAL).scale;
@@ -33,7 +47,7 @@ export async function widenColumns(
     return type === null ? [] : [{ column, type }];
   });
   if (changes.length === 0) return false;
-  const requests = changes.map(({ column, type }) => ({ columnId: column.id, type }));
+  const requests = changes.map(({ column, type }) => ({ columnId: column.id, from: column.type, to: type }));
   if (!(await metadata.propose({ type: "widen_columns", scopeId, columns: requests }).outcome).applied) return true;
   for (const { column, type } of changes) {
     log.info("widening a typed column for a number that does not fit it", {
@@ -50,10 +64,21 @@ export async function widenColumns(
 export function nextWiderType(type: ColumnType, marks: readonly Mark[]): ColumnType | null {
   const whole = digitCountIn(marks, "whole");
   if (whole === null) return null;
+  if (!isNumberType(type)) return "string";
   const scale = Math.max(digitCountIn(marks, "scale") ?? 0, decimalDigitsOf(type).scale);
-  // Such numbers come from floating point, and would outgrow any decimal.
-  if (type === "long" && (scale > DEFAULT_SCALE || whole > DECIMAL_PRECISION_MAX)) return "double";
-  const fitting = [DEFAULT_SCALE, FLOATING_POINT_SCALE, scale].find((each) => each >= scale && whole + each <= DECIMAL_PRECISION_MAX);
+  if (type !== "double" && decimalDigitsOf(type).scale <= DEFAULT_SCALE) {
+    // Other numbers come from floating point, and would outgrow any decimal.
+    return scale <= DEFAULT_SCALE && whole + DEFAULT_SCALE <= DECIMAL_PRECISION_MAX ? DEFAULT_DECIMAL : "double";
+  }
+  const fitting = [FLOATING_POINT_SCALE, scale].find(
+    (each) => each >= scale && each > DEFAULT_SCALE && whole + each <= DECIMAL_PRECISION_MAX,
+  );
   const wider = fitting === undefined ? null : decimalType(DECIMAL_PRECISION_MAX, fitting);
   return wider === null || wider === type ? "string" : wider;
+}
+
+/** For the error of a backfill that keeps a table's new rows waiting. `column` has its narrow type. */
+export function describeFailedWidening(name: string, column: TypedColumn, reason: string): string {
+  const command = `pico topic set ${shellQuote(name)} ${columnsFlag(column)}`;
+  return `new rows wait for a wider column ${column.name}; to export them with nulls in it instead, run ${command}. Its backfill failed: ${reason}`;
 }

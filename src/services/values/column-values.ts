@@ -7,6 +7,7 @@ import {
   type ColumnKind,
   type ColumnType,
   DECIMAL_PRECISION_MAX,
+  DEFAULT_DECIMAL,
   DOUBLE_DIGITS,
   decimalDigitsOf,
   kindOf,
@@ -81,7 +82,15 @@ export function isKeptAsDouble(json: string): boolean {
   if (number === null) return false;
   const { digits, point } = number;
   const looksFloating = /[eE]/.test(json) || (digits.length > point && point < DOUBLE_DIGITS);
-  return (looksFloating && digits.length <= PRINTED_DOUBLE_DIGITS) || holdsExactly("double", json);
+  if (looksFloating && digits.length <= PRINTED_DOUBLE_DIGITS) return true;
+  // JavaScript and Go print a double below 1e21 without an exponent, and with zeros in place of its last digits.
+  return holdsExactly("double", json) || String(Number(json)) === json;
+}
+
+/** Whether `double` is the type for this value of a sample: it holds it exactly, or the value is a long fraction from floating point. */
+export function suitsDouble(json: string): boolean {
+  if (holdsExactly("double", json)) return true;
+  return toDouble(json) !== null && /^-?\d+\.\d+/.test(json) && isKeptAsDouble(json) && !holdsExactly(DEFAULT_DECIMAL, json);
 }
 
 /** Whether the value is an empty cell, which stands for null unless a column holds text. */

@@ -7,7 +7,7 @@ const Column = Type.Object({
   name: Type.String({ description: "Letters, digits and underscores" }),
   type: Type.Union([...COLUMN_KINDS.map((kind) => Type.Literal(kind)), Type.String({ pattern: "^decimal\\(\\d+,\\d+\\)$" })]),
   path: Type.Optional(Type.String({ description: "The field of the JSON body, such as `user.id`. By default it is the name" })),
-  autoWiden: Type.Optional(Type.Boolean({ description: "For a column of numbers: the server widens its type when a number does not fit" })),
+  autoWiden: Type.Optional(Type.Boolean({ description: "The server widens the type when a number does not fit" })),
 });
 
 /** The schema of a value that is not null. A number has a maximum only if its declaration has one. */

@@ -129,8 +129,8 @@ export async function startTableStage({
       return table;
     },
     /** Returns the values of a column in each file of the current snapshot. */
-    async files(fieldId: number): Promise<unknown[][]> {
-      const { directory, pointer } = stage.table();
+    async files(fieldId: number, table?: Table): Promise<unknown[][]> {
+      const { directory, pointer } = table ?? stage.table();
       const manifests = await directory.readManifests((await directory.readVersion(pointer.version)).snapshots.at(-1));
       const entries = (await Promise.all(manifests.map((manifest) => directory.readEntries(manifest)))).flat();
       const valuesOf = async (url: string) => (await readParquetColumns(await directory.read(url))).get(fieldId) ?? [];

@@ -3,8 +3,8 @@
 import { standardNameLike } from "../../../domain/standard-columns.ts";
 import {
   COLUMN_KINDS,
+  canWiden,
   DECIMAL_PRECISION_MAX,
-  isNumberType,
   parseColumnType,
   TYPED_COLUMNS_MAX,
   type TypedColumn,
@@ -120,7 +120,7 @@ function readColumn(item: unknown): TypedColumn {
   }
   if (name.toLowerCase() === PARTITION_NAME) throw invalid(`a table's partition has the name ${quoteInput(name)}; choose another name`);
   if (typeof autoWiden !== "boolean") throw invalid(`autoWiden of column ${shown} must be true or false`);
-  return { name, type, path, ...(autoWiden && isNumberType(type) && { autoWiden }) };
+  return { name, type, path, ...(autoWiden && canWiden(type) && { autoWiden }) };
 }
 
 function invalid(message: string): PicoError {

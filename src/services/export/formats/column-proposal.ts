@@ -14,7 +14,7 @@ import {
 import { unquote, visitMembers } from "../../../lib/encoding/json-text.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
-import { digitsOf, holdsExactly, isBlank, parseEpoch } from "../../values/column-values.ts";
+import { digitsOf, holdsExactly, isBlank, parseEpoch, suitsDouble } from "../../values/column-values.ts";
 import { jsonOf } from "../../values/json-body.ts";
 import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
 
@@ -31,7 +31,7 @@ const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|creat
 const DURATION_NAME = /(?:^|[^a-z])(?:cpu|elapsed|duration|latency|response|total|wait)[^a-z]?time/;
 /**
  * For the whole numbers of plain files. It leaves digits free, so that engines can read it together with `decimal(38,18)`, to which it
- * widens. DuckDB would round that to nine digits after the point beside a `decimal(38,9)`.
+ * can widen. DuckDB would round that to nine digits after the point beside a `decimal(38,9)`.
  */
 const WIDE_WHOLE_TYPE = "decimal(29,9)";
 const ID_NAME = /(?:^|[^a-z])id$/;
@@ -219,7 +219,7 @@ function typeOf(path: string, sample: readonly string[], isTable: boolean): Colu
   const name = path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
   const wholeType = isTable || ID_NAME.test(name) ? "long" : WIDE_WHOLE_TYPE;
   const candidates = [...timeTypesOf(name, values), ...numberTypesOf(values, hasNotFinite, wholeType)];
-  return candidates.find((type) => values.every((json) => holdsExactly(type, json))) ?? "string";
+  return candidates.find((type) => values.every((json) => (type === "double" ? suitsDouble(json) : holdsExactly(type, json)))) ?? "string";
 }
 
 /** A string of digits stays a string, because it may be a code such as 007. */

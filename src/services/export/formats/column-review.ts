@@ -16,7 +16,7 @@ import {
   type TypedColumn,
 } from "../../../domain/typed-column.ts";
 import { unquote } from "../../../lib/encoding/json-text.ts";
-import { converterOf, digitsOf, holdsExactly, isBareNumber, isBlank } from "../../values/column-values.ts";
+import { converterOf, digitsOf, holdsExactly, isBareNumber, isBlank, suitsDouble } from "../../values/column-values.ts";
 import { FieldFinder } from "../../values/field-finder.ts";
 import { type DeclaredField, isNotFinite, objectsOf, scaleOf } from "./column-proposal.ts";
 
@@ -65,7 +65,7 @@ function reviewColumn(column: TypedColumn, declared: readonly ColumnType[], valu
   const numbers = values.filter(isBareNumber);
   const type = widen(column.type, declared, numbers);
   if (type !== column.type) suggestions.push({ kind: "narrow", type });
-  const misfits = values.filter((json) => (type === "double" ? !holdsExactly(type, json) : converterOf(type)(json) === null));
+  const misfits = values.filter((json) => (type === "double" ? !suitsDouble(json) : converterOf(type)(json) === null));
   if (misfits.length > 0) suggestions.push({ kind: "misfit", values: misfits, type: typeForAll(type, values) });
   if (type === "string") suggestions.push(...reviewText(declared, values));
   return suggestions;

@@ -93,8 +93,8 @@ test.each([
   await append(`/${name}`, `{"id":${LARGE_ID},"price":19.99,"item":{"share":0.30000000000000004,"ref":${LARGE_ID}}}`);
   await flush(`/${name}`);
   await expectTable(`default.${name}`, "id,price,item_ref", [
-    "1 20.000000000 0.500000000",
-    `${LARGE_ID} 19.990000000 ${LARGE_ID}.000000000`,
+    "1 20.000000000 0.500000000000000000",
+    `${LARGE_ID} 19.990000000 ${LARGE_ID}.000000000000000000`,
   ]);
   expect(await readRows({ table: `default.${name}` }, "item_share")).toEqual(["0.30000000000000004", "1.0"]);
   expect((await client().topic(`/${name}`).flushFiles()).columnNotes).toBeUndefined();
@@ -120,5 +120,5 @@ test("new plain files get a wider type for a number that even the wide guess can
   await append("/shares", '{"share":0.30000000000000004}');
   const directory = await flush("/shares");
   const query = `select count(share), sum(share) from read_parquet('${directory}/*/*.parquet', union_by_name = true)`;
-  expect(JSON.parse(await runScript("query.py", query))).toEqual([[[2, "1.300000000000000040"]]]);
+  expect(JSON.parse(await runScript("query.py", query))).toEqual([[[2, 1.3]]]);
 });

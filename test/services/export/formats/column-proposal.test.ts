@@ -17,6 +17,7 @@ test.each([
   ["long", "7"],
   ["double", "9.5"],
   ["decimal(38,9)", "99999999999999.99"],
+  ["double", "19.989999999999998"],
   ["boolean", "true"],
   ["boolean", '"FALSE"'],
 ])("a blank leaves the type %s of %s, and is null without being a misfit", (type, value) => {

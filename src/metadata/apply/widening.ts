@@ -1,0 +1,102 @@
+/**
+ * Applies the commands that widen the columns with `autoWiden`, also during a final export.
+ *
+ * Invariants:
+ * - Wider columns are pending only while a backfill runs. They replace the narrow ones when it has filled them in every row, so no
+ *   snapshot of a table that is turned on lacks a value because of the change.
+ * - No file that was encoded before a widening joins the table's waiting files after its start, so the backfill knows all such files.
+ */
+import { canWiden } from "../../domain/typed-column.ts";
+import type { Outcome } from "../commands/command.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
+import type { StreamEntry } from "../state/entries.ts";
+import { isTableProgress } from "../state/file-export.ts";
+import { isRunning, isStaleFile, NO_WIDENING, type StoredColumn, widenedColumnsOf } from "../state/table-export.ts";
+import type { View } from "../state/view.ts";
+import type { MetadataState } from "../tables/state.ts";
+import { noteFormerColumns, startBackfill } from "./columns.ts";
+import type { ApplyContext } from "./context.ts";
+import { changeTableExport, tableExportOf } from "./table-scope.ts";
+
+/** Any live registration can propose it. A request for a column that has changed meanwhile is ignored. */
+export function applyWidenColumns({ state }: ApplyContext, { scopeId, columns: requests }: CommandOf<"widen_columns">): Outcome {
+  const scope = tableExportOf(state, scopeId);
+  if (scope?.columns === undefined) return rejected("unknown_stream");
+  const { widening = NO_WIDENING } = scope;
+  const wider = widenedColumnsOf(scope).flatMap((column) => {
+    const request = requests.find(({ columnId, from }) => columnId === column.id && from === column.type);
+    return request !== undefined && widening.columnIds.includes(column.id) ? [{ ...column, type: request.to }] : [];
+  });
+  // Plain files do not wait for the backfill of a table that they have replaced.
+  const isImmediate = scope.table === undefined || streamsInExport(state, scopeId).some(({ files }) => files?.format === "parquet");
+  if (wider.length === 0 && !(isImmediate && widening.pending.length > 0)) return rejected("not_due");
+  // Without a table, a column keeps its id, and with that the count and the marks of the misfits that its earlier files still have.
+  if (scope.table === undefined) changeTableExport(state, scopeId, { widening: { ...widening, pending: wider } });
+  else if (wider.length > 0) startWidening(state, scopeId, wider);
+  if (isImmediate) replaceNarrowColumns(state, scopeId);
+  return done();
+}
+
+export function applyStopWidening({ state }: ApplyContext, { scopeId }: CommandOf<"stop_widening">): Outcome {
+  if (!tableExportOf(state, scopeId)?.widening?.pending.length) return rejected("not_due");
+  changeTableExport(state, scopeId, { widening: NO_WIDENING });
+  return done();
+}
+
+/** Puts the pending columns in the place of the narrow ones, if their backfill has finished. */
+export function finishWidening(state: MetadataState, scopeId: number): void {
+  const scope = tableExportOf(state, scopeId);
+  if (scope?.widening?.pending.length && !isRunning(scope.backfill)) replaceNarrowColumns(state, scopeId);
+}
+
+/** Whether a new file of the table may lack a wider column, because it was begun before the latest backfill. */
+export function mayLackWiderColumn(view: View, scopeId: number, key: string): boolean {
+  const { widening, backfill } = tableExportOf(view, scopeId) ?? {};
+  return widening !== undefined && backfill !== undefined && isStaleFile(key, backfill);
+}
+
+function startWidening(state: MetadataState, scopeId: number, wider: readonly StoredColumn[]): void {
+  const { columns, widening = NO_WIDENING } = tableExportOf(state, scopeId) ?? {};
+  if (columns === undefined) return;
+  const added = wider.map((column, at) => ({ ...column, id: columns.nextColumnId + at }));
+  const kept = widening.pending.filter(({ name }) => added.every((column) => column.name !== name));
+  const pending = [...kept, ...added].map(withoutMisfits);
+  const list = columns.list.map(withoutMisfits);
+  const columnIds = idsToWiden([...list, ...pending], [...widening.columnIds, ...added.map(({ id }) => id)]);
+  changeTableExport(state, scopeId, {
+    columns: { schemaId: columns.schemaId + 1, nextColumnId: columns.nextColumnId + added.length, list },
+    widening: { columnIds, pending },
+  });
+  startBackfill(state, scopeId);
+  // The records of a planned file are encoded again under another key. If the file exists, no snapshot ever lists it.
+  for (const entry of streamsInExport(state, scopeId)) {
+    if (entry.files?.plan && isTableProgress(entry)) state.putStream({ ...entry, files: { ...entry.files, plan: null } });
+  }
+}
+
+function replaceNarrowColumns(state: MetadataState, scopeId: number): void {
+  const scope = tableExportOf(state, scopeId);
+  if (scope?.columns === undefined || scope.widening === undefined) return;
+  const list = widenedColumnsOf(scope);
+  changeTableExport(state, scopeId, {
+    columns: { ...scope.columns, schemaId: scope.columns.schemaId + 1, list },
+    widening: { columnIds: idsToWiden(list, scope.widening.columnIds), pending: [] },
+  });
+  noteFormerColumns(state, scopeId, scope.columns);
+}
+
+/** Unlike `streamsOfScope`, this also returns those of a deleted stream or topic. */
+function streamsInExport(view: View, scopeId: number): StreamEntry[] {
+  if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
+  const entry = view.streamById(scopeId);
+  return entry === null ? [] : [entry];
+}
+
+/** Keeps the ids of those columns that can still get wider. */
+function idsToWiden(columns: readonly StoredColumn[], ids: readonly number[]): number[] {
+  return columns.filter(({ id, type }) => ids.includes(id) && canWiden(type)).map(({ id }) => id);
+}
+
+function withoutMisfits(column: StoredColumn): StoredColumn {
+  return { ...column, misfitCount: 0 };
+}
