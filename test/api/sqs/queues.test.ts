@@ -64,6 +64,14 @@ describe("a queue", () => {
     expect(await (await fetch(`${node.pico}/events?format=raw`)).text()).toBe("old");
   });
 
+  test("can be deleted and created again on a stream that keeps its messages", async () => {
+    await fetch(`${node.pico}/prepared`, { method: "PUT" });
+    const queue = await client.createQueue("prepared");
+    await queue.call("SendMessage", { MessageBody: "first" });
+    await queue.call("DeleteQueue");
+    expect(await (await client.createQueue("prepared")).receiveBodies()).toEqual(["first"]);
+  });
+
   test("is refused if the stream of its name has records", async () => {
     await fetch(`${node.pico}/history`, { method: "PUT", body: "old" });
     await expect(client.createQueue("history")).rejects.toThrow("already has records, which would become messages");

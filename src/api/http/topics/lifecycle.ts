@@ -21,7 +21,10 @@ const createHeaders = compileFields("header", Type.Object({ "content-type": Cont
 /** Serves any request for a whole topic that is neither an append nor a read. */
 export function serveLifecycle(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   const head = () => headOfTopic(protocol, exchange, name);
-  if (exchange.method === "PUT") return createOrKeep(exchange, () => createTopic(protocol, exchange, name), head);
+  if (exchange.method === "PUT") {
+    protocol.context.queues.checkStreamCreation(name);
+    return createOrKeep(exchange, () => createTopic(protocol, exchange, name), head);
+  }
   if (exchange.method === "HEAD") return head();
   if (exchange.method === "DELETE") return deleteTopic(protocol, exchange, name);
   throw methodNotAllowed(exchange);

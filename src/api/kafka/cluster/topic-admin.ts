@@ -31,6 +31,15 @@ export class TopicAdmin {
     }
   }
 
+  /** Throws if a queue has taken the name for its jobs. Applications ignore `TOPIC_ALREADY_EXISTS`, and would go on to send events there. */
+  checkNotQueue(name: string): void {
+    try {
+      this.context.queues.checkStreamCreation(name);
+    } catch (error) {
+      throw this.#convert(error, { conflict: "INVALID_TOPIC_EXCEPTION" });
+    }
+  }
+
   #exists(name: string): boolean {
     const { view } = this.context.metadata;
     return view.streamByName(name) !== null || (view.topics.byName(name)?.status ?? "deleting") !== "deleting";

@@ -31,6 +31,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
         async run(topic) {
           const name = authorizeTopic(topic.name, grant, "create");
           await context.queues.revealOutput(name, "follow");
+          admin.checkNotQueue(name);
           admin.checkFree(name);
           checkNotInternal(topic.name);
           const numPartitions = partitionCountOf(context, topic);

@@ -35,6 +35,14 @@ async function overridesOf(resourceName: string) {
 
 const listed = async () => (await client.request("Metadata", 12, { topics: null })).topics.map(({ name }) => name);
 
+test("a topic with the name of a queue is refused with an error that applications do not ignore", async () => {
+  const url = `${node.http.pico}/_sys/queues/emails`;
+  await ok(null, url, { method: "PUT", body: {} });
+  const refusal = { errorCode: ERROR_CODES.INVALID_TOPIC_EXCEPTION, errorMessage: expect.stringContaining('jobs of queue "emails"') };
+  expect(await create({ name: "emails" })).toMatchObject(refusal);
+  await ok(null, url, { method: "DELETE" });
+});
+
 test.each([1, 3])("a topic with %i partitions is created, changed, grown and deleted", async (numPartitions) => {
   const name = `life.${numPartitions}`;
   const resource = { resourceType: TOPIC, resourceName: name };

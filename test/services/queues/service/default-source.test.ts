@@ -1,8 +1,11 @@
 /** A queue and a stream of events cannot share a name by accident. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { PermanentError, PicoClient } from "../../../../src/client/index.ts";
+import { settled } from "../../../support/manual-clock.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
+import { record } from "../../../support/test-node.ts";
 import { ok, statusOf } from "../../auth/secure-cluster.ts";
+import { NodeGroup } from "../../ownership/node-group.ts";
 
 let node: MemoryNode;
 let client: PicoClient;
@@ -70,6 +73,67 @@ test("a queue that is deleted and created again gets the jobs that its source ha
   expect(await readyCountOf("again")).toBe(1);
 });
 
+test.each(SHAPES)("a program that prepares a %s can delete its queue and create it again", async (shape, headers) => {
+  const queue = client.queue(`renewed-${shape}`);
+  for (let start = 1; start <= 3; start++) {
+    await ok(null, `${node.pico}/${queue.name}`, { method: "PUT", headers });
+    await queue.ensure();
+    await queue.send(start);
+    expect(await readyCountOf(queue.name)).toBe(start);
+    await queue.delete();
+  }
+});
+
+test("a queue can be created again after a job was sent during its delete", async () => {
+  using nodes = new NodeGroup();
+  const { queues, cluster, topics } = await nodes.start(1);
+  await settled(cluster.ensure("/busy"));
+  await settled(queues.create("busy", {}));
+  await settled(cluster.append("/busy", [record("before")]));
+  const changeStream = topics.changeStream.bind(topics);
+  spyOn(topics, "changeStream").mockImplementationOnce(async (...values) => {
+    await cluster.append("/busy", [record("during")]);
+    return changeStream(...values);
+  });
+  await settled(queues.delete("busy"));
+  await settled(queues.create("busy", {}));
+  expect((await settled(queues.describe("busy"))).ready).toBe(2);
+});
+
+test("a queue that has named its source can be created again without naming it", async () => {
+  await createWithEvent("once-named");
+  const queue = client.queue("once-named");
+  await queue.create({ source: "/once-named" });
+  await queue.delete();
+  await queue.ensure();
+  expect(await readyCountOf("once-named")).toBe(1);
+});
+
+test("records that were appended since a queue was deleted are events", async () => {
+  const queue = client.queue("reused");
+  await queue.create();
+  await queue.send(1);
+  await queue.delete({ keepSource: true });
+  await client.stream("/reused").ensure();
+  await append("reused");
+  await expect(queue.create()).rejects.toMatchObject({ code: "conflict" });
+});
+
+test("records that a deleted queue has skipped are still events", async () => {
+  await createWithEvent("history");
+  const queue = client.queue("history");
+  await queue.create({ start: "now" });
+  await queue.delete();
+  await expect(queue.create()).rejects.toMatchObject({ code: "conflict" });
+});
+
+test("the jobs of a deleted queue of another name are not taken for the queue's own", async () => {
+  await createWithEvent("payments");
+  await client.queue("billing").create({ source: "/payments" });
+  await client.queue("billing").delete();
+  await expect(client.queue("payments").create()).rejects.toMatchObject({ code: "conflict" });
+});
+
 test("a dead-letter queue can be created after its first letter", async () => {
   const queue = client.queue("failing");
   await queue.create({ deadLetters: "/failed" });
@@ -103,4 +167,23 @@ test("a source that its queue has named can be ensured", async () => {
   await client.queue("named").create({ source: "/named" });
   await client.queue("named").ensure();
   expect(await client.stream("/named").ensure()).toMatchObject({ isNew: false });
+});
+
+test("the stream that a queue has created cannot be ensured after it has gained partitions", async () => {
+  await client.queue("grown").create();
+  await ok(null, `${node.pico}/_streams/grown`, { method: "PATCH", body: { partitions: 2 } });
+  await expect(client.topic("/grown").ensure({ partitions: 2 })).rejects.toMatchObject({ code: "conflict" });
+  const put = { method: "PUT", headers: { "content-type": "application/octet-stream" } };
+  expect(await statusOf(null, `${node.durableStreams}/grown`, put)).toBe(409);
+});
+
+test.each([
+  ["kept-named", { source: "/kept-named" }],
+  ["kept-unnamed", {}],
+])("the source that a deleted queue has left can be ensured beside the next queue %s", async (name, settings) => {
+  const queue = client.queue(name);
+  await queue.create();
+  await queue.delete({ keepSource: true });
+  await queue.create(settings);
+  expect(await client.stream(`/${name}`).ensure()).toMatchObject({ isNew: false });
 });
