@@ -9,14 +9,15 @@ import { markTabs, statTile } from "../pages/page-parts.js";
 import { queueHref, queuesHref, streamHref } from "../routes.js";
 import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls.js";
 import { makeRemovalPanel } from "./dialogs/removal.js";
-import { makeFairness } from "./fairness.js";
-import { makeHiddenErrors } from "./hidden-errors.js";
+import { FAIRNESS } from "./fairness.js";
+import { HIDDEN_ERRORS } from "./hidden-errors.js";
 import { describeKeyRate, describePausedKeys, mayBlockKeys } from "./key-limits.js";
 import { makeKeys } from "./keys.js";
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
 import { makeJobs } from "./panel/jobs.js";
 import { openSendDialog } from "./sending.js";
+import { makeTogglePanel } from "./toggle-panel.js";
 import { lacksWorker } from "./workers.js";
 
 const VIEW_LABELS = { jobs: "Jobs", keys: "Keys", charts: "Charts", schedules: "Schedules", settings: "Settings" };
@@ -47,8 +48,8 @@ export function makeOverview(name, { feed, refresh, navigate, signal }) {
   const schedules = makeSchedules(name, (ref) => navigate(queueHref(name, { job: ref })), signal);
   const settings = [
     makeLimits(name, refresh),
-    makeFairness(name, refresh),
-    makeHiddenErrors(name, refresh),
+    makeTogglePanel(name, refresh, FAIRNESS),
+    makeTogglePanel(name, refresh, HIDDEN_ERRORS),
     makeRemovalPanel(name, { refresh, navigate }),
   ];
   const nodesOf = (parts) => parts.map(({ node }) => node);

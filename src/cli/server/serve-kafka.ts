@@ -2,16 +2,10 @@
 
 import { hostname } from "node:os";
 import { GROUP_SESSION_MS_MIN, KAFKA_SESSION_MS_MAX, PARTITIONS_MAX } from "../../domain/limits.ts";
-import { PicoError } from "../../lib/errors.ts";
-import {
-  formatListenAddress,
-  isWildcardAddress,
-  type KafkaListenerSettings,
-  type ListenAddress,
-  type Settings,
-} from "../../node/config/settings.ts";
-import { assertBindAllowed, type FlagValues, invalidFlagValue, parseListenAddress, type RawValue } from "../framework/flag-values.ts";
+import { isWildcardAddress, type KafkaListenerSettings, type ListenAddress, type Settings } from "../../node/config/settings.ts";
+import { type FlagValues, invalidFlagValue, parseListenAddress, type RawValue } from "../framework/flag-values.ts";
 import { invalidDuration, parseDuration } from "../framework/quantities.ts";
+import { checkFurtherListener } from "./further-listener.ts";
 import { type NetworkInterfaces, reachableHosts } from "./own-address.ts";
 
 const KAFKA_PORT = 9092;
@@ -30,7 +24,8 @@ export function readKafkaSettings(
   const given = values.text("--kafka-listen");
   const advertise = values.text("--kafka-advertise");
   const avoidsDefaultPort = advertise === null && mayShareHost(values, settings);
-  const listen = given === null ? { host: "127.0.0.1", port: avoidsDefaultPort ? 0 : KAFKA_PORT } : readListen(given, values, settings);
+  const listen = given === null ? { host: "127.0.0.1", port: avoidsDefaultPort ? 0 : KAFKA_PORT } : parseAddress(given);
+  if (given !== null) checkFurtherListener("--kafka-listen", listen, values, settings);
   return {
     listen,
     // An advertised address would lead to whatever has taken the port.
@@ -58,20 +53,6 @@ function mayShareHost(values: FlagValues, { metadata, admin, pico, durableStream
   const adminPort = admin?.listen.port ?? 0;
   const isClusterNode = metadata.kind === "postgres" || values.text("--node-id") !== null;
   return isClusterNode || (adminPort > 9090 && adminPort < 9100) || (pico ?? durableStreams)?.listen.port === 0;
-}
-
-function readListen(given: RawValue, values: FlagValues, { auth, pico, durableStreams, admin }: Settings): ListenAddress {
-  const listen = parseAddress(given);
-  assertBindAllowed(given.origin, listen, values.isOn("--insecure-allow-remote") || auth?.isRequired === true);
-  const others = [
-    ["--listen", pico ?? durableStreams],
-    ["--ds-listen", durableStreams],
-    ["--admin-listen", admin],
-  ] as const;
-  const [flag] = others.find(([, other]) => other?.listen.host === listen.host && other.listen.port === listen.port) ?? [];
-  if (flag === undefined || listen.port === 0) return listen;
-  const message = `--kafka-listen and ${flag} are both ${formatListenAddress(listen)}; give each listener its own port`;
-  throw new PicoError("settings", message, { flag: "--kafka-listen" });
 }
 
 function readAdvertised(given: RawValue): ListenAddress {
