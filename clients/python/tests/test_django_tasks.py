@@ -244,6 +244,8 @@ class TestATaskThatRaises:
         with urllib.request.urlopen(pico.signed_url(pico.queue(name).job(result.id).output_stream()).partition("?")[0]) as response:
             events = response.read().decode()
         assert ("the queue hides errors" in events, "declined" in events) == (True, False)
+        assert (result.args, len(result.worker_ids)) == (["ValueError"], 1)
+        assert ("kwargs" in events, result.worker_ids[0] in events) == (False, False)
 
     def test_gives_on_error_its_own_exception(self, name, declared):
         declared.using(queue_name=name).enqueue("ValueError")

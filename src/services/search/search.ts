@@ -3,6 +3,7 @@
  * does a short part of the search, and all state is in its cursor: any node can continue it, and it stops when the client stops asking.
  */
 
+import { isJobOutputName } from "../../domain/job-output-name.ts";
 import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
@@ -20,7 +21,8 @@ import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { isTypePath } from "../schemas/type-names.ts";
-import { pageWithoutErrors } from "../streams/output-errors.ts";
+import { withoutEndedJobErrors } from "../streams/ended-job-errors.ts";
+import { withoutOutputErrors } from "../streams/output-errors.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
 import { decodeForFilter } from "./decoded-record.ts";
@@ -185,7 +187,8 @@ export class Search {
     const isStart = end === 0 || offset < entry.startOffset;
     const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
     const stored = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
-    const page = hidesErrors === true ? pageWithoutErrors(stored) : stored;
+    const withoutErrors = isJobOutputName(entry.name) ? withoutOutputErrors : withoutEndedJobErrors;
+    const page = hidesErrors === true ? withoutErrors.page(stored) : stored;
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const omissions: OmissionCounts = {};
     const scan: Scan = { ...range, matches: [], skipped: 0, omissions, readBytes: 0, matchBytes: 0 };

@@ -5,13 +5,11 @@
  * file. A queue's own routes need not, because only a token that may view the queue can use them.
  */
 import { isJobOutputName } from "../../domain/job-output-name.ts";
-import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
-import { encodeRecordBatch } from "../../engine/records/record-batch.ts";
-import { RecordBatchView } from "../../engine/records/record-batch-view.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
-import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
 import { HIDDEN_ERROR, RESULT_ERROR_MEMBER } from "../../wire/jobs.ts";
+import { PageRewriter } from "./rewritten-page.ts";
 import type { ReadPage } from "./stream-service.ts";
 
 /** Decides for one client. */
@@ -29,11 +27,12 @@ const ERROR_REPORT_STARTS = [
   // The Python client reports each exception of a Django task.
   /^\{"type":"progress","value":\{"event": ?"failed", ?"at": ?[\d.]+, ?"exception": ?"[^"]*", ?"traceback":/,
 ];
+/** The Python client reports the start of a Django task, with its worker's id and its arguments. This matches what precedes those. */
+const TASK_START = /^\{"type":"progress","value":\{"event": ?"started", ?"at": ?[\d.]+(?=, ?"worker": ?"(?:[^"\\]|\\.)*", ?"call": ?\{)/;
 const HIDDEN_TEXT = JSON.stringify("the queue hides errors, so see the worker's log");
 const utf8Decoder = new TextDecoder();
 
-/** Live readers share a page and its encodings, so they share its copy too. */
-const copies = new WeakMap<ReadPage, ReadPage>();
+export const withoutOutputErrors = new PageRewriter(recordShownToPage);
 
 /** Returns the JSON text of an event without the worker's error. An event that has none is returned as it is. */
 export function withoutWorkersError(event: string): string {
@@ -47,55 +46,16 @@ export function withoutWorkersError(event: string): string {
 
 /** Returns the page as the client may see it. Few pages have an error, and only those need a decision. */
 export function pageShownTo(access: ErrorAccess, page: ReadPage): MaybePromise<ReadPage> {
-  const hidden = isJobOutputName(page.info.name) ? pageWithoutErrors(page) : page;
+  const hidden = isJobOutputName(page.info.name) ? withoutOutputErrors.page(page) : page;
   if (hidden === page) return page;
   return access.hidesErrors(page.info.name).then((hides) => (hides ? hidden : page));
 }
 
-/** Returns the same object if the page has no error. */
-export function pageWithoutErrors(page: ReadPage): ReadPage {
-  const copy = copies.get(page) ?? copyWithoutErrors(page);
-  copies.set(page, copy);
-  return copy;
-}
-
-function copyWithoutErrors(page: ReadPage): ReadPage {
-  let hasErrors = false;
-  let { sizeBytes } = page;
-  const slices = page.slices.flatMap((slice) => {
-    // A wrapped batch comes from a Kafka producer, and never from a worker.
-    const records = slice.batch.wrapped === null ? recordsIn(slice) : [];
-    const hidden = records.map(recordWithoutError);
-    if (hidden.every((record, at) => record === records[at])) return slice;
-    hasErrors = true;
-    sizeBytes += bodyBytesOf(hidden) - bodyBytesOf(records);
-    return hidden.map(toSlice);
-  });
-  return hasErrors ? { ...page, slices, sizeBytes } : page;
-}
-
-function recordsIn({ batch, from, to }: PageSlice): StoredRecord[] {
-  const cursor = batch.cursorAt(from);
-  const records = [cursor.record()];
-  while (cursor.offset + 1 < to && cursor.next()) records.push(cursor.record());
-  return records;
-}
-
-function recordWithoutError(record: StoredRecord): StoredRecord {
+function recordShownToPage(record: StoredRecord): StoredRecord {
   if (record.body === null) return record;
   const event = utf8Decoder.decode(record.body);
-  const hidden = withoutWorkersError(event);
-  if (hidden === event) return record;
-  const { offset, timestampMs, key, headers } = record;
-  return { offset, timestampMs, key, headers, body: utf8Encoder.encode(hidden) };
-}
-
-function bodyBytesOf(records: readonly StoredRecord[]): number {
-  return records.reduce((sum, { body }) => sum + (body?.length ?? 0), 0);
-}
-
-function toSlice(record: StoredRecord): PageSlice {
-  const out = new ByteWriter();
-  encodeRecordBatch(out, record.offset, record.timestampMs, [record]);
-  return { batch: new RecordBatchView(out.written()), from: record.offset, to: record.offset + 1 };
+  // This is not part of `withoutWorkersError`, whose result may be stored, because Django's `get_result` needs the arguments.
+  const [taskStart] = TASK_START.exec(event) ?? [];
+  const shown = taskStart === undefined ? withoutWorkersError(event) : `${taskStart}}}`;
+  return shown === event ? record : { ...record, body: utf8Encoder.encode(shown) };
 }

@@ -1,8 +1,9 @@
 /** Kafka's clients find the outputs of jobs, most of which have no stream until then. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { ERROR_CODES } from "../../../src/api/kafka/wire/errors.ts";
+import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { kafkaNameOf } from "../../../src/wire/kafka-name.ts";
-import { ok, statusOf } from "../../services/auth/secure-cluster.ts";
+import { AUTH, issue, ok, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
 import { JobsQueue, sendTo } from "../../services/queues/results/storage/outputs-in-every-place.ts";
 import { addResults } from "../../services/queues/service/outputs/results.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -86,4 +87,23 @@ test("Fetch hides a worker's error, unless the queue shows its errors", async ()
   expect(await fetchError()).toBe("the job has failed");
   await queue.call("PATCH", "", { hideErrors: false });
   expect(await fetchError()).toBe("secret");
+});
+
+test("a token that gets hidden errors cannot make a table of an output", async () => {
+  await using secure = await startKafkaNode({ auth: AUTH });
+  const queue = new JobsQueue(sendTo(secure.http.pico, ROOT));
+  await queue.call("PUT", "", {});
+  const { stream } = await queue.call("PUT", `/messages/${(await queue.start("order")).ref}/output`);
+  const scope = { streams: [{ prefix: "/jobs/output/" }], ops: ["read", "create", "trim"], audiences: ["kafka"] } as const;
+  const token = await issue(secure.http, scope, "outsider");
+  const outsider = await secure.connect();
+  await outsider.request("SaslHandshake", 1, { mechanism: "PLAIN" });
+  await outsider.request("SaslAuthenticate", 2, { authBytes: utf8Encoder.encode(`\0outsider\0${token}`) });
+  const refusal = { errorCode: ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, errorMessage: expect.stringContaining("cannot export") };
+
+  const configs = [{ name: "pico.files", value: "parquet" }];
+  const resources = [{ resourceType: 2, resourceName: kafkaNameOf(stream), configs }];
+  expect((await outsider.request("AlterConfigs", 2, { resources })).responses).toMatchObject([refusal]);
+  const topics = [{ name: `${kafkaNameOf(stream)}0`, numPartitions: 1, replicationFactor: 1, assignments: [], configs }];
+  expect((await outsider.request("CreateTopics", 5, { topics, timeoutMs: 10_000 })).topics).toMatchObject([refusal]);
 });

@@ -10,13 +10,14 @@ import type { StreamProtocol } from "./stream-protocol.ts";
 /** Calls `create`, and then turns the export on if the request asks for it. A repeated request completes one that failed in between. */
 export async function createWithFiles(
   { context, names }: StreamProtocol,
-  { headers }: Exchange,
+  { headers, grant }: Exchange,
   name: string,
   create: () => MaybePromise<Response>,
 ): Promise<Response> {
   const given = headers[names.files] ?? "";
   const format = EXPORT_FORMATS.find((known) => known === given.toLowerCase());
   if (format === undefined) throw invalidField("header", names.files, EXPORT_FORMATS.join(" or "), given);
+  await context.queues.authorizedBy(grant).requireErrorsOf(name, "export");
   const response = await create();
   if (!response.ok) return response;
   await context.files.enable(name, format).catch((error: unknown) => {

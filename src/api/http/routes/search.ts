@@ -3,6 +3,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { isJobOutputName } from "../../../domain/job-output-name.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import { hidesEndedJobErrors } from "../../../services/streams/ended-job-errors.ts";
 import { OneOf } from "../../../wire/schemas/parts.ts";
 import { PicoRecord } from "../../../wire/schemas/records.ts";
 import { onStream } from "../access/permissions.ts";
@@ -62,7 +63,9 @@ const search = routeOf(FAMILY)({
     const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
     const untilMs = until === undefined ? null : parseTimeParameter("until", until);
     const terms = { key, text, header, where, isOfJobs: of === "jobs" };
-    const hidesErrors = isJobOutputName(params.name) && (await context.queues.authorizedBy(exchange.grant).hidesErrors(params.name));
+    const hidesErrors = isJobOutputName(params.name)
+      ? await context.queues.authorizedBy(exchange.grant).hidesErrors(params.name)
+      : hidesEndedJobErrors(exchange.grant, params.name);
     const request = { terms, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor, hidesErrors };
     const found = await context.search.find(params.name, request, exchange.grant?.account, exchange.request.signal);
     await found.decoder.load(found.matches.map(({ record }) => record));

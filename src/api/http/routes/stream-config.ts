@@ -153,6 +153,7 @@ async function reviewed(
   if (exchange.method !== "PATCH") return serve();
   const effects = await context.topics.reviewChange(params.name, change);
   exchange.grant?.requireAll(permissionsForChange(effects), [{ exact: params.name }]);
+  if (change.files.format) await context.queues.authorizedBy(exchange.grant).requireErrorsOf(params.name, "export");
   return audit(actsOfChange(params.name, effects), serve);
 }
 

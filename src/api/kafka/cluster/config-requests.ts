@@ -65,6 +65,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     const table = readTableChange(values);
     const effects = await context.topics.reviewChange(topic.name, change);
     authorizeChange(resource.resourceName, grant, effects);
+    if (table?.files.format) await context.queues.authorizedBy(grant).requireErrorsOf(topic.name, "export");
     if (isDryRun) return {};
     // First, so that a shorter retention removes no record that the table needs.
     if (table !== null) await admin.configureTable(topic.name, table);

@@ -39,6 +39,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           const { retention, options } = toStored(values);
           const settings = { retention, options: withOptions({ options: options ?? {} }, inertOptionsOf(values)).options };
           const table = readTableChange(values);
+          if (table?.files.format) await context.queues.authorizedBy(grant).requireErrorsOf(name, "export");
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));
           if (!body.validateOnly && table !== null) await admin.configureTable(name, table);
           const configs = describeTopicConfigs(settings).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));

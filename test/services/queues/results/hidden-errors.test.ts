@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { PermanentError, PicoClient } from "../../../../src/client/index.ts";
 import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
-import { AUTH, issue, ok, ROOT, send, statusOf } from "../../auth/secure-cluster.ts";
+import { AUTH, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../../auth/secure-cluster.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { JobsQueue, sendTo } from "./storage/outputs-in-every-place.ts";
@@ -47,6 +47,22 @@ test("the report of a failed Django task keeps its exception's class, and loses 
   const values = (await queue.eventsOf(stream)).flatMap(({ value }) => value ?? []);
   expect(values).toEqual([{ ...failed, traceback: "the queue hides errors, so see the worker's log" }, own]);
   expect((await queue.call("GET", `/messages/${ref}/output?from=0`)).events.map(({ value }) => value)).toEqual([failed, own]);
+});
+
+test.each([
+  ["of this release", COMMAND_VERSION],
+  ["of an older release", COMMAND_VERSION - 1],
+])("beside a node %s, only the queue's route has a Django task's arguments and worker", async (_, version) => {
+  await using cluster = new PayloadCluster();
+  await cluster.start(2, version);
+  const queue = await JobRequests.create(cluster);
+  const ref = await queue.post({ output: true });
+  const stream = await queue.openOutput(ref);
+  const started = { event: "started", at: 1.5, worker: 'host "7"', call: { task: "pay", args: ["secret"] }, priority: 0 };
+  const own = { event: "started", at: 1.5, worker: "Ann" };
+  await queue.call("POST", `/messages/${ref}/output`, { receipt: (await queue.receiveOne()).receipt, progress: [started, own] });
+  expect((await queue.eventsOf(stream)).flatMap(({ value }) => value ?? [])).toEqual([{ event: "started", at: 1.5 }, own]);
+  expect((await queue.call("GET", `/messages/${ref}/output?from=0`)).events.map(({ value }) => value)).toEqual([started, own]);
 });
 
 test("the event that is added after a crash has no error", async () => {
@@ -200,4 +216,34 @@ test("neither a search, a cached page, a fork nor another queue reveals the erro
   const queue = { method: "PUT", body: { source: stream } };
   await expect(ok(outsider, `${node.pico}/_sys/queues/mine`, queue)).rejects.toThrow(/403 .*cannot create a queue on/);
   await ok(ROOT, `${node.pico}/_sys/queues/mine`, queue);
+});
+
+test("a token that gets hidden errors cannot have the output exported to files", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const { stream } = await startWithErrors(node);
+  const outsider = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/jobs/output/" }] });
+  const config = `${node.pico}/_streams${stream}`;
+  const turnOn = { method: "PATCH", body: { files: "parquet" } };
+  const refusal = /403 .*cannot export .* errors of its job/;
+  await expect(ok(outsider, config, turnOn)).rejects.toThrow(refusal);
+  const create = { method: "PUT", headers: { "content-type": "application/json", "pico-files": "parquet" } };
+  await expect(ok(outsider, node.pico + stream, create)).rejects.toThrow(refusal);
+  await ok(ROOT, config, turnOn);
+});
+
+test("the jobs of a queue whose source is an output are refused to a token that gets hidden errors", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const { stream, outsider } = await startWithErrors(node);
+  const watch = `${node.pico}/_sys/queues/watch`;
+  await ok(ROOT, watch, { method: "PUT", body: { source: stream } });
+  const receive = { method: "POST", body: {} };
+  const refusal = /403 .*errors of its job/;
+  await expect(ok(outsider, `${watch}/receive`, receive)).rejects.toThrow(refusal);
+  await expect(ok(outsider, `${node.pico}/_sys/receive`, { method: "POST", body: { queues: ["watch"] } })).rejects.toThrow(refusal);
+  await expect(ok(outsider, `${watch}/messages`)).rejects.toThrow(refusal);
+
+  const worker = await issue(node, { ops: ["read"], audiences: ["pico"], streams: [{ prefix: "/jobs" }] });
+  expect((await ok(worker, `${watch}/receive`, receive)).messages).not.toEqual([]);
+  await ok(ROOT, `${node.pico}/_sys/queues/jobs`, { method: "PATCH", body: { hideErrors: false } });
+  await ok(outsider, `${watch}/messages`);
 });

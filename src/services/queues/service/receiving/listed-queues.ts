@@ -20,7 +20,7 @@ export async function findListedQueues(
   access: QueueAccess,
   queues: readonly string[],
   settlement: Settlement,
-): Promise<ListedQueues> {
+): Promise<ListedQueues & { readonly sources: readonly string[] }> {
   for (const queue of queues) access.checkName(queue, "consume");
   const settlementsById = splitSettlement(settlement);
   const lookUp = () => queues.map((queue) => metadata.view.streamByName(queueStreamName(queue)));
@@ -31,10 +31,13 @@ export async function findListedQueues(
     await requireCurrentView(metadata);
     entries = lookUp();
   }
+  const sources: string[] = [];
   const queueIds = entries.map((entry, queueAt) => {
     const queue = queues[queueAt] ?? "";
     if (entry === null) throw noSuchQueue(queue);
-    access.checkSource(sourceOfQueue(entry), queue, "consume");
+    const source = sourceOfQueue(entry);
+    access.checkSource(source, queue, "consume");
+    sources.push(source);
     return entry.streamId;
   });
   // Index the settlements by position in the worker's list. A receipt of a deleted queue is stale, and one of any other queue is an error.
@@ -47,5 +50,5 @@ export async function findListedQueues(
     else if (liveEntry(metadata.view, queueId) === null) stale = stale.concat(receiptsIn(part));
     else if (receiptsIn(part).length > 0) throw unknownReceipt(receiptsIn(part)[0] ?? "", true);
   }
-  return { queueIds, settlements, stale };
+  return { queueIds, sources, settlements, stale };
 }
