@@ -4,11 +4,16 @@ import type { StoredRecord } from "../../engine/records/record.ts";
 import { encodeRecordBatch } from "../../engine/records/record-batch.ts";
 import { RecordBatchView } from "../../engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import type { TopicPage } from "../topics/topic-service.ts";
 import type { ReadPage } from "./stream-service.ts";
 
 /** Returns the same object if the record stays as it is. It changes only the body and the values of headers. */
 export type RecordRewrite = (record: StoredRecord) => StoredRecord;
+
+/** The part of a topic's page that a copy changes. */
+interface TopicPage {
+  readonly records: readonly { readonly record: StoredRecord }[];
+  readonly sizeBytes: number;
+}
 
 export class PageRewriter {
   /** Live readers share a page and its encodings, so they share its copy too. */
@@ -26,8 +31,8 @@ export class PageRewriter {
     return this.#pages.getOrInsertComputed(page, () => this.#copyPage(page));
   }
 
-  topicPage(page: TopicPage): TopicPage {
-    return this.#topicPages.getOrInsertComputed(page, () => this.#copyTopicPage(page));
+  topicPage<Page extends TopicPage>(page: Page): Page {
+    return this.#topicPages.getOrInsertComputed(page, () => this.#copyTopicPage(page)) as Page;
   }
 
   #copyPage(page: ReadPage): ReadPage {
