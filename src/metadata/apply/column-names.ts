@@ -3,15 +3,15 @@
  *
  * Invariants:
  * - No typed column is called like a standard column of the same export, in any case.
- * - A prefix is never removed, so dropping a typed column does not give its name another meaning.
- * - All plain Parquet files of a scope have the same standard names, because engines match their columns by name. In a table they match
- *   them by id, so a name can change at any time.
+ * - Dropping a typed column removes no prefix, so it does not give its name another meaning.
+ * - All Parquet files of a scope have the same standard names. Engines match the columns of plain files by name, and a query of a table
+ *   that has rows must keep its meaning.
  */
 import { standardNameLike, withPrefix } from "../../domain/standard-columns.ts";
 import type { Outcome } from "../commands/command.ts";
 import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
-import type { StandardNames } from "../state/table-export.ts";
+import { NO_COLUMNS, type StandardNames } from "../state/table-export.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
 import { changeTableExport, streamsOfScope, tableExportOf } from "./table-scope.ts";
@@ -38,5 +38,24 @@ export function isNameInUse(name: string, prefixed: readonly string[]): boolean 
 export function applyFreezeColumnNames({ state }: ApplyContext, { scopeId }: CommandOf<"freeze_column_names">): Outcome {
   if (tableExportOf(state, scopeId) === null) return rejected("unknown_stream");
   changeTableExport(state, scopeId, { standardNames: { ...standardNamesOf(state, scopeId), isFrozen: true } });
+  return done();
+}
+
+export function applyAdoptColumnNames({ state }: ApplyContext, command: CommandOf<"adopt_column_names">): Outcome {
+  const { scopeId, schemaId, prefixed, columnNames } = command;
+  const scope = tableExportOf(state, scopeId);
+  if (scope === null) return rejected("unknown_stream");
+  const { columns = NO_COLUMNS, formerFields } = scope;
+  if (standardNamesOf(state, scopeId).isFrozen || columns.schemaId !== schemaId) return rejected("not_due");
+  const newNames = new Map(columns.list.map(({ name }, at) => [name, columnNames[at]]));
+  const renamed = <Named extends { readonly name: string }>(each: Named): Named => ({
+    ...each,
+    name: newNames.get(each.name) ?? each.name,
+  });
+  changeTableExport(state, scopeId, {
+    standardNames: { prefixed, isFrozen: true },
+    columns: { ...columns, schemaId: schemaId + 1, list: columns.list.map(renamed) },
+    ...(formerFields && { formerFields: formerFields.map(renamed) }),
+  });
   return done();
 }

@@ -81,10 +81,16 @@ export const TABLE_COMMANDS = {
     since: 17,
     fields: { scopeId: varint, columns: list(struct({ columnId: varint, from: columnType, to: columnType })) },
   },
-  /** Precedes the encoding of the first plain Parquet file. */
+  /** Precedes the encoding of the first Parquet file, plain or of a table. */
   freeze_column_names: { number: 182, since: 17, fields: { scopeId: varint } },
   /** Drops the pending columns and turns `autoWiden` off, so that a final export need not wait for a backfill that fails. */
   stop_widening: { number: 183, since: 17, fields: { scopeId: varint } },
+  /** Freezes the standard names as earlier files in the directory have them. `columnNames` are for the typed columns of `schemaId`, in order. */
+  adopt_column_names: {
+    number: 184,
+    since: 17,
+    fields: { scopeId: varint, schemaId: varint, prefixed: list(text), columnNames: list(text) },
+  },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

@@ -33,6 +33,7 @@ import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { backfillMark, type TableExport } from "../../metadata/state/table-export.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
+import { adoptDirectoryNames } from "./directory-names.ts";
 import { columnsOfNewFile } from "./file-columns.ts";
 import type { FileStore } from "./file-service.ts";
 import { type RecordSource, readForExport } from "./final-records.ts";
@@ -124,7 +125,10 @@ export class FileWriter {
     const { streamId } = entry;
     this.deps.store.assertWritable?.();
     const scopeId = scopeIdOf(entry);
-    if (format === "parquet" && this.#exportOf(entry).standardNames?.isFrozen === false) {
+    if (format === "parquet" && entry.files?.fileCount === 0 && !(await adoptDirectoryNames(this.deps, this.#scopeOf(entry)))) {
+      throw new Superseded();
+    }
+    if (format !== "jsonl" && this.#exportOf(entry).standardNames?.isFrozen === false) {
       await this.propose({ type: "freeze_column_names", scopeId });
     }
     if (format === "iceberg" && this.#exportOf(entry).widening?.pending.length) {
@@ -189,14 +193,17 @@ export class FileWriter {
 
   /** Throws `Superseded` if a number of the file needs a wider column. */
   async #requireWideColumns(entry: StreamEntry, { columns, marks }: EncodedFile): Promise<void> {
-    const scope = { scopeId: scopeIdOf(entry), name: sourceName(this.deps.metadata.view, entry) };
-    if (await widenColumns(this.deps, scope, columns, marks)) throw new Superseded();
+    if (await widenColumns(this.deps, this.#scopeOf(entry), columns, marks)) throw new Superseded();
   }
 
   /** Nobody can state a type for a deleted stream, and its export is given up if it keeps failing. Rows with nulls still have their bodies. */
   #mustStopWaiting(entry: StreamEntry): boolean {
     const scope = tableExportOf(this.deps.metadata.view, scopeIdOf(entry));
     return scope !== null && isDeletedScope(scope) && Boolean(scope.backfill?.error ?? scope.table?.error ?? entry.files?.error);
+  }
+
+  #scopeOf(entry: StreamEntry): { readonly scopeId: number; readonly name: string } {
+    return { scopeId: scopeIdOf(entry), name: sourceName(this.deps.metadata.view, entry) };
   }
 
   #exportOf(entry: StreamEntry): TableExport {

@@ -62,6 +62,7 @@ export function withRootGuard(store: FileStore, view: View): FileStore {
     ...store,
     read: (key, range) => read(() => store.read(key, range)),
     size: (key) => read(() => store.size(key)),
+    list: (prefix, page) => read(() => store.list(prefix, page)),
     assertWritable,
     createStreamed: (key, chunks, digest) => write(() => store.createStreamed(key, chunks, digest)),
     create: (key, bytes) => write(() => store.create(key, bytes)),

@@ -150,6 +150,7 @@ const golden: readonly (readonly [Command, string])[] = [
     "b4070101610201620100",
   ],
   [{ type: "widen_columns", scopeId: 7, columns: [{ columnId: 101, from: "long", to: "decimal(38,9)" }] }, "b507016502072609"],
+  [{ type: "adopt_column_names", scopeId: 7, schemaId: 2, prefixed: ["a"], columnNames: ["b"] }, "b80702010161010162"],
   [{ type: "stop_widening", scopeId: 7 }, "b707"],
   [{ type: "freeze_column_names", scopeId: 7 }, "b607"],
   [{ type: "set_options", scopeId: 7, options: { keyFormat: "x" }, retention: {} }, "af0701096b6579466f726d61740501780000"],
@@ -375,7 +376,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [196],
     [197],
     [198],
-    [180, 181, 182, 183, 199],
+    [180, 181, 182, 183, 184, 199],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

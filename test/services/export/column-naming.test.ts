@@ -53,11 +53,65 @@ test("JSON Lines have no typed columns, so they neither get a prefix nor freeze 
   expect([stage.store.count(/^s\/date=/), stage.core.files.columnsOf("/s")[0]?.name]).toEqual([1, "key"]);
 });
 
-test("a merge keeps the records of files from before and after a name was taken", async () => {
+test("a table that has rows keeps the names of its standard columns", async () => {
   using stage = await startTableStage();
+  await stage.append({ timestamp: 1 });
+  await stage.flush();
+  await stage.setColumns("timestamp:long");
+  expect([stage.core.files.columnsOf("/s")[0]?.name, (await stage.status())?.prefixedColumns]).toEqual(["body_timestamp", undefined]);
+});
+
+/** Leaves a file with these typed columns in the directory of `/s`, and creates the stream again without an export. */
+async function startWithEarlierFile(columns: string): ReturnType<typeof startTableStage> {
+  const stage = await startTableStage({ format: "parquet" });
+  await stage.setColumns(columns);
+  await stage.append({});
+  await stage.flush();
+  await stage.wait(stage.core.streams.delete("/s"));
+  await stage.createStream("/s");
+  return stage;
+}
+
+test.each(["before", "after"])(
+  "a stream that is created again keeps its directory's names, with columns set %s the files",
+  async (when) => {
+    using stage = await startWithEarlierFile("id:long");
+    if (when === "after") await stage.configure({ format: "parquet" });
+    await stage.setColumns("timestamp:timestamp,date:date");
+    if (when === "before") await stage.configure({ format: "parquet" });
+    expect(stage.core.files.columnsOf("/s").map(({ name }) => name)).toEqual(["body_timestamp", "body_date"]);
+    await stage.append({});
+    await stage.flush();
+    expect([stage.store.count(/^s\/date=/), (await stage.status())?.prefixedColumns]).toEqual([2, undefined]);
+  },
+);
+
+test("a stream that is created again keeps its directory's prefixes, also without those fields", async () => {
+  using stage = await startWithEarlierFile("timestamp:timestamp,date:date");
+  await stage.configure({ format: "parquet" });
+  await stage.append({});
+  await stage.flush();
+  expect([stage.store.count(/^s\/pico_date=/), (await stage.status())?.prefixedColumns?.toSorted()]).toEqual([2, ["date", "timestamp"]]);
+});
+
+test("a table with rows writes no plain files into a directory that has other names", async () => {
+  using stage = await startWithEarlierFile("id:long");
+  await stage.setColumns("timestamp:timestamp");
+  await stage.configure({ format: "iceberg" });
+  await stage.append({});
+  await stage.flush();
+  await stage.configure({ format: "parquet" });
+  await expect(stage.flush()).rejects.toThrow("fake:/s has Parquet files with other names for the standard columns");
+  await stage.store.delete([...stage.store.keys].filter((key) => key.startsWith("s/")));
+  await stage.flush();
+  expect(stage.store.count(/^s\//)).toBe(1);
+});
+
+test("a merge keeps the records of files whose standard columns have the prefix", async () => {
+  using stage = await startTableStage();
+  await stage.setColumns("value:long,seq:long,headers:string,timestamp:long");
   await stage.append({ value: 1 });
   await stage.flush();
-  await stage.setColumns("value:long,seq:long,headers:string,timestamp:long");
   await stage.append({ value: 2, seq: 9, timestamp: 3 });
   await stage.flush();
   while ((await stage.files(2)).length > 1) await stage.clock.advance(10_000);
@@ -66,7 +120,7 @@ test("a merge keeps the records of files from before and after a name was taken"
   expect([2, 7, 101, 102].map((id) => columns.get(id))).toEqual([
     [0n, 1n],
     ['{"value":1}', '{"value":2,"seq":9,"timestamp":3}'],
-    [null, 2n],
+    [1n, 2n],
     [null, 9n],
   ]);
 });

@@ -27,6 +27,7 @@ export class TestFileStore implements FileStore {
   failsDeletes = false;
   readonly #store = new MemoryObjectStore(new ManualClock(), "file");
   readonly read = this.#store.read.bind(this.#store);
+  readonly list = this.#store.list.bind(this.#store);
   readonly size = this.#store.size.bind(this.#store);
 
   /** Changing the description moves the files to another root. */

@@ -1,7 +1,7 @@
 /** Where the nodes export files: one directory that all of them share, which each process reaches through its own `ServiceLink`. */
 
 import { verifiedChunks } from "../../../src/io/storage/chunks.ts";
-import type { DeleteOutcome, Digest } from "../../../src/io/storage/object-store.ts";
+import type { DeleteOutcome, Digest, ListPage } from "../../../src/io/storage/object-store.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import type { FileStore } from "../../../src/services/export/file-service.ts";
 import { type FileRow, readParquetRows, readRows } from "../model/file-rows.ts";
@@ -48,6 +48,14 @@ export class SimFileStore implements FileStore {
 
   size(key: string): Promise<number | null> {
     return this.link.call(`size ${key}`, "read", () => this.root.files.get(key)?.length ?? null);
+  }
+
+  list(prefix: string, { after, limit }: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
+    return this.link.call(`list ${prefix}`, "read", () => {
+      const keys = [...this.root.files.keys()].filter((key) => key.startsWith(prefix) && key > (after ?? "")).sort();
+      const objects = keys.slice(0, limit).map((key) => ({ key, sizeBytes: this.root.files.get(key)?.length ?? 0, modifiedMs: 0 }));
+      return { objects, next: keys.length > limit ? (objects.at(-1)?.key ?? null) : null };
+    });
   }
 
   delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {

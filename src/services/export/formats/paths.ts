@@ -1,5 +1,8 @@
-/** The paths of exported files below their root: `<stream>/date=<UTC day>/<source>-<first offset>.<format>`. */
-import { exportedName, withPrefix } from "../../../domain/standard-columns.ts";
+/**
+ * The paths of exported files below their root: `<stream>/date=<UTC day>/<source>-<first offset>.<format>`. If standard columns have the
+ * prefix, their names follow the source, so that a listing shows which names the files of a directory have.
+ */
+import { exportedName, prefixedAmong, withPrefix } from "../../../domain/standard-columns.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
 
@@ -29,7 +32,14 @@ export interface FileIdentity {
 
 export function filePath({ streamName, source, firstOffset, firstTimestampMs, format, prefixed = [] }: FileIdentity): string {
   const day = `${exportedName("date", prefixed)}=${dateOf(firstTimestampMs)}`;
-  return `${streamDirectory(streamName)}/${day}/${source}-${String(firstOffset).padStart(OFFSET_DIGITS, "0")}.${format}`;
+  const name = [source, ...prefixed.map(withPrefix), String(firstOffset).padStart(OFFSET_DIGITS, "0")].join("-");
+  return `${streamDirectory(streamName)}/${day}/${name}.${format}`;
+}
+
+/** Returns the standard names that have the prefix in the Parquet file with this `filePath`, or null for any other path. */
+export function prefixedInFile(path: string): string[] | null {
+  const [, day = "", name = ""] = path.split("/");
+  return isDayDirectory(day) && name.endsWith(".parquet") ? prefixedAmong(name.split("-")) : null;
 }
 
 /** Whether this is the name of a directory that has the files of one day. */

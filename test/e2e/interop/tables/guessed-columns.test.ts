@@ -2,7 +2,6 @@
 import { beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import { useFileCommands } from "../../../cli/file-commands.ts";
-import { eventually } from "../../../support/eventually.ts";
 import { installPackages, run, runScript } from "../files/python.ts";
 import { installPyIceberg, installReader, READERS } from "./readers.ts";
 
@@ -64,22 +63,25 @@ test("in plain files, fields keep their names beside the standard columns, and a
   expect([Buffer.from(record?.key ?? []).toString(), record?.text(), others]).toEqual(["k", EVENT, []]);
 });
 
-test("a field that gets its column later takes the name in a table, whose earlier files still fill the standard column", async () => {
+test("in a new table, fields keep their names beside the standard columns", async () => {
+  await succeed("create /fresh --content-type application/json");
+  await append("/fresh", EVENT);
+  await succeed("topic set /fresh --files iceberg --columns auto");
+  await flush("/fresh");
+  await expectTable("default.fresh", "pico_seq,pico_key,pico_value,date,Key,value,seq", [`0 k ${EVENT} 2001-02-03 sensor 1.5 77`]);
+  await expectTable("default.fresh", "pico_seq", ["0"], "timestamp < '2002-01-01T00:00:00+00:00'");
+  await expectTable("default.fresh", "pico_seq", ["0"], "pico_timestamp > '2020-01-01T00:00:00+00:00'");
+});
+
+test("the queries of a table that has rows keep their meaning after auto", async () => {
   await succeed("create /late --content-type application/json --files iceberg");
   await append("/late", EVENT);
   await flush("/late");
   await succeed("topic set /late --columns auto");
   await append("/late", EVENT);
   await flush("/late");
-  const columns = "pico_seq,pico_key,pico_value,date,Key,value,seq";
-  const fields = "2001-02-03 sensor 1.5 77";
-  await expectTable("default.late", columns, [`0 k ${EVENT} None None None None`, `1 k ${EVENT} ${fields}`]);
-  await expectTable("default.late", "pico_seq", ["1"], "timestamp > '2001-01-01T00:00:00+00:00'");
-  await expectTable("default.late", "pico_seq", ["0", "1"], "pico_timestamp > '2020-01-01T00:00:00+00:00'");
-
-  await succeed("topic set /late --backfill");
-  await eventually("the backfill", async () => (await client().topic("/late").settings()).filesStatus?.backfill === undefined);
-  await expectTable("default.late", columns, [`0 k ${EVENT} ${fields}`, `1 k ${EVENT} ${fields}`]);
+  const rows = [`0 k ${EVENT} None`, `1 k ${EVENT} 1.5`];
+  await expectTable("default.late", "seq,key,value,body_value", rows, "timestamp > '2020-01-01T00:00:00+00:00'");
 });
 
 test.each([
