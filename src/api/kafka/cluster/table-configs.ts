@@ -54,6 +54,14 @@ export function readTableChange(values: Readonly<Record<string, SettingValue>>):
   }
 }
 
+/** The text of a list cannot show `autoWiden`, so a column that it leaves unchanged keeps that. */
+export function withPresentWidening(columns: readonly TypedColumn[], current: readonly TypedColumn[]): TypedColumn[] {
+  return withExistingNames(columns, current).map((column) => {
+    const present = current.find(({ name, type }) => name === column.name && type === column.type);
+    return present?.autoWiden ? { ...column, autoWiden: true } : column;
+  });
+}
+
 /** Returns a topic's settings with the present values of the configs that it has, which may have been changed in another way. */
 export function withPresentValues(stored: Partial<StoredSections>, view: View, scopeId: number): Partial<StoredSections> {
   const options = { ...stored.options };

@@ -9,7 +9,7 @@ import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
-import type { TableChange } from "./table-configs.ts";
+import { type TableChange, withPresentWidening } from "./table-configs.ts";
 
 /** Admin clients retry `NOT_CONTROLLER` by themselves. */
 const ADMIN_ERRORS: ErrorOverrides = { unavailable: "NOT_CONTROLLER", fenced_node: "NOT_CONTROLLER" };
@@ -99,7 +99,9 @@ export class TopicAdmin {
   async configureTable(name: string, { options, columns, files: change }: TableChange): Promise<void> {
     const { topics, files } = this.context;
     await this.#run(files.changeFormats(name, () => topics.setOptions(name, { options, retention: {} })));
-    if (columns !== undefined) await this.#run(files.setColumns(name, columns), { conflict: "INVALID_CONFIG" });
+    if (columns !== undefined) {
+      await this.#run(files.setColumns(name, withPresentWidening(columns, files.columnsOf(name))), { conflict: "INVALID_CONFIG" });
+    }
     if (Object.keys(change).length > 0) await this.#run(files.configure(name, change));
   }
 

@@ -232,6 +232,20 @@ test.each([1, 2])("topic configs turn the table of %i partitions on, and reset o
   expect([await ok(null, url), await overridesOf(name)]).toMatchObject([isOn, ["retention.ms=5000"]]);
 });
 
+test("configs that are sent back as they were described leave a column widening", async () => {
+  const url = `${node.http.pico}/_streams/guessed`;
+  await create({ name: "guessed", configs: configs({ "pico.columns": "id:long" }) });
+  const columns = [
+    { name: "id", type: "long", path: "id" },
+    { name: "price", type: "long", path: "price", autoWiden: true },
+  ];
+  await ok(null, url, { method: "PATCH", body: { columns } });
+  const described = Object.fromEntries((await overridesOf("guessed")).map((line) => line.split("=")));
+  const resource = { resourceType: TOPIC, resourceName: "guessed", configs: configs({ ...described, "retention.ms": "5000" }) };
+  expect((await client.request("AlterConfigs", 2, { resources: [resource] })).responses[0]?.errorCode).toBe(0);
+  expect((await ok(null, url)).columns).toEqual(columns);
+});
+
 test.each([1, 2])("deleting a config resets a table of %i partitions that was not made through configs", async (numPartitions) => {
   const name = `patched.${numPartitions}`;
   const url = `${node.http.pico}/_streams/patched/${numPartitions}`;
