@@ -7,7 +7,7 @@
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { repeatFlags, serverFlags } from "../connection/server-flags.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
-import { ADD_ENCODING, type InputEncoding } from "./input-encoding.ts";
+import { ADD_ENCODING, nulRemedy } from "./input-encoding.ts";
 import type { InputRemedy } from "./invalid-input.ts";
 
 export class AppendHints {
@@ -28,9 +28,8 @@ export class AppendHints {
   }
 
   /** The command that appends the same input from `line` on. */
-  resume(line: number, encoding: InputEncoding | null = null): string {
-    const encodingFlag = encoding === null ? this.#repeat("--encoding") : ` --encoding ${encoding}`;
-    return `${this.#append(`${line === 1 ? "" : ` --from-line ${line}`}${encodingFlag}`)} < FILE`;
+  resume(line: number): string {
+    return `${this.#append(`${line === 1 ? "" : ` --from-line ${line}`}${this.#repeat("--encoding")}`)} < FILE`;
   }
 
   /** Advice that ends in the command that gets past invalid input. */
@@ -44,11 +43,8 @@ export class AppendHints {
         return `if the input has another encoding, ${ADD_ENCODING}; otherwise correct it; then resume with: ${this.resume(remedy.line)}`;
       case "decompress":
         return `to decompress it: ${remedy.compression} -dc FILE | ${this.#append(this.#repeat("--from-line", "--encoding"))}`;
-      case "nul": {
-        // `--encoding` applies to the whole input, also to the lines that are skipped.
-        const ifUtf16 = remedy.line === 1 ? "save it as UTF-8, or add --encoding utf-16le or utf-16be" : "convert the rest to UTF-8";
-        return `if the input is UTF-16, ${ifUtf16}; to keep NUL bytes: ${this.resume(remedy.line, "utf-8")}`;
-      }
+      case "nul":
+        return `${nulRemedy(remedy.line)}; then resume with: ${this.resume(remedy.line)}`;
     }
   }
 

@@ -17,6 +17,12 @@ export const ENCODING_FLAG: FlagDefinition = defineCallFlag(
 
 export const ADD_ENCODING = "add --encoding with its name, such as windows-1252";
 
+/** `--encoding` applies to the whole input, so it does not help if UTF-16 begins on a later line. */
+export function nulRemedy(line: number): string {
+  const ifUtf16 = line === 1 ? "the input is UTF-16 from Windows, add --encoding utf-16le" : "the rest is UTF-16, convert it to UTF-8";
+  return `if ${ifUtf16}; if it is UTF-8 with NUL bytes, add --encoding utf-8`;
+}
+
 export class InputDecoder {
   readonly encoding: InputEncoding;
   /** The length of the byte order mark, which the caller skips. */

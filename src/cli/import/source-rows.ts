@@ -6,7 +6,7 @@ import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { isJson, membersOf } from "../../lib/encoding/json-text.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { quoteNotFinite } from "../../services/values/json-body.ts";
-import { ADD_ENCODING } from "../append/input-encoding.ts";
+import { ADD_ENCODING, nulRemedy } from "../append/input-encoding.ts";
 import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";
 import { encodedBytesOf } from "./batches.ts";
@@ -88,6 +88,6 @@ function inFile({ name }: Source, error: unknown): unknown {
 
 function remedyOf({ remedy }: InvalidInput): string {
   if (remedy.kind === "decode") return `if the file has another encoding, ${ADD_ENCODING}; otherwise correct it`;
-  if (remedy.kind === "nul") return "if the file is UTF-16, add --encoding utf-16le or utf-16be; to keep NUL bytes, add --encoding utf-8";
+  if (remedy.kind === "nul") return nulRemedy(remedy.line);
   return remedy.kind === "decompress" ? "decompress it first" : "correct or remove it";
 }

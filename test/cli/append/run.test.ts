@@ -186,7 +186,7 @@ test("an invalid line ends the run once the lines before it are durable", async 
     [
       ["a\0b\0"],
       true,
-      "line 1 has a NUL byte; no line is durable; if the input is UTF-16, save it as UTF-8, or add --encoding utf-16le or utf-16be; to keep NUL bytes: pico append /s --encoding utf-8 < FILE",
+      "line 1 has a NUL byte; no line is durable; if the input is UTF-16 from Windows, add --encoding utf-16le; if it is UTF-8 with NUL bytes, add --encoding utf-8; then resume with: pico append /s < FILE",
     ],
   ];
   for (const [chunks, allowsEmptyRecords, message] of cases) {

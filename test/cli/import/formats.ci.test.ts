@@ -134,11 +134,40 @@ describe("CSV", () => {
   test.each([
     ["a title above one column of words", "Monthly report\n\nFull Name\nAda Smith\nBob Jones\n", 3, '{"Full Name":"Ada Smith"}'],
     ["comments above one column of words", "# Exported: Monday\n# Source: shop\nName\nAda\nBob\n", 3, '{"Name":"Ada"}'],
+    ["PowerShell's type above one column", '#TYPE System.IO.FileInfo\r\n"Name"\r\n"a"\r\n"b"\r\n', 2, '{"Name":"a"}'],
     ["a row that groups the columns", "Item,,Price\nname,size,eur\ntea,1,2\nrum,3,4\n", 2, '{"name":"tea","size":"1","eur":"2"}'],
   ])("a file with %s is refused until the header is chosen", async (_, content, line, body) => {
     expect(await importFile("a.csv", content)).toEqual(rejected(`choose with --header-line 1 or --header-line ${line}`));
     expect((await importFile("a.csv", content, `--header-line ${line}`)).records).toEqual([`null ${body}`, expect.any(String)]);
     expect((await importFile("a.csv", content, "--header-line 1")).exitCode).toBe(0);
+  });
+
+  test.each([
+    ["Name", ["Lee, Ann", "Garcia, Jose", "Kim, Bo"], ";"],
+    ["Name", ["Lee, Ann"], ";"],
+    ["Name", ["Cher", "Lee, Ann", "Kim, Bo"], ";"],
+    ["Name", ["Lee, Ann", "Cher", "Kim, Bo"], ";"],
+    ["name", ["Lee, Ann", "Kim, Bo"], ";"],
+    ["Address", ["Elm St, 4a", "Oak St, 12", "Ash St, 7"], ";"],
+    ["Preis", ["1,5", "2,75", "3,1"], ";"],
+    ["Tags", ["red;green", "blue;black"], ","],
+  ])("the single column %s with %j is refused, and read with the suggested delimiter", async (name, values, delimiter) => {
+    const content = `${[name, ...values].join("\r\n")}\r\n`;
+    expect(await importFile("a.csv", content)).toEqual(rejected(`; if the file has one column, add --delimiter '${delimiter}'; otherwise`));
+    const { records } = await importFile("a.csv", content, `--delimiter ${delimiter}`);
+    expect(records).toEqual(values.map((value) => `null ${JSON.stringify({ [name]: value })}`));
+  });
+
+  test.each([
+    ["is confirmed", "People\nname,city\nAda,London\nBob,Paris\n", "--header-line 2"],
+    ["has a given delimiter", "People\nname,city\nAda,London\nBob,Paris\n", "--delimiter ,"],
+    ["has tabs", "People\nname\tcity\nAda\tLondon\nBob\tParis\n", ""],
+    ["is above numbers", "People\nname,age\nAda,36\nBob,41\n", ""],
+    ["follows a blank line", "People\n\nname,city\nAda,London\nBob,Paris\n", ""],
+    ["follows a comment", '#TYPE Person\n"name","city"\n"Ada","London"\n"Bob","Paris"\n', ""],
+  ])("a title is skipped if the header %s", async (_, content, flags) => {
+    const { records } = await importFile("a.csv", content, flags);
+    expect(records).toEqual([expect.stringContaining('{"name":"Ada",'), expect.stringContaining('{"name":"Bob",')]);
   });
 
   test("a NUL byte that pads a cell is kept with --encoding", async () => {
@@ -181,7 +210,7 @@ describe("CSV", () => {
     ['line 1 should be the header, but "007" looks like data', CLEAN.replace(/.*\n/, "")],
     ['the header on line 1 has two columns named "a"', "a,b,a\n1,2,3\n"],
     ["line 2 is not UTF-8", Buffer.from(CLEAN, "latin1")],
-    ["line 1 has a NUL byte; if the file is UTF-16, add --encoding utf-16le or utf-16be", utf16(CLEAN)],
+    ["line 1 has a NUL byte; if the input is UTF-16 from Windows, add --encoding utf-16le;", utf16(CLEAN)],
     ['the header on line 1 has no column "key", only "id", "name", "note"', CLEAN, "-k key"],
     ['line 5 has no value in the key column "note"', CLEAN, "-k note"],
     ["--header-line 9 is past the end", CLEAN, "--header-line 9"],

@@ -5,7 +5,7 @@ import { FakeProcess } from "../fake-process.ts";
 import { useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
-const { client, pathOf, recordsOf, succeed, url, write } = useFileCommands();
+const { client, pathOf, pico, recordsOf, succeed, url, write } = useFileCommands();
 let streamCount = 0;
 
 async function newStream(): Promise<string> {
@@ -54,6 +54,15 @@ test.each(["--columns name,city", "--header-line 2"])("a rerun with %s is warned
   await runProgram(["import", name, pathOf("a.csv"), ...flags.split(" ")], Object.assign(self, { onStopSignal }));
   expect(errors).toMatch(/a.csv: was imported before with a detected header, .* import into a new stream\n.*nothing is appended yet/);
   expect(await recordsOf(name)).toHaveLength(2);
+});
+
+test("a file that was imported as two columns is not appended again, and reading it as one is warned of those records", async () => {
+  const name = await newStream();
+  write("a.csv", "Name\nLee, Ann\nGarcia, Jose\nKim, Bo\n");
+  await succeed(`import ${name} a.csv --header-line 2`);
+  expect((await pico(`import ${name} a.csv`)).exitCode).toBe(1);
+  expect(await recordsOf(name)).toHaveLength(2);
+  expect(await notesOf(name, "a.csv --delimiter ;")).toContainEqual(expect.stringContaining("was imported before with a detected header"));
 });
 
 test.each([
