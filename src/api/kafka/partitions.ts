@@ -55,7 +55,7 @@ function topicRefusal(grant: Grant, choices: readonly Permission[], topic: strin
   const lack = `does not allow the operation ${choices.join(" or ")}`;
   if (!choices.some((permission) => grant.allowsSomewhere(permission))) return grant.refusal(lack);
   const stream = `the stream ${JSON.stringify(name)}, which is the topic ${topic}`;
-  return grant.covers(name) ? grant.refusal(`${lack} on ${stream}`) : grant.notCovered(stream);
+  return grant.covers(name) ? grant.refusal(`${lack} on ${stream}`) : grant.notCovered(stream, [name]);
 }
 
 export function unknownTopic(topic: string): KafkaError {

@@ -18,7 +18,7 @@ export function storedIdOf(transactionalId: string, grant: Grant | null, use: Id
   if (!id.startsWith("/") || grant.allowsAny(ID_PERMISSIONS[use], id)) return id;
   const stream = `the stream ${JSON.stringify(id)}`;
   const purpose = "use a transactional id of this name";
-  if (!grant.covers(id)) throw notAuthorized(grant.notCovered(stream, [], purpose));
+  if (!grant.covers(id)) throw notAuthorized(grant.notCovered(stream, [id], [], purpose));
   throw notAuthorized(grant.refusal(`cannot ${purpose}, because it does not allow the operation append on ${stream}`));
 }
 

@@ -4,7 +4,15 @@
  * The streams of a scope may differ in their operations. So a request is allowed only by a check that names both, such as `allows`.
  * `allowsSomewhere` and `covers` each tell only one half, and together they do not imply it.
  */
-import { contains, type Matcher, matches, matchesAllStartingWith, type TextMatcher, toTextMatchers } from "../../domain/auth/matcher.ts";
+import {
+  contains,
+  type Matcher,
+  matches,
+  matchesAllStartingWith,
+  type TextMatcher,
+  textOf,
+  toTextMatchers,
+} from "../../domain/auth/matcher.ts";
 import { USERS_TOKEN_ID } from "../../domain/auth/oidc-settings.ts";
 import { hasExpired, type Permission, type Scope, STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
 import { hasOwnOperations, matchersAllowing, permissionsOf } from "../../domain/auth/scope-operations.ts";
@@ -150,7 +158,7 @@ export class Grant {
   requireAll(permissions: readonly Permission[], streams: readonly Matcher[] = [], purpose?: string): void {
     const isWithin = (allowed: readonly TextMatcher[], matcher: Matcher): boolean => contains(allowed, toTextMatchers([matcher]));
     const uncovered = this.coversAllStreams ? [] : streams.filter((each) => !isWithin(this.covered, each));
-    if (uncovered.length > 0) throw this.notCovered(describeMatchers(uncovered), permissions, purpose);
+    if (uncovered.length > 0) throw this.notCovered(describeMatchers(uncovered), uncovered.map(textOf), permissions, purpose);
     if (!permissions.every((each) => this.allowsSomewhere(each))) throw this.#lacking(permissions, null, purpose);
     if (this.#streamsByPermission === null) return;
 
@@ -173,12 +181,14 @@ export class Grant {
     return short.length > 1 && short.startsWith("/") && this.resolve(short) === name ? short : name;
   }
 
-  /** `what` names the streams to grant, and must reveal nothing. The other parameters are those of `requireAll`. */
-  notCovered(what: string, permissions: readonly Permission[] = [], purpose?: string): PicoError {
+  /** `what` describes the streams to grant, which have the `names`. Both must reveal nothing. The rest is as for `requireAll`. */
+  notCovered(what: string, names: readonly string[], permissions: readonly Permission[] = [], purpose?: string): PicoError {
     const { streams } = this.scope;
     const shown = streams.slice(0, MATCHERS_SHOWN_MAX).map((each) => ("exact" in each ? each.exact : `the prefix ${spellingOf(each)}`));
     const covered = streams.length === 0 ? "no stream" : `only ${shown.join(", ")}${streams.length > shown.length ? " and others" : ""}`;
-    return this.#lacking(permissions, `${what}${this.kind === "anonymous" ? "" : ` (the token covers ${covered})`}`, purpose);
+    const seemsCovered = streams.some((each) => "prefix" in each && names.some((name) => name.startsWith(each.prefix)));
+    const reason = seemsCovered ? "; a prefix covers whole segments, whereas startsWith matches any beginning of a name" : "";
+    return this.#lacking(permissions, `${what}${this.kind === "anonymous" ? "" : ` (the token covers ${covered}${reason})`}`, purpose);
   }
 
   #lacking(permissions: readonly Permission[], uncovered: string | null, purpose: string | undefined): PicoError {

@@ -25,6 +25,14 @@ test("one refusal names both the operation and the stream", async () => {
   );
 });
 
+test("a refusal explains whole segments only if the name begins with the text of a prefix", async () => {
+  const token = await issue(node, { audiences: ["pico"], ops: ["view"], streams: [{ prefix: "/mail-" }] });
+  expect(await refusalOf(token, "/mail-x")).toEndWith(
+    "(the token covers only the prefix /mail-; a prefix covers whole segments, whereas startsWith matches any beginning of a name)",
+  );
+  expect(await refusalOf(token, "/other")).toEndWith("(the token covers only the prefix /mail-)");
+});
+
 test("a refusal to sign names only the missing streams and prefixes, and at most ten", async () => {
   const token = await tokenFor(["view"], "/own");
   expect(await refusalOf(token, "/_sys/sign", "POST", { streams: ["/own", "/a", { prefix: "/b/" }] })).toContain(

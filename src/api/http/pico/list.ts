@@ -58,7 +58,7 @@ function rangesOf(grant: Grant | null, prefix: string): NameRanges {
   const below = { prefix: `${prefix}/`, isExact: false };
   if (grant.allows("list", prefix)) return grant.allowsUnder("list", below.prefix) ? [itself, below] : [itself];
   if (grant.covers(prefix)) throw grant.refusal(`does not allow the operation list on the prefix ${JSON.stringify(prefix)}`);
-  throw grant.notCovered(`the prefix ${JSON.stringify(prefix || "/")}; grant that, or list a longer prefix`);
+  throw grant.notCovered(`the prefix ${JSON.stringify(prefix || "/")}; grant that, or list a longer prefix`, [prefix]);
 }
 
 function* listRest(page: ListPage, body: ListBody): Job<Uint8Array> {

@@ -207,7 +207,7 @@ const loadTable = route({
       const uncovered = candidates.filter((each) => !grant.allows("view", each));
       const what = uncovered.map((exact) => describeMatchers([{ exact }])).join(" or ");
       if (uncovered.some((each) => grant.covers(each))) throw grant.refusal(`does not allow the operation view on ${what}`);
-      throw grant.notCovered(what, ["view"]);
+      throw grant.notCovered(what, uncovered, ["view"]);
     }
     const loaded = name === null ? null : await context.files.loadTable(name, exchange.request.signal);
     if (loaded === null) {

@@ -83,12 +83,12 @@ export function sourceNotCovered(grant: Grant, queue: string, rights?: OutputRig
   const usual = defaultSource(queue);
   const what = `the source of queue ${JSON.stringify(queue)}`;
   if (grant.covers(usual)) {
-    return grant.notCovered(`${what}, which is the stream in that queue's setting source`, rights?.permissions, rights?.purpose);
+    return grant.notCovered(`${what}, which is the stream in that queue's setting source`, [], rights?.permissions, rights?.purpose);
   }
   const needsOutputs = rights !== undefined && !matchesAllStartingWith(grant.covered, outputDirectory(usual));
   const matchers: Matcher[] = needsOutputs ? [{ exact: usual }, { prefix: outputDirectory(usual) }] : [{ exact: usual }];
   const remedy = `unless the queue names another source, grant ${describeMatchers(matchers)}`;
-  return grant.notCovered(`${what}; ${remedy}`, rights?.permissions, rights?.purpose);
+  return grant.notCovered(`${what}; ${remedy}`, [usual], rights?.permissions, rights?.purpose);
 }
 
 export class QueueAccess {
