@@ -18,7 +18,6 @@ import {
   OUTDATED,
   type PartResult,
   type PartResults,
-  SEGMENT_CALLS,
   type SegmentOperation,
   type SegmentPart,
   type SegmentRequests,
@@ -133,8 +132,7 @@ export class Dispatcher {
     message: PeerRequest<Operation>,
     signal: AbortSignal | undefined,
   ): Promise<PartResults<Operation>> {
-    const { metadata, peers } = this.deps;
-    peers.requireSupport(route, message.operation, SEGMENT_CALLS[message.operation]);
+    const { metadata } = this.deps;
     const { results, index } = (await this.#sendToPeer(route, message, signal)) as PeerReply<Operation>;
     if (index <= metadata.view.appliedIndex || !results.some((result, at) => this.#isNews(message.request.parts[at], result)))
       return results;
