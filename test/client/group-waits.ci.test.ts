@@ -39,7 +39,7 @@ async function startMember(names: string[], readsMax: number, intercept: (url: s
   };
   const stopping = new AbortController();
   const consume = async () => {
-    const group = new PicoClient({ url: node.pico, token, seams: { clock, fetch } }).group(names.join());
+    const group = new PicoClient({ url: node.pico, token, seams: { clock, fetch } }).group(`readers of ${names.join()}`);
     for await (const batch of group.consume(names, { readsMax, signal: stopping.signal, sessionTimeoutMs: 300_000 }))
       seen.texts.push(...batch.records.map((record) => record.text()));
   };
