@@ -27,7 +27,7 @@ test("a node on a full disk accepts appends again after a delete, a trim and a r
       for (const [stream, sizeMib] of Object.entries(STREAM_SIZES_MIB)) {
         await machine.append(stream, ...Array.from({ length: sizeMib }, () => randomBytes(MIB)));
       }
-      await machine.succeed("pico queue create emails");
+      await machine.succeed("pico queue create emails --source /emails");
       await machine.restartNode();
       // Appends could fill the disk too, but how many of them fit depends on the timing of uploads and merges.
       const reserve = join(disk.path, "pico", RESERVE_FILE_NAME);
