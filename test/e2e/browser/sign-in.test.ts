@@ -147,10 +147,10 @@ describeInBrowser("signing in", () => {
     expect(await page.evaluate<string[]>("Object.keys(sessionStorage)")).toEqual(["pico-admin-token"]);
   });
 
-  it("the page may connect to the provider's token endpoint, and to nothing else of it", async () => {
+  it("the page may connect to the provider's endpoints for tokens and revocation, and to nothing else of it", async () => {
     await ok(null, `${dashboard.adminUrl}/admin/sign-in`);
     const policyOf = async (path: string) => (await fetch(dashboard.adminUrl + path)).headers.get("content-security-policy");
-    expect(await policyOf("/?code=1")).toContain(`; connect-src 'self' ${provider.issuer}/token;`);
+    expect(await policyOf("/?code=1")).toContain(`; connect-src 'self' ${provider.issuer}/token ${provider.issuer}/token/revocation;`);
     expect(await policyOf("/docs")).toContain("; connect-src 'self';");
   });
 

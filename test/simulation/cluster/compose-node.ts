@@ -76,7 +76,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const space = new DiskSpace({ disks: disk === undefined ? [] : [disk], clock, log });
     const outbox = {
       database: new SimOutbox(cluster.outboxTables, new ServiceLink(cluster.outboxService, process, nodeId)),
-      settings: { allowedPrefixes: [OUTBOX_PREFIX], pollMs: OUTBOX_POLL_MS },
+      settings: { allowedPrefixes: [`${OUTBOX_PREFIX}*`], pollMs: OUTBOX_POLL_MS },
       requestBytesMax: REQUEST_BYTES_DEFAULT,
     };
     const shortage = options.memory && new MemoryShortage(world, clock, world.prng.branch(`memory of ${process.name}`), options.memory);
