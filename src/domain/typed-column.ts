@@ -24,7 +24,7 @@ export interface TypedColumn {
   readonly type: ColumnType;
   /** The field, with a dot between the levels of nested objects: `user.id`. */
   readonly path: string;
-  /** The server widens its type when a number does not fit, which would otherwise be null. @default false */
+  /** The server widens its type when a number does not fit, which would otherwise be null. A `timestamp` reads earlier times instead. @default false */
   readonly autoWiden?: boolean;
 }
 
@@ -51,9 +51,9 @@ export function isNumberType(type: ColumnType): boolean {
   return type === "long" || type === "double" || kindOf(type) === "decimal";
 }
 
-/** Whether some numbers do not fit the type. */
+/** Whether `autoWiden` has an effect: a column of numbers gets a wider type, and a `timestamp` reads a wider range of numbers. */
 export function canWiden(type: ColumnType): boolean {
-  return type !== "string" && type !== "json";
+  return isNumberType(type) || type === "timestamp";
 }
 
 /**

@@ -60,11 +60,10 @@ export async function widenColumns(
   return true;
 }
 
-/** Returns null unless the marks show a number that did not fit. */
+/** Returns null unless the marks show a number that did not fit a column of numbers. Any other column would spoil its good values as text. */
 export function nextWiderType(type: ColumnType, marks: readonly Mark[]): ColumnType | null {
   const whole = digitCountIn(marks, "whole");
-  if (whole === null) return null;
-  if (!isNumberType(type)) return "string";
+  if (whole === null || !isNumberType(type)) return null;
   const scale = Math.max(digitCountIn(marks, "scale") ?? 0, decimalDigitsOf(type).scale);
   if (type !== "double" && decimalDigitsOf(type).scale <= DEFAULT_SCALE) {
     // Other numbers come from floating point, and would outgrow any decimal.

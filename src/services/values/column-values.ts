@@ -22,6 +22,7 @@ const LONG_MAX = 2n ** 63n - 1n;
 /** The most digits with which programs print a double. */
 const PRINTED_DOUBLE_DIGITS = 17;
 const DAY_MICROSECONDS = 86_400_000_000n;
+const YEAR_ONE_MICROSECONDS = -62_135_596_800e6;
 const INTEGER = /^[+-]?\d{1,40}$/;
 export const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
 /** RFC 3339, and what Java, Python, Go, Ruby and Postgres make of it. A time without an offset could be in any zone. */
@@ -121,7 +122,7 @@ export function digitsOf(text: string): Digits | null {
   return { sign, digits: all.slice(start, end), point: start === end ? 0 : whole.length - start + Number(exponent) };
 }
 
-/** Whether the value is a reason to widen a column of numbers. A string is not, because "1.000" may mean a thousand. */
+/** Whether the value is a reason to advise a wider type for a column. A string is not, because "1.000" may mean a thousand. */
 export function isBareNumber(json: string): boolean {
   return DECIMAL.test(json);
 }
@@ -159,6 +160,20 @@ export function parseEpoch(text: string, unitName?: string): bigint | null {
   const value = Number(text);
   const unit = EPOCH_UNITS.find(({ name, min, end }) => value >= min && value < end && name === (unitName ?? name));
   return unit === undefined ? null : scale(text, unit.power, false);
+}
+
+/**
+ * Reads a number that is too small for `parseEpoch`, in the largest unit that gives a time from the year 1 to 2286. Programs write such
+ * numbers for a time that is not set. Nanoseconds are left out, because the ticks of .NET would pass for them.
+ */
+export function parseEarlyEpoch(
+  text: string,
+): { readonly microseconds: bigint; readonly unit: (typeof EPOCH_UNITS)[number]["name"] } | null {
+  const value = Number(text);
+  const unit = EPOCH_UNITS.find(({ name, end, power }) => name !== "ns" && value < end && value * 10 ** power >= YEAR_ONE_MICROSECONDS);
+  if (unit === undefined) return null;
+  const microseconds = scale(text, unit.power, false);
+  return microseconds === null ? null : { microseconds, unit: unit.name };
 }
 
 /** Returns microseconds for the text of any type of time, or null. Like a query engine in UTC, it takes a date for its midnight. */

@@ -86,14 +86,14 @@ test("a field that comes after the first plain file gets another name, which lat
   expect(columns).toEqual([{ name: "body_key", type: "string", path: "key" }]);
 });
 
-test("every guessed column that a number may not fit widens", async () => {
+test("a guessed time gets autoWiden, unlike a boolean or a text", async () => {
   await pico("create /guessed --content-type application/json");
   await pico("append /guessed", { input: '{"updated_at":1790000000,"paid":true,"note":"a"}\n' });
   await pico("topic set /guessed --columns auto");
   const { columns = [] } = await new PicoClient({ url: node.pico }).topic("/guessed").settings();
   expect(columns.map(({ type, autoWiden }) => [type, autoWiden])).toEqual([
     ["timestamp", true],
-    ["boolean", true],
+    ["boolean", undefined],
     ["string", undefined],
   ]);
 });

@@ -68,13 +68,14 @@ test.each<[ColumnType, string, ColumnType | null]>([
   ["decimal(38,9)", "1e30", "double"],
   ["decimal(20,10)", "12345678901.5", "decimal(38,18)"],
   ["decimal(38,18)", "1e30", "string"],
-  ["boolean", "1", "string"],
-  ["timestamp", "5000", "string"],
+  ["boolean", "1", null],
+  ["timestamp", "1e30", null],
   ["timestamp", '"soon"', null],
   ["long", '"n/a"', null],
-  ["long", '"1.000"', null],
+  ["long", '"19.99"', "decimal(38,9)"],
+  ["long", '"1,000"', null],
 ])("%s widens for %s to %s", (type, json, wider) => {
-  expect(nextWiderType(type, marksOfMisfit(type, json))).toBe(wider);
+  expect(nextWiderType(type, marksOfMisfit(type, json, true))).toBe(wider);
 });
 
 test("no snapshot lacks a number while its column widens", async () => {
@@ -249,10 +250,13 @@ test("plain files do not wait for the backfill of the table that they have repla
 });
 
 test.each<[ColumnType, string[], string, unknown[]]>([
-  ["boolean", ["true", "1"], "string", ["1", "true"]],
-  ["timestamp", ["1790000000", "5000"], "string", ["1790000000", "5000"]],
+  ["timestamp", ["1790000000000", "12345"], "timestamptz", [12_345_000_000n, 1_790_000_000_000_000n]],
+  ["timestamp", ["-62135596800", "-62135596800000"], "timestamptz", [-62_135_596_800_000_000n, -62_135_596_800_000_000n]],
+  ["timestamp", ["157766400000", '"5000"'], "timestamptz", [157_766_400_000_000n, 5_000_000_000n]],
   ["timestamp", ["0", "-1"], "timestamptz", [-1_000_000n, 0n]],
-  ["double", ['"0.33333333333333333333"'], "double", [1 / 3]],
+  ["long", ['"21"', '"0.30000000000000004"'], "double", [0.30000000000000004, 21]],
+  ["double", ['"19.989999999999998"', '"123456789012345680000"'], "double", [123456789012345680000, 19.99]],
+  ["double", ["1.5", '"123456789012345678901"'], "string", ["1.5", "123456789012345678901"]],
 ])("a guessed %s makes none of %j null", async (guessed, numbers, type, values) => {
   using stage = await startTableStage();
   await guess(stage, guessed);
@@ -261,6 +265,30 @@ test.each<[ColumnType, string[], string, unknown[]]>([
     await stage.flush();
   }
   expect(await readColumn(stage)).toEqual({ type, values });
+});
+
+test.each<[ColumnType, string, string]>([
+  ["boolean", "true", "1"],
+  ["date", '"2030-01-31"', "0"],
+  ["timestamp_ntz", '"2030-01-31T12:00:00"', "0"],
+  ["timestamp", "1790000000", "1e30"],
+  ["timestamp", "1790000000", "640000000000000000"],
+])("a guessed %s with %s keeps its type, and has a misfit for %s", async (type, good, stray) => {
+  using stage = await startTableStage();
+  await guess(stage, type);
+  await appendNumbers(stage, good, stray);
+  await stage.flush();
+  const status = await stage.status();
+  expect(status?.misfits).toEqual({ n: 1 });
+  expect(status?.columnNotes?.[0]?.message).toContain(`n (${type}) is null for values that did not fit it (numbers)`);
+});
+
+test.each(["iceberg", "parquet"] as const)("a price in a string widens a guessed long, for %s", async (format) => {
+  using stage = await startTableStage({ format });
+  await guess(stage, "long");
+  await appendNumbers(stage, '"21"', '"19.99"', '"20.00"');
+  await stage.flush();
+  expect([stage.core.files.columnsOf("/s")[0]?.type, (await stage.status())?.misfits]).toEqual(["decimal(38,9)", { n: 0 }]);
 });
 
 test("the final export of a table widens its column", async () => {

@@ -2,10 +2,11 @@
 
 import type { TypedColumn } from "../../../domain/typed-column.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { unquote } from "../../../lib/encoding/json-text.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
 import { jsonOfValue } from "../../values/column-json.ts";
-import { type ColumnValue, type Converter, converterOf, isBareNumber, isBlank, isKeptAsDouble } from "../../values/column-values.ts";
+import { type ColumnValue, type Converter, converterOf, isBlank, isKeptAsDouble, parseEarlyEpoch } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
 import { addMarksOfTime, type ColumnMarks, type Mark, marksOfMisfit } from "./column-marks.ts";
@@ -21,12 +22,6 @@ export interface FileColumn extends TypedColumn {
 }
 
 export type ExtractedRecord = Pick<FileRecord, "timestampMs" | "body" | "payload" | "decodedBody" | "bodyWithTypes" | "typedValues">;
-
-/** Programs write these for a time that is not set. They are read as seconds, so that they do not turn a column of times into text. */
-const UNSET_TIMES: ReadonlyMap<string, bigint> = new Map([
-  ["0", 0n],
-  ["-1", -1_000_000n],
-]);
 
 interface Slot {
   readonly column: FileColumn;
@@ -148,7 +143,7 @@ function valueInFormerField(text: string, slot: Slot, timestampMs: number): Colu
 }
 
 function noteMisfit(slot: Slot, json: string): void {
-  countMisfit(slot, marksOfMisfit(slot.column.type, json));
+  countMisfit(slot, marksOfMisfit(slot.column.type, json, slot.column.autoWiden));
 }
 
 function countMisfit(slot: Slot, marks: readonly Mark[]): void {
@@ -175,20 +170,21 @@ function hasContent(text: string, range: FieldRange): boolean {
   return hasValue(text, range) && !isBlank(text.slice(range.start, range.end));
 }
 
-/** A number in a string widens no column, so it is better rounded than null. */
-function isRounded(json: string): boolean {
-  return !isKeptAsDouble(json) && isBareNumber(json);
-}
-
 function valueIn(
   text: string,
   { convert, column: { type, autoWiden }, marks }: Slot,
   { start, end, isIrregular }: FieldRange,
 ): ColumnValue | null {
-  const unsetTime = type === "timestamp" && autoWiden && end - start <= "-1".length ? UNSET_TIMES.get(text.slice(start, end)) : undefined;
-  if (unsetTime !== undefined) return unsetTime;
   const value = (isIrregular ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
-  if (type === "double" && autoWiden && isRounded(text.slice(start, end))) return null;
-  if (type === "timestamp" && value !== null) addMarksOfTime(marks, text, start, end);
+  if (value === null) return type === "timestamp" && autoWiden ? earlyTimeIn(text.slice(start, end), marks) : null;
+  if (type === "double" && autoWiden && !isKeptAsDouble(unquote(text.slice(start, end)))) return null;
+  if (type === "timestamp") addMarksOfTime(marks, text, start, end);
   return value;
+}
+
+function earlyTimeIn(json: string, marks: Set<Mark>): bigint | null {
+  const time = parseEarlyEpoch(unquote(json));
+  if (time === null) return null;
+  if (time.microseconds !== 0n) marks.add(`unit-${time.unit}`);
+  return time.microseconds;
 }

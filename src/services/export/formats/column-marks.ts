@@ -5,7 +5,7 @@
  * | mark | the column has met |
  * | --- | --- |
  * | `whole-N`, `scale-N` | a number that did not fit, with N digits before its point, or after it |
- * | `quoted` | a number in a string that did not fit a column of numbers |
+ * | `quoted` | a number in a string that did not fit a column of numbers without `autoWiden` |
  * | `text` | another string that did not fit |
  * | `nested` | an object or an array that did not fit |
  * | `other` | any other misfit in a JSON object, such as a boolean, or a value at which the column's path ends early |
@@ -30,12 +30,13 @@ export interface ColumnMarks {
 const DIGITS_MAX = DECIMAL_PRECISION_MAX + 1;
 const UNIT_MARKS = EPOCH_UNITS.map(({ name, end }) => ({ end, mark: `unit-${name}` as const }));
 
-/** `json` is a value that a column of this type has rejected. */
-export function marksOfMisfit(type: ColumnType, json: string): Mark[] {
+/** `json` is a value that a column of this type has rejected. A column of numbers that widens treats a number in a string like any other. */
+export function marksOfMisfit(type: ColumnType, json: string, autoWiden = false): Mark[] {
   if (json[0] === "{" || json[0] === "[") return ["nested"];
   const number = digitsOf(unquote(json));
   if (number === null) return [json[0] === '"' ? "text" : "other"];
-  if (!isBareNumber(json)) return [isNumberType(type) ? "quoted" : "text"];
+  if (!isBareNumber(json) && !isNumberType(type)) return ["text"];
+  if (!isBareNumber(json) && !autoWiden) return ["quoted"];
   const bounded = (count: number): number => Math.min(Math.max(0, count), DIGITS_MAX);
   return [`whole-${bounded(number.point)}`, `scale-${bounded(number.digits.length - number.point)}`];
 }
