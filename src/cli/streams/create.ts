@@ -7,6 +7,7 @@ import type { EnsureOptions } from "../../client/topic/ensure.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
 import { isDefaultType } from "../../lib/encoding/mime.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { byName, type Setting } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, FILES_SETTINGS } from "../../wire/stream-settings.ts";
 import { type ClientSettings, readClientSettings } from "../connection/client-flags.ts";
@@ -69,9 +70,10 @@ export const CREATE_COMMAND: CommandDetails = {
     }
     const columnChange = readColumnFlags(values, null);
     if (columnChange?.added === "auto") {
-      throw new PicoError("settings", "--columns auto needs records; run pico topic set with it once there are some", {
-        flag: "--columns",
-      });
+      // Once a file exists, a field such as `timestamp` can no longer keep its name.
+      const command = `pico topic set ${shellQuote(name)} --files ${given.files ?? "FORMAT"} --columns auto`;
+      const remedy = `create the stream without --files and --columns, append some, then run ${command}`;
+      throw new PicoError("settings", `--columns auto needs records; ${remedy}`, { flag: "--columns" });
     }
     const settings = await readClientSettings(values, self);
     const shape = readShapeFlags(values);
