@@ -48,7 +48,8 @@ export function applySetColumns(
     const id = known?.id ?? nextColumnId++;
     // A backfill counts the misfits of all rows again.
     list.push({ id, ...column, misfitCount: isBackfill ? 0 : (known?.misfitCount ?? 0) });
-    if (autoWiden && canWiden(column.type)) columnIds.push(id);
+    const hasBecomeText = column.type === "string" && scope.widening?.columnIds.includes(id);
+    if (hasBecomeText || (autoWiden && canWiden(column.type))) columnIds.push(id);
   }
   changeTableExport(state, scopeId, { columns: { schemaId: before.schemaId + 1, nextColumnId, list } });
   if (prefixed.length > names.prefixed.length) changeTableExport(state, scopeId, { standardNames: { ...names, prefixed } });
@@ -59,7 +60,7 @@ export function applySetColumns(
       const narrow = list.find(({ id }) => id === narrowId && columnIds.includes(id));
       return narrow === undefined ? [] : [{ ...wider, path: narrow.path, misfitCount: isBackfill ? 0 : wider.misfitCount }];
     });
-    const pendingIds = pending.flatMap(({ id, type }) => (canWiden(type) ? [id] : []));
+    const pendingIds = pending.map(({ id }) => id);
     changeTableExport(state, scopeId, { widening: { columnIds: [...columnIds, ...pendingIds], pending } });
   }
   if (supports(state, "formerColumns")) {

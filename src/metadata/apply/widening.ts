@@ -6,7 +6,6 @@
  *   snapshot of a table that is turned on lacks a value because of the change.
  * - No file that was encoded before a widening joins the table's waiting files after its start, so the backfill knows all such files.
  */
-import { canWiden } from "../../domain/typed-column.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { StreamEntry } from "../state/entries.ts";
@@ -62,7 +61,7 @@ function startWidening(state: MetadataState, scopeId: number, wider: readonly St
   const kept = widening.pending.filter(({ name }) => added.every((column) => column.name !== name));
   const pending = [...kept, ...added].map(withoutMisfits);
   const list = columns.list.map(withoutMisfits);
-  const columnIds = idsToWiden([...list, ...pending], [...widening.columnIds, ...added.map(({ id }) => id)]);
+  const columnIds = remainingIds([...list, ...pending], [...widening.columnIds, ...added.map(({ id }) => id)]);
   changeTableExport(state, scopeId, {
     columns: { schemaId: columns.schemaId + 1, nextColumnId: columns.nextColumnId + added.length, list },
     widening: { columnIds, pending },
@@ -80,7 +79,7 @@ function replaceNarrowColumns(state: MetadataState, scopeId: number): void {
   const list = widenedColumnsOf(scope);
   changeTableExport(state, scopeId, {
     columns: { ...scope.columns, schemaId: scope.columns.schemaId + 1, list },
-    widening: { columnIds: idsToWiden(list, scope.widening.columnIds), pending: [] },
+    widening: { columnIds: remainingIds(list, scope.widening.columnIds), pending: [] },
   });
   noteFormerColumns(state, scopeId, scope.columns);
 }
@@ -92,9 +91,8 @@ function streamsInExport(view: View, scopeId: number): StreamEntry[] {
   return entry === null ? [] : [entry];
 }
 
-/** Keeps the ids of those columns that can still get wider. */
-function idsToWiden(columns: readonly StoredColumn[], ids: readonly number[]): number[] {
-  return columns.filter(({ id, type }) => ids.includes(id) && canWiden(type)).map(({ id }) => id);
+function remainingIds(columns: readonly StoredColumn[], ids: readonly number[]): number[] {
+  return columns.filter(({ id }) => ids.includes(id)).map(({ id }) => id);
 }
 
 function withoutMisfits(column: StoredColumn): StoredColumn {

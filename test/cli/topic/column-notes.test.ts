@@ -97,3 +97,28 @@ test("a guessed time gets autoWiden, unlike a boolean or a text", async () => {
     ["string", undefined],
   ]);
 });
+
+test.each(["iceberg", "parquet"])("a flush and a description say that a column of numbers has become text, for %s", async (format) => {
+  const name = `/text-${format}`;
+  await pico(`create ${name} --content-type application/json`);
+  await pico(`append ${name}`, { input: '{"n":9007199254740993,"label":"a"}\n' });
+  await pico(`topic set ${name} --files ${format} --columns auto`);
+  await pico(`append ${name}`, { input: '{"n":1e-40}\n' });
+  const note = "pico: the column n has become a string, because no type of numbers holds all its values; cast it to sum or compare them\n";
+  expect(await pico(`topic flush ${name}`)).toBe(note);
+  await pico(`topic set ${name} --columns other:long`);
+  expect(await pico(`topic describe ${name}`)).toBe(note);
+  await pico(`topic set ${name} --drop-columns n`);
+  expect(await pico(`topic describe ${name}`)).toBe("");
+});
+
+test("the advice for auto without records keeps the names of the fields", async () => {
+  const command = "pico topic set /empty --files parquet --columns auto";
+  expect(await pico("create /empty --files parquet --columns auto", { exitCode: 2 })).toContain(
+    `without --files and --columns, append some, then run ${command}`,
+  );
+  await pico("create /empty --content-type application/json");
+  expect(await pico(command.slice("pico ".length), { exitCode: 2 })).toContain("append some, then turn on --files together with it");
+  await pico("append /empty", { input: '{"key":"a"}\n' });
+  expect(await pico(command.slice("pico ".length))).toContain("so query the standard column as pico_key");
+});

@@ -22,7 +22,7 @@ const MEMBERS = {
 
 const ColumnNote = t.Object({
   column: t.Union([t.String(), t.Null()], { description: "Null for bodies that are not JSON objects, which concern all columns" }),
-  kind: t.Union([t.Literal("misfits"), t.Literal("bodies"), t.Literal("timeUnit")]),
+  kind: t.Union([t.Literal("misfits"), t.Literal("bodies"), t.Literal("timeUnit"), t.Literal("text")]),
   message: t.String(),
   remedies: t.Array(t.Object({ purpose: t.String(), command: t.String({ description: "For a POSIX shell" }) }), {
     description: "The first is the usual one. There is none unless a wider type holds the misfits and every value that fits today",
@@ -49,7 +49,7 @@ const FILES_MEMBERS = {
           t.Object({}, { additionalProperties: t.Integer(), description: "Only with typed columns: how many values did not fit each" }),
         ),
         columnNotes: t.Optional(
-          t.Array(ColumnNote, { description: "Only if a typed column has misfits, or has guessed the unit of a time" }),
+          t.Array(ColumnNote, { description: "Only if a typed column has misfits, has become text, or has guessed the unit of a time" }),
         ),
         prefixedColumns: t.Optional(
           t.Array(t.String(), {

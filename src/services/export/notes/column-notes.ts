@@ -76,6 +76,12 @@ export function timeUnitNote(column: TypedColumn, marks: readonly Mark[]): Colum
   return { column: column.name, kind: "timeUnit", message, remedies: [] };
 }
 
+/** For a column of numbers that has been widened to `string`. */
+export function textNote({ name }: TypedColumn): ColumnNote {
+  const message = `the column ${name} has become a string, because no type of numbers holds all its values; cast it to sum or compare them`;
+  return { column: name, kind: "text", message, remedies: [] };
+}
+
 function describeKeptBodies({ prefixed }: ExportedColumns): string {
   return `their rows still have the whole body, in the column ${exportedName("value", prefixed)}`;
 }

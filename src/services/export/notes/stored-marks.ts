@@ -14,7 +14,7 @@ import { isRunning, type StoredColumn, widenedColumnsOf } from "../../../metadat
 import type { View } from "../../../metadata/state/view.ts";
 import type { ColumnNote } from "../../../wire/files-status.ts";
 import { type ColumnMarks, essentialMarks, type Mark } from "../formats/column-marks.ts";
-import { bodiesNote, type ExportedColumns, misfitNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
+import { bodiesNote, type ExportedColumns, misfitNote, textNote, timeUnitNote, unmarkedMisfitNote } from "./column-notes.ts";
 
 const OPTION_PREFIX = "column:";
 
@@ -22,6 +22,7 @@ interface Scope extends ExportedColumns {
   readonly columns: readonly StoredColumn[];
   readonly options: StreamOptions;
   readonly isBackfilling: boolean;
+  readonly wideningIds: readonly number[];
 }
 
 interface MarkChange {
@@ -47,7 +48,8 @@ export function columnNotesOf(view: View, scopeId: number): ColumnNote[] {
     return [mayHaveMisfits(column) ? misfitNote(scope, column, marks) : null, timeUnitNote(column, marks)];
   });
   const hasUnreadBodies = scope.columns.some((column) => mayHaveMisfits(column) && marksIn(scope.options, column.id).includes("body"));
-  return [...notes, hasUnreadBodies ? bodiesNote(scope) : null].filter((note) => note !== null);
+  const textNotes = scope.columns.filter(({ id, type }) => type === "string" && scope.wideningIds.includes(id)).map(textNote);
+  return [...notes, ...textNotes, hasUnreadBodies ? bodiesNote(scope) : null].filter((note) => note !== null);
 }
 
 export class MarkRecorder {
@@ -117,6 +119,7 @@ function findScope(view: View, scopeId: number): Scope | null {
     isDeleted: isDeletedScope(entry),
     isBackfilling: isTable && isRunning(entry.backfill),
     columns: widenedColumnsOf(entry),
+    wideningIds: entry.widening?.columnIds ?? [],
     prefixed: entry.standardNames?.prefixed ?? [],
     options: entry.settings.options ?? {},
   };
