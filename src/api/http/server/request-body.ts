@@ -69,6 +69,8 @@ export interface RequestBodiesOptions {
   readonly idleSeconds?: number;
   /** Told of the large bodies of failed requests. */
   readonly memory?: GarbageMeter | undefined;
+  /** What the refusal of an oversized body advises. @default to send less, or to raise `--max-request-size` */
+  readonly tooLargeRemedy?: string;
   /** @default no append waits */
   readonly engine?: Pick<Engine, "waitForBacklog"> | undefined;
 }
@@ -81,6 +83,7 @@ export class RequestBodies {
   readonly #idleSeconds: number;
   readonly #memory: GarbageMeter | undefined;
   readonly #engine: RequestBodiesOptions["engine"];
+  readonly #tooLargeRemedy: string;
   readonly #shares = new FairShares();
   #httpBytes = 0;
   readonly #kafkaShares = new FairShares();
@@ -92,13 +95,20 @@ export class RequestBodies {
 
   constructor(
     bytesMax: number,
-    { bytesInFlightMax = AMPLE_BUDGETS.requestBodiesBytes, idleSeconds = IDLE_SECONDS, memory, engine }: RequestBodiesOptions = {},
+    {
+      bytesInFlightMax = AMPLE_BUDGETS.requestBodiesBytes,
+      idleSeconds = IDLE_SECONDS,
+      memory,
+      engine,
+      tooLargeRemedy = "send less at a time or raise --max-request-size",
+    }: RequestBodiesOptions = {},
   ) {
     this.bytesMax = bytesMax;
     this.#bytesInFlightMax = bytesInFlightMax;
     this.#idleSeconds = idleSeconds;
     this.#memory = memory;
     this.#engine = engine;
+    this.#tooLargeRemedy = tooLargeRemedy;
   }
 
   get bytesInFlight(): number {
@@ -244,7 +254,7 @@ export class RequestBodies {
     if (text === undefined) return null;
     const length = parseStrictSize(text);
     if (length === null) throw new PicoError("bad_request", "header Content-Length is not a number", { what: "content-length" });
-    if (length > bytesMax) throw tooLarge(bytesMax, length);
+    if (length > bytesMax) throw tooLarge(bytesMax, length, this.#tooLargeRemedy);
     return length;
   }
 
@@ -277,7 +287,7 @@ export class RequestBodies {
     let size = 0;
     for await (const chunk of this.#receive(exchange, body)) {
       size += chunk.length;
-      if (size > this.bytesMax) throw tooLarge(this.bytesMax, size);
+      if (size > this.bytesMax) throw tooLarge(this.bytesMax, size, this.#tooLargeRemedy);
       if (length === null) chargeAppend(exchange, chunk.length);
       this.#reserve(exchange, chunk.length);
       try {
@@ -318,7 +328,7 @@ export class RequestBodies {
     };
     for await (const chunk of this.#receive(exchange, body)) {
       const end = size + chunk.length;
-      if (end > bytesMax) throw tooLarge(bytesMax, end);
+      if (end > bytesMax) throw tooLarge(bytesMax, end, this.#tooLargeRemedy);
       if (length === null) chargeAppend(exchange, chunk.length);
       if (end > buffer.length) {
         const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? bytesMax));
@@ -384,12 +394,8 @@ function shareUsedUp(): PicoError {
   });
 }
 
-function tooLarge(limit: number, size: number): PicoError {
-  return new PicoError(
-    "payload_too_large",
-    `request body has ${size} bytes or more, the limit is ${limit}; send less at a time or raise --max-request-size`,
-    { limit, size },
-  );
+function tooLarge(limit: number, size: number, remedy: string): PicoError {
+  return new PicoError("payload_too_large", `request body has ${size} bytes or more, the limit is ${limit}; ${remedy}`, { limit, size });
 }
 
 export async function* singleChunk(body: Uint8Array): AsyncGenerator<Uint8Array> {

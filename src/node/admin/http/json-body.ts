@@ -39,7 +39,7 @@ export interface JsonBodyHooks<Schema extends TSchema> {
 export function jsonBody<Schema extends TSchema>(schema: Schema, options: JsonBodyOptions<Schema>): JsonBodyHooks<Schema> {
   const { description, example, ifEmpty } = options;
   const validator = TypeCompiler.Compile(schema);
-  const bodies = new RequestBodies(ADMIN_BODY_BYTES_MAX);
+  const bodies = new RequestBodies(ADMIN_BODY_BYTES_MAX, { tooLargeRemedy: "send less, because the admin API's limit is fixed" });
 
   async function parse({ request }: { readonly request: Request }): Promise<unknown> {
     const exchange = exchangeOf(request);

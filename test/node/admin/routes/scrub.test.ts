@@ -58,7 +58,9 @@ test("an invalid body is rejected and starts no scrub", async () => {
     expect(await response.json()).toEqual({ error: expect.any(String) });
   }
   expect((await post("{}", { "content-type": "text/plain" })).status).toBe(400);
-  expect((await post(" ".repeat(ADMIN_BODY_BYTES_MAX + 1))).status).toBe(413);
+  const tooLarge = await post(" ".repeat(ADMIN_BODY_BYTES_MAX + 1));
+  expect(tooLarge.status).toBe(413);
+  expect(await tooLarge.text()).toContain(`the limit is ${ADMIN_BODY_BYTES_MAX}; send less, because the admin API's limit is fixed`);
 });
 
 test("starting a scrub returns 409 while one is running, and 503 before the node serves", async () => {
