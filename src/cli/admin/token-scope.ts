@@ -12,9 +12,8 @@ import {
   PERMISSIONS,
   ROOT_SCOPE,
   type ScopeInput,
-  STREAM_PERMISSIONS,
 } from "../../domain/auth/scope.ts";
-import { isStreamPermission, sharedPermissionsOf } from "../../domain/auth/scope-operations.ts";
+import { isStreamPermission } from "../../domain/auth/scope-operations.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
@@ -36,7 +35,11 @@ function repeatable(flag: string, value: string, help: string, defaultText: stri
 
 /** The flags that `--scope` replaces. */
 const PART_FLAGS: readonly FlagDefinition[] = [
-  defineCallFlag("--role", "ROLE", `for a colleague: ${ROLES.join(", ")}; covers all streams unless you name some`, null),
+  {
+    ...defineCallFlag("--role", "ROLE", `for a colleague: ${ROLES.join(", ")}; covers all streams unless you name some`, null),
+    // Otherwise the parser would keep only the last role, and a second one could not be refused.
+    isRepeatable: true,
+  },
   repeatable("--prefix", "PREFIX", PREFIX_HELP),
   repeatable("--stream", "STREAM", "one stream or topic"),
   defineCallFlag("--view", null, "allow view, head and list: look at records, tables, groups and queues, and change nothing", null),
@@ -78,6 +81,9 @@ function buildScope(values: FlagValues): ScopeInput {
   const namedStreams = readStreams(values);
   const namedTokens = (values.isOn("--all-tokens") ? [""] : values.list("--tokens-prefix").map(parsePrefix)).map((prefix) => ({ prefix }));
   const roleName = values.choice("--role", ROLES);
+  const withRights = readStreamsWithRights(values, "--stream /a --read --prefix /b/ --write");
+  const otherRole = values.list("--role").find(({ text }) => text !== roleName);
+  if (otherRole !== undefined) throw invalidFlagValue(otherRole, `is followed by --role ${roleName}, but a token has one role; keep one`);
   const isNarrowed = namedStreams.length > 0 && !namedStreams.some((matcher) => "prefix" in matcher && matcher.prefix === "/");
   const role = roleName === null ? null : scopeOfRole(roleName, { isNarrowed });
   const streams = role !== null && namedStreams.length === 0 ? ROOT_SCOPE.streams : namedStreams;
@@ -113,8 +119,6 @@ function buildScope(values: FlagValues): ScopeInput {
   const audiences = given.length > 0 ? given : needed;
   const scope = { streams, tokens, groups, ops, audiences, autoPrefixStreams, ...readConsumerGroups(values), ...readLimits(values) };
 
-  const ofRole = role === null ? [] : STREAM_PERMISSIONS.filter((permission) => sharedPermissionsOf(role).has(permission));
-  const withRights = readStreamsWithRights(values, "--stream /a --read --prefix /b/ --write", ofRole);
   if (withRights === null) return scope;
   const otherOps = ops.filter((operation) => !isStreamPermission(operation));
   return { ...scope, streams: withRights, groups: { tokens: groups.tokens, admin: groups.admin }, ops: otherOps };

@@ -59,7 +59,7 @@ const ISSUE_COMMAND: CommandDefinition = {
   summary: "create a token",
   description: [
     "Prints the token on stdout, and its scope on stderr. The token cannot be shown again. It cannot allow more than your own.",
-    "If streams and rights alternate, each right applies only to the streams just before it.",
+    "If streams and rights alternate, each right applies only to the streams just before it. A role and the groups apply to all streams.",
     "The id anonymous is special: its scope applies to stream requests that have no token.",
   ],
   operands: [ID_OPERAND],

@@ -12,9 +12,8 @@ import { SIGNED_TOKEN_SECONDS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
-import { parseStreamOperand } from "../connection/open-stream.ts";
-import { GROUP_FLAG, PREFIX_HELP, readConsumerGroups, readWords } from "../connection/scope-flags.ts";
-import { readStreams, readStreamsWithRights, unclearOrder } from "../connection/stream-rights.ts";
+import { GROUP_FLAG, PREFIX_HELP, parseExactStream, readConsumerGroups, readWords } from "../connection/scope-flags.ts";
+import { readStreams, readStreamsWithRights } from "../connection/stream-rights.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
@@ -92,10 +91,7 @@ async function sign({ operands, values, self }: CommandCall): Promise<number> {
 /** The result's `ops` is empty if each stream has its own operations, or if none are named. */
 function readRights(operands: readonly string[], values: FlagValues): { streams: StreamMatcher[]; ops: StreamPermission[] } {
   const ops = readWords(values, "--ops", STREAM_PERMISSIONS);
-  const streams: Matcher[] = [...operands.map((operand) => ({ exact: parseStreamOperand(operand) })), ...readStreams(values)];
-  // The parser does not tell where an operand stood among the flags, so no right can be bound to it.
-  const hasSeveralLists = new Set(values.list("--ops").map(({ text }) => text)).size > 1;
-  if (operands.length > 0 && streams.length > 1 && hasSeveralLists) throw unclearOrder(RIGHTS_EXAMPLE);
-  const withRights = readStreamsWithRights(values, RIGHTS_EXAMPLE);
+  const streams: Matcher[] = [...operands.map((text) => parseExactStream({ text, origin: "STREAM" })), ...readStreams(values)];
+  const withRights = readStreamsWithRights(values, RIGHTS_EXAMPLE, operands);
   return withRights === null ? { streams, ops } : { streams: withRights, ops: [] };
 }

@@ -24,6 +24,12 @@ function flagsOf(role: string): readonly string[] {
   return flags;
 }
 
+/** In this order, all streams get all operations. */
+function withStreamsFirst(flags: readonly string[]): string[] {
+  const isOperation = (flag: string) => flag.startsWith("--op ");
+  return [...flags.filter((flag) => !isOperation(flag)), ...flags.filter(isOperation)];
+}
+
 /** Starts a node with the two queues. The programs reach it through a proxy, which also notices the refusals that a client gets over. */
 async function startApplication(command: readonly string[]) {
   const resources = new AsyncDisposableStack();
@@ -51,7 +57,7 @@ async function startApplication(command: readonly string[]) {
   resources.defer(() => proxy.stop(true));
 
   async function start(role: string, flags: readonly string[], ...words: string[]) {
-    const { token } = await issue(root, flags);
+    const { token } = await issue(root, withStreamsFirst(flags));
     const env = { PICO_ENDPOINT: proxy.url.origin, PICO_TOKEN: token, PYTHONPATH: join(repository, "clients/python/src") };
     const child = Bun.spawn([...command, role, ...words], { env, stdio: ["ignore", "pipe", "pipe"] });
     resources.defer(async () => {

@@ -51,19 +51,38 @@ describe("pico admin tokens issue", () => {
     expect(await root.pico("admin tokens ls")).toContain(line);
   });
 
-  test("gives a role's rights to all streams", async () => {
-    const { fullScope } = await issueWith("--role viewer --stream /a --op append --stream /b --op trim");
-    expect(fullScope.streams).toEqual([
-      { exact: "/a", ops: ["head", "list", "view", "append"] },
-      { exact: "/b", ops: ["head", "list", "view", "trim"] },
+  test.each([
+    "--role viewer --op append --stream /a --stream /b",
+    "--stream /a --stream /b --role viewer --op append",
+    "--stream /a --role viewer --op append --stream /b --role viewer --op append",
+  ])("gives a role's rights to all streams with %s", async (flags) => {
+    const { scope, fullScope } = await issueWith(flags);
+    expect([scope.streams, scope.ops, fullScope]).toEqual([
+      [{ exact: "/a" }, { exact: "/b" }],
+      ["view", "head", "list", "append"],
+      undefined,
     ]);
+  });
+
+  test("refuses a role for each stream, with a spelling that binds their rights", async () => {
+    const spelling = "--stream /a --op head,list,view --prefix /web/ --op read,head,list,create,append,trim";
+    await expect(issueWith("--stream /a --role viewer --prefix /web/ --role operator")).rejects.toThrow(spelling);
+    expect((await issueWith(spelling)).fullScope.streams).toEqual([
+      { exact: "/a", ops: ["head", "list", "view"] },
+      { prefix: "/web/", ops: [...READING, "create", "append", "trim"] },
+    ]);
+  });
+
+  test("takes a name that ends in a star from --scope", async () => {
+    const { scope } = await issueWith('--scope {"streams":[{"exact":"/web/*"}],"ops":["read"],"audiences":["pico"]}');
+    expect(scope.streams).toEqual([{ exact: "/web/*" }]);
   });
 
   test.each([
     "--stream /a --stream /b --op read --op append",
     "--op read --op append --stream /a --stream /b",
     "--op read,append --stream /a --stream /b --op append --op read",
-    "--stream /a --op read,append --stream /b",
+    "--op read,append --stream /a --op read,append --stream /b",
     "--stream /a --op read,append --stream /b --op append --op read",
   ])("gives all streams the same rights with %s", async (flags) => {
     const { scope, fullScope } = await issueWith(flags);
@@ -76,6 +95,20 @@ describe("pico admin tokens issue", () => {
     ["--role viewer --stream /x --write --stream /y", "follow each stream with its rights"],
     ["--read --stream /x --prefix /y/ --write", "follow each stream with its rights"],
     ["--write --prefix /y/ --stream /x --read", "follow each stream with its rights"],
+    ["--stream /x --read --write --prefix /y/", "name the streams first, as in --stream /x --prefix /y/ --read --write"],
+    ["--stream /x --role operator --prefix /y/", "name the streams first, as in --stream /x --prefix /y/ --role operator"],
+    ["--stream /x --read --prefix /y/ --role operator", "as in --stream /x --read --prefix /y/ --op read,head,list,create,append,trim"],
+    ["--role viewer --stream /x --role operator --prefix /y/", "as in --stream /x --op head,list,view --prefix /y/ --op read,"],
+    ["--role operator --stream /x --read --prefix /y/ --write", "follow each stream with its rights"],
+    ["--role operator --prefix /y/ --stream /x --view", "follow each stream with its rights"],
+    ["--stream /x --role viewer --role admin", "a token has one role"],
+    ["--stream /x --read --group gx --stream /y --read --group gy", "put --group gx --group gy last"],
+    ["--stream /x --read --group gx --stream /y --read", "put --group gx last"],
+    ["--group gx --stream /x --stream /y --group gy --read", "put --group gx --group gy last"],
+    ["--stream /web/* --read", "write --prefix /web/"],
+    ["--stream /mail-* --read", "write --prefix '/mail-*'"],
+    ["--stream /users/*/inbox --read", "name each stream, or write --prefix /users/"],
+    ["--prefix /users/*/inbox --read", "name each stream, or write --prefix /users/"],
   ])("refuses %s", async (flags, remedy) => {
     await expect(issueWith(flags)).rejects.toThrow(remedy);
   });
@@ -119,8 +152,20 @@ describe("pico auth sign", () => {
     "/a --ops view /b --ops append",
     "/a --ops view --prefix /b/ --ops append",
     "--ops view --prefix /a/ --prefix /b/ --ops append",
+    "--stream /a --ops append --prefix /b/",
+    "/a --ops append --prefix /b/",
   ])("refuses %s", async (flags) => {
     await expect(identityOf(flags)).rejects.toThrow("as in --stream /a --ops view --prefix /b/ --ops append");
+  });
+
+  test.each([
+    ["--stream /a --group ga --stream /b --group gb", "put --group ga --group gb last"],
+    ["/a --group ga /b --group gb", "put --group ga --group gb last"],
+    ["/a --group ga --prefix /b/", "put --group ga last"],
+    ["--stream /web/*", "write --prefix /web/"],
+    ["/web/*", "write --prefix /web/"],
+  ])("refuses %s with the right spelling", async (flags, remedy) => {
+    await expect(identityOf(flags)).rejects.toThrow(remedy);
   });
 });
 
