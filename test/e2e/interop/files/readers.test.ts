@@ -55,6 +55,20 @@ describe.each(["parquet", "jsonl"])("%s files of both versions and both types", 
   });
 });
 
+test("the documented view reads an export with prefixed columns", async () => {
+  await succeed("create /prefixed --content-type application/json --files parquet --columns date:date,value:long");
+  const topic = client().topic("/prefixed");
+  await topic.append([{ body: '{"customer":"Ann","date":"2001-02-03","value":7}' }]);
+  const directory = (await topic.flushFiles()).location.slice("file://".length);
+  const view =
+    /^create view [^;]+/m
+      .exec(page)?.[0]
+      .replace(/\bvalue\b/g, "pico_value")
+      .replace("lake/orders", directory) ?? "";
+  const [, rows] = JSON.parse(await runScript("query.py", view, "select pico_value->>'customer', date, value from orders"));
+  expect(rows).toEqual([["Ann", "2001-02-03", 7]]);
+});
+
 test("fastparquet reads positions and times, across row groups", async () => {
   const encoder = (await loadEncoder("parquet"))({ contentType: "application/json", segment: 3 });
   const records = Array.from({ length: 20_000 }, (_, offset) => ({
