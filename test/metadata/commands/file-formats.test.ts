@@ -1,6 +1,7 @@
 /** The stored bytes of a stream's row with an export. They must never change. */
 import { expect, test } from "bun:test";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
+import { TopicFixture } from "../topic-fixture.ts";
 
 const plan = { to: 9, key: "k", format: "jsonl", sizeBytes: 3 } as const;
 
@@ -55,4 +56,11 @@ test("a stream with an export has a row of version 4, and of version 5 with a ta
   const withWidening = { kind: "stream", entry: { ...withTable.entry, widening: { columnIds: [101, 102], pending } } };
   expect(encodeRowValue(withWidening).toHex()).toBe(`${tableHex.slice(0, -2)}26026566016601610301620000`);
   expect(decodeRow("s7", encodeRowValue(withWidening))).toEqual(withWidening);
+});
+
+test.each(["t1", "s1"])("the row %s keeps its standard names, also without columns or a table", (key) => {
+  const fixture = new TopicFixture();
+  const plain = fixture.state.row(key) ?? expect.unreachable();
+  const row = { ...plain, entry: { ...plain.entry, standardNames: { prefixed: ["key"], isFrozen: true } } };
+  expect(decodeRow(key, encodeRowValue(row))).toEqual(row);
 });
