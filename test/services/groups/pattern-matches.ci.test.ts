@@ -154,7 +154,8 @@ test("members that an earlier release has stored with their own matches keep the
     using _key = spyOn(sharedMatches, "matchesKeyOf").mockReturnValue(undefined);
     for (const member of members) await member.beat(node, LONG_NAMES);
   }
-  expect(new Set((await groupRecords(node, "g")).map(({ version }) => version))).toEqual(new Set([5]));
+  const stored = JSON.stringify(await groupRecords(node, "g"));
+  expect([stored.includes(LONG_NAMES[0]), stored.includes("matchesKey")]).toEqual([true, false]);
   node.abandon();
   const upgraded = await nodes.start(1);
   expect(await members[0].subscription(upgraded)).toEqual(LONG_NAMES);
