@@ -2,7 +2,7 @@
 import { expect } from "bun:test";
 import { call, type FixtureNode, readBodies } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
-import { PROGRESS, startWithProgress } from "./outputs.ts";
+import { PROGRESS, spill, startWithProgress } from "./outputs.ts";
 import { describeQueue, LEASE_MS, queueUrl, settle, snapshotQueue, waitForDeadLetters } from "./queues.ts";
 import type { Delivery } from "./steps.ts";
 
@@ -10,9 +10,10 @@ const ERROR = "the database has refused the password";
 
 /** Reads the output as a page does, by the name of its stream. */
 async function checkHidden(node: FixtureNode, name: string, { ref }: Delivery): Promise<void> {
-  const events = (await readBodies(`${node.pico}/${name}/output/${ref}`)).map((body) => JSON.parse(body ?? "null"));
+  const url = queueUrl(node, name);
+  const events = (await readBodies(node.pico + (await spill(url, ref)))).map((body) => JSON.parse(body ?? "null"));
   expect(events).toEqual([PROGRESS, { type: "dead", error: "the job has failed" }]);
-  expect(await call("GET", `${queueUrl(node, name)}/messages/${ref}`)).toMatchObject({ state: "dead", error: ERROR });
+  expect(await call("GET", `${url}/messages/${ref}`)).toMatchObject({ state: "dead", error: ERROR });
 }
 
 export const hiddenErrors: Feature<{ dead: Delivery; running: Delivery }> = {

@@ -31,7 +31,7 @@ export async function readEvents(url: string, ref: string): Promise<object[]> {
 }
 
 /** Gives the output a stream of its own, and returns its name. */
-async function spill(url: string, ref: string): Promise<string> {
+export async function spill(url: string, ref: string): Promise<string> {
   return (await call<{ stream: string }>("PUT", `${url}/messages/${ref}/output`)).stream;
 }
 
