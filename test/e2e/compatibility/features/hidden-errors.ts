@@ -5,13 +5,16 @@ import type { Feature } from "./feature.ts";
 import { PROGRESS, spill, startWithProgress } from "./outputs.ts";
 import { describeQueue, LEASE_MS, queueUrl, settle, snapshotQueue, waitForDeadLetters } from "./queues.ts";
 import type { Delivery } from "./steps.ts";
+import { sign } from "./tokens.ts";
 
 const ERROR = "the database has refused the password";
 
-/** Reads the output as a page does, by the name of its stream. */
+/** Reads the output as a page does, with a token that is signed for its stream alone. */
 async function checkHidden(node: FixtureNode, name: string, { ref }: Delivery): Promise<void> {
   const url = queueUrl(node, name);
-  const events = (await readBodies(node.pico + (await spill(url, ref)))).map((body) => JSON.parse(body ?? "null"));
+  const stream = await spill(url, ref);
+  const token = await sign(node, { streams: [stream] });
+  const events = (await readBodies(`${node.pico}${stream}?access_token=${token}`)).map((body) => JSON.parse(body ?? "null"));
   expect(events).toEqual([PROGRESS, { type: "dead", error: "the job has failed" }]);
   expect(await call("GET", `${url}/messages/${ref}`)).toMatchObject({ state: "dead", error: ERROR });
 }

@@ -17,7 +17,7 @@ async function listTokens(node: FixtureNode, name: string): Promise<object> {
   return tokens.filter(({ id }) => id.startsWith(name));
 }
 
-async function sign({ pico }: FixtureNode, request: object): Promise<string> {
+export async function sign({ pico }: FixtureNode, request: object): Promise<string> {
   return (await call<{ token: string }>("POST", `${pico}/_sys/sign`, { ttlSeconds: 86_400, ...request }, bearer(ROOT_TOKEN))).token;
 }
 
