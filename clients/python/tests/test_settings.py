@@ -97,7 +97,7 @@ def test_create_and_ensure_take_none_as_not_given(pico, name, method):
     method(queue, attempts_max=None, rate_max=7)
     assert not method(queue, **dict.fromkeys(SETTINGS))
     settings = queue.describe().settings
-    assert (settings.attempts_max, settings.rate_max) == (5, 7)
+    assert (settings.attempts_max, settings.rate_max) == (10, 7)
 
 
 def test_a_status_has_the_totals_and_can_be_hashed_and_served_as_json(queue):

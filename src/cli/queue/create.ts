@@ -45,7 +45,7 @@ export const QUEUE_SET_COMMAND: CommandDefinition = {
   operands: [QUEUE_OPERAND],
   flags: queueSettingFlags("set"),
   isClient: true,
-  examples: [{ line: "pico queue set emails --attempts-max 10 --backoff 5s", description: "retry more often, and more slowly" }],
+  examples: [{ line: "pico queue set emails --attempts-max 20 --backoff 5s", description: "retry more often, and more slowly" }],
   run(call) {
     const changes = readQueueSettings(call.values);
     if (Object.keys(changes).length === 0) throw new PicoError("settings", "no setting is given; see pico queue set --help");

@@ -27,7 +27,7 @@ export const DEFAULTS: Checks = {
     void pico.work(fail);
     const job = await bull.reach(await bull.add(1), "failed");
     const status = await pico.reach(await pico.queue.send(1), "dead");
-    expect([job.attemptsMade, status.attempts]).toEqual([1, 5]);
+    expect([job.attemptsMade, status.attempts]).toEqual([1, 10]);
   },
 
   async "the wait before a retry"(bull, pico) {

@@ -28,7 +28,7 @@ class ManagingMethods(QueueBase):
         that is None counts as not given.
 
         Args:
-            attempts_max: A job becomes a dead letter after this many failed attempts, 5 by default. `math.inf` is no limit.
+            attempts_max: A job becomes a dead letter after this many failed attempts, 10 by default. `math.inf` is no limit.
             backoff: The wait before the first retry, 1 s by default. It doubles with each attempt.
             backoff_max: The longest wait before a retry, 5 minutes by default.
             lease: How long the jobs of a worker that has died wait, 30 s by default.

@@ -25,7 +25,7 @@ STREAM = {"kind": "stream"}
 class QueueSettings:
     """The settings of a queue, which `Queue.create` explains. Times are seconds, and a limit is None if there is none."""
 
-    attempts_max: int | None = field(default=5, metadata=LIMIT)
+    attempts_max: int | None = field(default=10, metadata=LIMIT)
     backoff: float = field(default=1, metadata=DURATION)
     backoff_max: float = field(default=300, metadata=DURATION)
     lease: float = field(default=30, metadata=DURATION)

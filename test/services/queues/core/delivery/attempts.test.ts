@@ -98,6 +98,33 @@ test("a lease does not run while its receive or its extension waits for a slow w
   expect(await queue.describe()).toMatchObject({ leased: 0, dead: 1 });
 });
 
+test("by default, a job that keeps failing gets ten attempts in about ten minutes", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, {});
+  await queue.send("a");
+  const startMs = cluster.clock.nowMs();
+  const timesMs: number[] = [];
+  while (timesMs.length < 10 && cluster.clock.nowMs() - startMs < 15 * 60_000) {
+    for (const { receipt } of await queue.receive()) {
+      timesMs.push(cluster.clock.nowMs() - startMs);
+      await queue.settle({ retry: [{ receipt }] });
+    }
+    await cluster.clock.advance(5000);
+  }
+  expect(timesMs).toHaveLength(10);
+  expect(timesMs.at(-1)).toBeWithin(8 * 60_000, 12 * 60_000);
+  expect(await queue.describe()).toMatchObject({ delayed: 0, dead: 1 });
+});
+
+test("a queue with the former default of five attempts keeps it when a program creates or ensures it again", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { attemptsMax: 5 });
+  for (const query of ["", "?update=true"]) {
+    await queue.call("PUT", query, {});
+    expect(await queue.describe()).toMatchObject({ attemptsMax: 5 });
+  }
+});
+
 test("a queue that SQS stored without a backoff has the default one for native workers", async () => {
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster, { backoffMs: 0, labels: { "sqs:MessageRetentionPeriod": "345600" } });
