@@ -36,7 +36,8 @@ export function formatFailure({ step, output, failedTests }: StepResult, tier: T
 /** Returns the step's line and the names of its failed tests, for the end of a log of which only the last lines may be kept. */
 export function formatFailedStep(result: StepResult): string {
   const names = result.failedTests.slice(0, FAILURES_SHOWN).map(({ file, name }) => `        ${file}: ${name}`);
-  return [formatStepLine(result), ...names].join("\n");
+  const otherFiles = new Set(result.failedTests.slice(FAILURES_SHOWN).map(({ file }) => `        more in ${file}`));
+  return [formatStepLine(result), ...names, ...otherFiles].join("\n");
 }
 
 /** Cuts the output of `bun test` after each test, and returns the parts that have a failure, each under the name of its file. */

@@ -19,6 +19,8 @@ export interface ClusterOptions {
   readonly program?: Program | ((nodeId: number) => Program);
   /** @default 3 */
   readonly size?: number;
+  /** A node that starts before the others. An older one must, or the newer ones raise the log beyond what it can read. @default 1 */
+  readonly firstNodeId?: number;
   /** Returns additional flags for a node. */
   readonly flagsOf?: (nodeId: number) => readonly string[];
 }
@@ -30,13 +32,14 @@ export class PostgresCluster implements AsyncDisposable {
   ) {}
 
   static async start(options: ClusterOptions): Promise<PostgresCluster> {
-    const { metadata, storage, environment, program, size = 3, flagsOf = () => [] } = options;
+    const { metadata, storage, environment, program, size = 3, firstNodeId = 1, flagsOf = () => [] } = options;
     const nodes = await Promise.all(Array.from({ length: size }, () => TestNode.create(undefined, environment)));
     for (const [at, node] of nodes.entries()) node.program = typeof program === "function" ? program(at + 1) : (program ?? node.program);
     const urlOf = typeof metadata === "string" ? () => metadata : metadata;
     const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", urlOf(nodeId), "--storage", storage, ...flagsOf(nodeId)]);
     try {
-      for (const at of nodes.keys()) await cluster.spawn(at + 1).ready();
+      const nodeIds = new Set([firstNodeId, ...nodes.map((_, at) => at + 1)]);
+      for (const nodeId of nodeIds) await cluster.spawn(nodeId).ready();
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
       throw error;

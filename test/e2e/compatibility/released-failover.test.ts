@@ -23,6 +23,7 @@ async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]
     storage: `1@file://${folder.path}`,
     size: ages.length,
     program: (nodeId) => (ages[nodeId - 1] === "old" ? release.program : program),
+    firstNodeId: ages.indexOf("old") + 1,
     flagsOf: () => FLAGS,
   });
   await awaitAcquaintance(cluster);

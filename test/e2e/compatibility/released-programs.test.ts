@@ -11,7 +11,7 @@ setDefaultTimeout(300_000);
 /** A program whose first line names a file is a module, which others import. */
 const MODULE_NAME = /^\/\/ ([\w-]+\.ts)\n/;
 /** The packages of other imports, such as database drivers, are not installed here. */
-const KNOWN_IMPORT = /^(picomq\/(client|testing)|node:.+|\.\/.+)$/;
+const KNOWN_IMPORT = /^(picomq\/(client|testing)|zod|node:.+|\.\/.+)$/;
 
 function findPrograms(checkout: string): string[] {
   const files = ["docs/**/*.md", "src/client/**/*.ts"].flatMap((pattern) => [...new Bun.Glob(pattern).scanSync(checkout)]).sort();
@@ -29,7 +29,8 @@ function usesOnlyClient(code: string): boolean {
 
 /** Returns the compiler's errors for these files in `directory`, if they import this checkout's client. */
 async function compile(directory: string, files: readonly string[]): Promise<string> {
-  const imports = { allowImportingTsExtensions: true, paths: { "picomq/*": [join(THIS_CHECKOUT, "src/*/index.ts")] } };
+  const paths = { "picomq/*": [join(THIS_CHECKOUT, "src/*/index.ts")], zod: [join(THIS_CHECKOUT, "node_modules/zod")] };
+  const imports = { allowImportingTsExtensions: true, paths };
   const types = { types: ["bun"], typeRoots: [join(THIS_CHECKOUT, "node_modules/@types")], skipLibCheck: true };
   const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
   writeFileSync(join(directory, "tsconfig.json"), JSON.stringify({ compilerOptions, files }));
