@@ -20,7 +20,6 @@ interface Pause {
 
 export class KeyLimitChecker {
   readonly #deliveries: Delivery[] = [];
-  readonly #uncounted = new Set<Delivery>();
   #pauses: Pause[] = [];
   /** A request to resume one of these has failed or has had no response, so it may still take effect at any time. */
   readonly #keysInDoubt = new Set<string>();
@@ -36,11 +35,6 @@ export class KeyLimitChecker {
     if (delivery.sent.key === null) return;
     this.#checkPauses(delivery);
     this.#checkRate(delivery);
-  }
-
-  /** Call it before the release is sent. */
-  noteRelease(delivery: Delivery): void {
-    if (delivery.message.isAlone) this.#uncounted.add(delivery);
   }
 
   sawPause(key: string, forMs: number, requestedMs: number): void {
@@ -73,7 +67,7 @@ export class KeyLimitChecker {
     if (keyRateMax === null) return;
     const sinceMs = receivedMs - keyRatePeriodMs + this.clockErrorMs();
     const candidates = this.#deliveries.filter((other) => other.sent.key === key && other.receivedMs > sinceMs);
-    const count = candidates.filter((other) => !this.#uncounted.has(other) && this.#earliestMsOf(other) > sinceMs).length;
+    const count = candidates.filter((other) => other.countsAgainstRates && this.#earliestMsOf(other) > sinceMs).length;
     if (count === keyRateMax) this.world.trace.count("queue reaches the rate of a key");
     this.world.check(
       count <= keyRateMax,

@@ -133,11 +133,8 @@ export class QueueRequests {
 
   /** Call it before the verdicts are sent. */
   noteEndings(verdicts: readonly Verdict[]): void {
-    const endings = { ack: "ack", release: "release", snooze: "release", retry: "fail", reject: "fail" } as const;
-    for (const [delivery, action] of verdicts) {
-      this.checker.noteEnding(delivery, endings[action]);
-      if (action === "release") this.keyLimits.noteRelease(delivery);
-    }
+    const endings = { ack: "ack", release: "release", snooze: "snooze", retry: "fail", reject: "fail" } as const;
+    for (const [delivery, action] of verdicts) this.checker.noteEnding(delivery, endings[action]);
   }
 
   noteAcks(verdicts: readonly Verdict[], stale: readonly string[]): void {

@@ -54,7 +54,7 @@ export const RECEIVE_STEPS = {
       for (const job of deliverable) if (leased.includes(job.ref)) queue.deliver(job, isSqs ? {} : { requestId }, leaseMs);
     });
     if (deliveries === null) return;
-    if (!mayDeliverAlone(queue)) {
+    if (!mayDeliverFewer(queue)) {
       expectEqual("a job that waits is delivered", queue.name, deliveries.length, Math.min(max, queue.deliverableCount));
     }
     for (const delivery of deliveries) {
@@ -85,7 +85,7 @@ export const RECEIVE_STEPS = {
     await avoidEndsOfKeyLocks(session, queues);
     const { messages } = await receiveShared(session, queues, { max, running });
     const byQueue = queues.map(({ name }) => messages.filter(({ queue }) => queue === name));
-    if (!queues.some(mayDeliverAlone)) {
+    if (!queues.some(mayDeliverFewer)) {
       const shares = byQueue.map(({ length }) => length);
       expectEqual(
         "each slot goes to the queue that is next",
@@ -129,8 +129,9 @@ async function avoidEndsOfKeyLocks({ node, world }, queues) {
   while (queues.some(({ keyLocks }) => keyLocks.values().some(endsAboutNow))) await node.jump(LEASE_GRACE_MS);
 }
 
-function mayDeliverAlone(queue) {
-  return queue.deliverable.some(({ isCrashSuspect }) => isCrashSuspect);
+/** A suspect is delivered alone, and its release may or may not have counted against the rate. */
+function mayDeliverFewer(queue) {
+  return queue.isRateInDoubt || queue.deliverable.some(({ isCrashSuspect }) => isCrashSuspect);
 }
 
 function findDeliverable(queue, isIt) {

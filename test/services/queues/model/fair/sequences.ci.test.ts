@@ -62,6 +62,10 @@ describe("in a fair queue", () => {
         FAIR,
         [send("s", { priority: -1 }), receive(1), { do: "wait" }, ...MIXED],
       ],
+      "a suspect that is released leaves the rate to one further delivery": [
+        FAIR,
+        [send("s"), receive(1), { do: "wait" }, set({ rateMax: 1, ratePeriodMs: SHORT_MS }), receive(1), ...on("s", "release"), receive(1)],
+      ],
       "only the head of an ordered key competes": [
         { ...FAIR, ordered: true },
         [send("a1", { key: "a", priority: -1 }), send("a2", { key: "a", priority: 9 }), flood("b", 2), flood("c", 2), READ, CRASH, work(6)],
