@@ -43,6 +43,7 @@ const PLACES: Readonly<Record<string, (stream: string) => readonly Matcher[]>> =
   "the fork": (stream) => [{ exact: `${stream}-fork` }],
   "the destination": (stream) => [{ exact: `${stream}-other` }],
   "the dead letters": (stream) => [{ exact: `${stream}/dead` }, { exact: `${stream}-other` }],
+  "the finished jobs": (stream) => [{ exact: `${stream}/finished` }],
   "the output": (stream) => [{ prefix: `${stream}/output/` }],
   "the prefix": (stream) => [{ prefix: `${stream}/` }],
   "the root": (stream) => [{ prefix: `${stream}/` }],

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
@@ -132,3 +133,20 @@ def test_a_filter_without_a_value_is_rejected_at_the_call(queue):
         for name, value, error in [("id", None, TypeError), ("key", 7, TypeError), ("text", "", ValueError), ("where", [], ValueError)]:
             with pytest.raises(error, match=f"the filter {name} is "):
                 method(**{name: value})
+
+
+def test_finished_jobs_are_searched_as_they_were_sent(queue):
+    queue.update_settings(finished_jobs=f"/{queue.name}/finished")
+    [dead] = send_dead_letters(queue, [{"order": 7}])
+    paid = queue.send({"order": 2**53 + 1}, id="order-8", key="anna", output=True)
+    queue.send(b"plain")
+    queue.work(lambda job: "paid", until_empty=True)
+    wait_until(lambda: len(list(queue.finished_jobs(page_size=1))) == 3)
+
+    [job] = queue.finished_jobs(id="order-8", since=datetime.now(timezone.utc) - timedelta(hours=1))
+    assert (job.ref, job.outcome, job.result) == (paid, "succeeded", "paid")
+    assert (job.message.json(), job.message.key) == ({"order": 2**53 + 1}, "anna")
+    skipped = []
+    assert [(each.ref, each.outcome) for each in queue.finished_jobs(where=".order = 7", on_skipped=skipped.append)] == [(dead, "dead")]
+    assert [(each.state, each.count) for each in skipped] == [("done", 1)]
+    assert list(queue.finished_jobs(since=datetime.now(timezone.utc) + timedelta(hours=1))) == []

@@ -314,6 +314,16 @@ export const QUEUE_ACTIONS: Actions = {
       pico: command("retry", "{ref}"),
     },
   },
+  "search finished jobs": {
+    async prepare(caller, scene) {
+      await queueOf(caller, scene).create({ finishedJobs: `${scene.stream}/finished` });
+      await killJob(caller, scene);
+    },
+    ways: {
+      HTTP: request("GET", "/finished"),
+      client: (caller, scene) => Array.fromAsync(queueOf(caller, scene).finishedJobs()),
+    },
+  },
   "list dead letters": {
     prepare: createDeadLetter,
     ways: {

@@ -23,6 +23,7 @@ from ._new_jobs import NewJob
 from ._outbox import OutboxStatement
 from ._payload import Payload
 from ._queue.filters import SkippedJobs
+from ._queue.finished import FinishedJob
 from ._queue.jobs import DeadLetter, ListedJob
 from ._queue.keys import KeyBacklog, QueueKeys
 from ._queue.queue import Queue
@@ -44,6 +45,7 @@ __all__ = [
     "Client",
     "DeadLetter",
     "DiscardedResults",
+    "FinishedJob",
     "Job",
     "JobBatch",
     "JobError",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import numbers
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 Seconds = float | timedelta
 
@@ -46,3 +46,13 @@ def optional_seconds(milliseconds: int | None) -> float | None:
 def to_milliseconds(seconds: float) -> int:
     """Rounds up, so that nothing happens early. Rounding to microseconds first keeps 1.1 s from becoming 1,101 ms."""
     return math.ceil(round(seconds * 1000, 3))
+
+
+def unix_milliseconds(name: str, time: datetime) -> int:
+    """Converts a time that the caller has given. `name` is what an error calls it."""
+    if not isinstance(time, datetime):
+        raise TypeError(f"{name} is {time!r}; pass a datetime, such as datetime.now(timezone.utc) - timedelta(days=7)")
+    if time.utcoffset() is None:
+        remedy = "add .replace(tzinfo=timezone.utc) if it is in UTC, or .astimezone() if it is in this machine's time"
+        raise ValueError(f"{name} is {time}, which has no time zone; {remedy}")
+    return int(time.timestamp() * 1000)

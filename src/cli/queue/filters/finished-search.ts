@@ -1,51 +1,20 @@
-/** Applies the filters of jobs to the stream of a queue's finished jobs, where each job's body is a field of a larger record. */
+/** Searches the stream of a queue's finished jobs. */
 import { pathOf, withQuery } from "../../../client/core/stream/stream-path.ts";
 import { Transport } from "../../../client/http/transport.ts";
 import { picoError } from "../../../client/pico/errors.ts";
 import { readJsonRecord } from "../../../client/pico/records.ts";
 import { withFilters } from "../../../client/queue/job-lists.ts";
 import type { PicoQueue } from "../../../client/queue/queue.ts";
-import type { StoredRecord } from "../../../engine/records/record.ts";
-import { runInline } from "../../../lib/async/work-queue.ts";
-import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
-import { membersOf } from "../../../lib/encoding/json-text.ts";
-import { PicoError } from "../../../lib/errors.ts";
-import { shellQuote } from "../../../lib/shell-quote.ts";
-import { rejectEmptyTerms } from "../../../services/queues/definitions/filters/job-filter.ts";
-import { searchedHeadersOf } from "../../../services/queues/definitions/filters/searched-headers.ts";
-import { headerText, textHeader } from "../../../services/queues/definitions/record-headers.ts";
-import type { WorkflowSummary } from "../../../services/queues/finished/workflow-summary.ts";
-import { compileTextSearch } from "../../../services/search/byte-search.ts";
-import { type Condition, parseConditions } from "../../../services/search/condition-parser.ts";
-import { parseRef, refPrefixOf, SQS_ID_HEADER } from "../../../wire/jobs.ts";
-import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
+import { compileFinishedFilter, keepsNoFinishedJobs } from "../../../services/queues/finished/finished-filter.ts";
+import { readFinishedJob, type FinishedJob as StoredFinishedJob } from "../../../services/queues/finished/finished-job.ts";
+import { refPrefixOf } from "../../../wire/jobs.ts";
 import { type ClientSettings, toClientOptions } from "../../connection/client-flags.ts";
 import { printNote } from "../../framework/print-note.ts";
 import type { ProgramProcess } from "../../framework/program-process.ts";
 import { fetchSearchPage } from "../../streams/print-matches.ts";
 import { type GivenFilters, noteNoMatch } from "./filter-flags.ts";
 
-interface FinishedFields extends WorkflowSummary {
-  readonly ref: string;
-  readonly firstRef?: string;
-  readonly id?: string;
-  readonly outcome: string;
-  readonly attempts: number;
-  readonly startedAtMs?: number;
-  readonly endedAtMs: number;
-  readonly error?: string;
-  readonly failedStep?: string;
-  readonly parent?: string;
-  readonly priority?: number;
-  readonly duplicateOf?: string;
-  readonly bodyText?: string;
-  readonly bodyBase64?: string;
-}
-
-export interface FinishedJob extends FinishedFields {
-  /** The job as it was sent, as far as the stream has it. */
-  readonly record: StoredRecord;
-  readonly resultJson: string | undefined;
+export interface FinishedJob extends StoredFinishedJob {
   readonly isFromTopic: boolean;
 }
 
@@ -62,26 +31,14 @@ export async function* findFinishedJobs(
   filters: GivenFilters,
   sinceMs: number | undefined,
 ): AsyncGenerator<FinishedJob> {
-  checkFilters(filters);
   const { finishedJobs, source, stalled, lost, refPrefix = refPrefixOf(queue.name) } = await queue.describe();
-  if (!finishedJobs) {
-    const command = `pico queue set ${shellQuote(queue.name)} --finished-jobs ${shellQuote(`${source}/finished`)}`;
-    const problem = `queue ${JSON.stringify(queue.name)} does not keep its finished jobs, so they cannot be filtered`;
-    throw new PicoError("not_found", `${problem}; to keep them from now on, run ${command}`);
-  }
+  const { terms, isMatch } = compileFinishedFilter(refPrefix, { header: [], where: [], ...filters });
+  if (!finishedJobs) throw keepsNoFinishedJobs(queue.name, source);
   if (stalled) printNote(self, `the latest jobs may be missing, because the queue is stalled: ${stalled}`);
-  const { id, where = [], ...others } = filters;
-  const { text } = filters;
-  // The field `queue` has the stored name, which a token with an automatic prefix does not know.
-  const ofJob = [`.ref ~ "${refPrefix}-"`, ...(id === undefined ? [] : [`.id = ${JSON.stringify(id)}`])];
-  const conditions = [...ofJob, ...where.flatMap(parseConditions).map(toConditionOnBody)];
-  const hasText = compileTextSearch(text ?? "");
+  const { id: _, ...ofRecord } = filters;
   let hasMatch = false;
-  for await (const job of searchFinishedJobs(self, settings, { ...others, stream: finishedJobs, sinceMs, where: conditions })) {
-    if (parseRef(job.ref)?.prefix !== refPrefix || (id !== undefined && job.id !== id)) continue;
-    // The server also finds the text in the other fields, as it would find an order's number in a timestamp.
-    if (text !== undefined && !runInline(hasText({ ...job.record, searchedHeaders: searchedHeadersOf(job.record, job.error, text) })))
-      continue;
+  for await (const job of searchFinishedJobs(self, settings, { ...ofRecord, where: terms.where, stream: finishedJobs, sinceMs })) {
+    if (!isMatch(job)) continue;
     hasMatch = true;
     yield job;
   }
@@ -99,40 +56,8 @@ export async function* searchFinishedJobs(
   const path = withFilters(withQuery(`/_sys/search${pathOf(stream)}`, { of: "jobs", since: sinceMs }), filters);
   for (let cursor: string | null = ""; cursor !== null; ) {
     const { records, omissions = [], next } = await fetchSearchPage(transport, path, cursor);
-    yield* records.map(readFinishedJob);
+    yield* records.map((item) => ({ ...readFinishedJob(readJsonRecord(item)), isFromTopic: item.segment !== undefined }));
     if (next === null) for (const { message } of omissions) printNote(self, message);
     cursor = next;
   }
-}
-
-function checkFilters({ header = [], where = [], ...others }: GivenFilters): void {
-  rejectEmptyTerms({ ...others, header, where });
-  const dropped = header.find((term) => term.startsWith("pico-"));
-  if (dropped === undefined) return;
-  const problem = `--header ${JSON.stringify(dropped)} cannot match, because a finished job keeps no pico-* headers`;
-  throw new PicoError("settings", `${problem}; use --id, or search the stream's fields with pico read --where`, { flag: "--header" });
-}
-
-function toConditionOnBody({ steps, operator, value, isQuoted }: Condition): string {
-  const path = steps.map((step) => (typeof step === "number" ? `[${step}]` : `.${JSON.stringify(step)}`)).join("");
-  return `.body${path} ${operator} ${isQuoted ? JSON.stringify(value) : value}`;
-}
-
-function readFinishedJob(item: { readonly segment?: number }): FinishedJob {
-  const { key, headers, body } = readJsonRecord(item);
-  const json = utf8Decoder.decode(body ?? undefined);
-  const fields: FinishedFields = JSON.parse(json);
-  // The body and the result stay text, so that their numbers keep their digits.
-  const members = membersOf(json);
-  const { offset = 0, timestampMs = 0 } = parseRef(fields.ref) ?? {};
-  const isSqsId = fields.id === headerText({ key, headers, body }, SQS_ID_HEADER);
-  const idHeaders = fields.id === undefined || isSqsId ? [] : [textHeader(MESSAGE_HEADERS.messageId, fields.id)];
-  const record = { offset, timestampMs, key, headers: [...headers, ...idHeaders], body: bodyOf(fields, members.get("body")) };
-  return { ...fields, record, resultJson: members.get("result"), isFromTopic: item.segment !== undefined };
-}
-
-function bodyOf({ bodyText, bodyBase64 }: FinishedFields, bodyJson: string | undefined): Uint8Array | null {
-  const text = bodyJson ?? bodyText;
-  if (text !== undefined) return utf8Encoder.encode(text);
-  return bodyBase64 === undefined ? null : Buffer.from(bodyBase64, "base64");
 }

@@ -1,4 +1,4 @@
-/** The errors for an argument that must be a number. A string such as `"5m"`, or `"5000"` from the environment, is the usual mistake. */
+/** The errors for an argument that must be a number or a time. A string such as `"5m"`, or `"5000"` from the environment, is the usual mistake. */
 import { describeValue, invalidInput } from "./input.ts";
 
 const SHOWN_CHARACTERS_MAX = 20;
@@ -26,4 +26,11 @@ export function checkTimeout(option: string, value: unknown): void {
 
 export function isIntegerIn(value: number, min: number, max = Number.POSITIVE_INFINITY): boolean {
   return Number.isSafeInteger(value) && value >= min && value <= max;
+}
+
+/** Converts an option that is a time. Throws `bad_request`. */
+export function toUnixMs(name: string, time: Date | number): number {
+  const timeMs = time instanceof Date ? time.getTime() : time;
+  if (Number.isFinite(timeMs) && timeMs >= 0) return Math.floor(timeMs);
+  throw invalidInput(`the option ${name} is ${describeValue(time)}; pass a Date or Unix milliseconds`);
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from .._job_handle import JobHandle
 from .._value_types import Body
+from .finished import FinishedJobMethods
 from .jobs import JobMethods
 from .keys import KeyMethods
 from .managing import ManagingMethods
@@ -21,6 +22,7 @@ class Queue(
     WorkingMethods[Body],
     SchedulingMethods[Body],
     JobMethods[Body],
+    FinishedJobMethods[Body],
     KeyMethods,
     RemovingMethods,
 ):

@@ -1,0 +1,121 @@
+/** `GET /_sys/queues/{queue}/finished`: searches the stream of a queue's finished jobs, with the filters of its other lists. */
+
+import { Type as t } from "@sinclair/typebox";
+import { requireViewOfConsumers } from "../../../../services/auth/grant.ts";
+import { compileFinishedFilter, keepsNoFinishedJobs } from "../../../../services/queues/finished/finished-filter.ts";
+import { type FinishedJob, readFinishedJob } from "../../../../services/queues/finished/finished-job.ts";
+import { hidesEndedJobErrors } from "../../../../services/streams/ended-job-errors.ts";
+import { JOB_OUTCOMES, refPrefixOf } from "../../../../wire/jobs.ts";
+import { QUEUE_RECEIVE_MAX } from "../../../../wire/queue-settings.ts";
+import { Count, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
+import { Priority, Ref } from "../../../../wire/schemas/queues.ts";
+import { recordFields } from "../../../../wire/schemas/records.ts";
+import { encodeBoundedJsonRecord } from "../../codec/pico-json-batch.ts";
+import { parseTimeParameter } from "../../pipeline/relative-position.ts";
+import { routeOf } from "../framework/route.ts";
+import { Omission } from "../framework/search-filters.ts";
+import { filterTermsOf, JOB_FILTERS } from "./list-filters.ts";
+import { FAMILY, OF_QUEUE, queuesOf, REF, respondWithItems } from "./queues.ts";
+
+const FinishedJobDocument = t.Object(
+  {
+    ref: Ref,
+    firstRef: t.Optional(t.String({ description: "Its reference before a redrive first moved it" })),
+    id: t.Optional(t.String({ description: "The id that it was sent with, or its SQS `MessageId`" })),
+    outcome: OneOf([...JOB_OUTCOMES, "dead", "lost"], "How it ended. A job that died and was redriven is listed for each ending"),
+    attempts: Count("The attempts since the send or the last redrive"),
+    startedAt: t.Optional(Timestamp("When it was first delivered")),
+    endedAt: Timestamp("When it ended"),
+    error: t.Optional(t.String({ description: "The last error" })),
+    failedStep: t.Optional(t.String({ description: "The step or call from which that error came" })),
+    duplicateOf: t.Optional(t.String({ description: "The reference of the earlier job, if this one is a duplicate" })),
+    parent: t.Optional(t.String({ description: "The first reference of its parent" })),
+    priority: Priority,
+    bodyOmitted: t.Optional(t.Boolean({ description: "The body is null because it was a payload, or could not be kept" })),
+    result: t.Optional(t.Unknown({ description: "What the handler returned, if the job has stored that" })),
+    resultOmitted: t.Optional(t.Boolean({ description: "The job had a result that could not be kept" })),
+    ...recordFields,
+  },
+  { $id: "FinishedJob" },
+);
+
+export const searchFinished = routeOf(FAMILY)({
+  method: "GET",
+  path: "/_sys/queues/{queue}/finished",
+  permission: requireViewOfConsumers,
+  traffic: "read",
+  summary: "Search finished jobs",
+  description:
+    "Returns one page of the jobs in the stream of the setting `finishedJobs` that match all filters, oldest first in each partition. " +
+    "A page may be short or empty and still have a `next`.",
+  query: {
+    since: { description: "Only jobs that have ended from this time on, in RFC 3339 or in Unix milliseconds.", schema: t.String() },
+    limit: { description: "100 by default.", schema: t.Integer({ minimum: 1, maximum: QUEUE_RECEIVE_MAX }) },
+    cursor: { description: "The `next` of the previous page.", schema: t.String() },
+    ...JOB_FILTERS,
+  },
+  responses: {
+    ...OF_QUEUE,
+    200: {
+      description: "A page",
+      schema: t.Object(
+        {
+          messages: t.Array(FinishedJobDocument),
+          next: t.Optional(t.String()),
+          omissions: t.Array(Omission, { description: "Why jobs were skipped, since the first page" }),
+        },
+        { $id: "FinishedJobList" },
+      ),
+      example: {
+        messages: [{ ref: REF, outcome: "succeeded", attempts: 1, endedAt: 1798677349609, seq: 0, timestamp: 1798677349500, body: "7" }],
+        omissions: [],
+      },
+    },
+  },
+  async handle(call) {
+    const { context, exchange, params } = call;
+    const { grant } = exchange;
+    const { since, limit = 100, cursor } = call.query();
+    const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
+    const filter = compileFinishedFilter(refPrefixOf(params.queue), filterTermsOf(call) ?? { header: [], where: [] });
+
+    const { source, finishedJobs } = (await queuesOf(call).info(params.queue)).settings;
+    if (!finishedJobs) throw keepsNoFinishedJobs(grant?.relative(params.queue) ?? params.queue, grant?.relative(source) ?? source);
+    grant?.require("view", finishedJobs);
+
+    const request = {
+      terms: { ...filter.terms, isOfJobs: true },
+      segmentId: undefined,
+      sinceMs,
+      untilMs: null,
+      matchesMax: limit,
+      cursor,
+      hidesErrors: hidesEndedJobErrors(grant, finishedJobs),
+    };
+    const { matches, progress } = await context.search.find(finishedJobs, request, grant?.account, exchange.request.signal);
+    const jobs = matches.map(({ record }) => readFinishedJob(record)).filter(filter.isMatch);
+    return respondWithItems(call, jobs.map(encodeFinishedJob), { next: progress.next ?? undefined, omissions: progress.omissions });
+  },
+});
+
+function encodeFinishedJob(job: FinishedJob): string {
+  const { ref, firstRef, id, outcome, attempts, error, failedStep, duplicateOf, parent, priority, bodyOmitted, resultOmitted } = job;
+  const members = JSON.stringify({
+    ref,
+    firstRef,
+    id,
+    outcome,
+    attempts,
+    startedAt: job.startedAtMs,
+    endedAt: job.endedAtMs,
+    error,
+    failedStep,
+    duplicateOf,
+    parent,
+    priority,
+    bodyOmitted,
+    resultOmitted,
+  });
+  const result = job.resultJson === undefined ? "" : `,"result":${job.resultJson}`;
+  return `${members.slice(0, -1)}${result},${encodeBoundedJsonRecord(job.record).slice(1)}`;
+}
