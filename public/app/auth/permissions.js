@@ -39,6 +39,7 @@ export const REQUESTS = {
   resumeKey: `POST ${QUEUE}/pause-key resume`,
   sendJob: `POST ${QUEUE}/messages`,
   signalJob: `POST ${JOB}/signals`,
+  timeOutWait: `POST ${JOB}/timeouts`,
   retryJob: `POST ${JOB}/retry`,
   redriveJob: `POST ${JOB}/redrive`,
   rerunJob: `POST ${JOB}/rerun`,

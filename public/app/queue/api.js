@@ -94,6 +94,11 @@ export async function signalJob(name, ref, signalName, valueJson) {
   return (await sendForJson(`${jobPath(name, ref)}/signals`, request)).value.accepted;
 }
 
+/** Returns false if the job no longer waits for this signal. */
+export async function timeOutWait(name, ref, signalName) {
+  return (await sendJson("POST", `${jobPath(name, ref)}/timeouts`, { name: signalName })).timedOut;
+}
+
 /**
  * `action` is "cancel" or "retry". A cancel applies only if the job is still in its listed state, and a retry or the discarding of a
  * dead letter only if it has not run since.

@@ -28,7 +28,7 @@ const COLUMNS =
   "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate, or that has replaced it. A job that sleeps or " +
   'waits has dashes in those, and three more: "sleep", "wait" or "call", the name of that step, and when it ends at the latest. ' +
   "A priority other than 0 is the 13th column, after dashes for any that are missing.";
-const RETRY_TEXT = "This also ends a delayed job's sleeps, and times out its waits for signals. Any other job stays as it is.";
+const RETRY_TEXT = "This also ends a delayed job's sleeps, but not its waits for signals. Any other job stays as it is.";
 const STATES = [...LISTED_STATES, "done"] as const;
 
 export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
@@ -151,8 +151,7 @@ function cancelJobs(call: CommandCall): Promise<number> {
 async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue): Promise<void> {
   try {
     const onProgress = (report: unknown) => self.errors.write(`${report}\n`);
-    // A script gets every report.
-    const json = await job.result<string>({ parse: compactJson, onProgress, skipRepeats: self.isErrorsTerminal });
+    const json = await job.result<string>({ parse: compactJson, onProgress });
     await printLines(self, [json]);
   } catch (error) {
     if (!(error instanceof JobError)) throw error;
@@ -199,5 +198,5 @@ async function retryJob(job: PicoJob, call: CommandCall): Promise<void> {
   await noteInvalidSignal(call, job, before);
   if (before?.wait?.type !== "wait") return;
   const names = (before.waits ?? [before.wait]).filter(({ type }) => type === "wait").map(({ name }) => JSON.stringify(name));
-  printNote(self, `this has timed out the wait for ${names.join(", ")}; to answer a wait instead, use pico queue signal`);
+  printNote(self, `the job still waits for ${names.join(", ")}; to end a wait, use pico queue signal or pico queue time-out`);
 }

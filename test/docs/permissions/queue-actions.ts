@@ -324,6 +324,13 @@ export const QUEUE_ACTIONS: Actions = {
       client: (caller, scene) => Array.fromAsync(queueOf(caller, scene).finishedJobs()),
     },
   },
+  "time out a job's wait": {
+    prepare: sendJob(),
+    ways: {
+      HTTP: request("POST", "/messages/{ref}/timeouts", { name: "approval" }),
+      client: (caller, scene) => jobOf(caller, scene).timeOut("approval"),
+    },
+  },
   "list dead letters": {
     prepare: createDeadLetter,
     ways: {

@@ -72,11 +72,12 @@ export function confirmRunWithInvalidSignal(signalName, submitLabel, submit, lat
 
 function makeValueField() {
   const value = element("textarea", { class: "mono short", rows: "3", spellcheck: "false", autocapitalize: "off" });
-  return { value, node: field("Value", value, 'JSON, such as true, "yes" or {"id": 7}. For a signal without a value, type null.') };
+  return { value, node: field("Value", value, 'JSON, such as true, "yes" or {"id": 7}. If you leave it empty, it is true.') };
 }
 
 function readJson(text) {
-  if (text.trim() === "") throw new Error("The value is empty. Enter the one that the job expects, or null if it expects none.");
+  if (text.trim() === "") return "true";
+  if (text.trim() === "null") throw new Error("The value null would look like the wait's timeout. Enter another, or none to send true.");
   try {
     JSON.parse(text);
     return text;

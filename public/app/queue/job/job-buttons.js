@@ -4,7 +4,7 @@ import { restrict } from "../../auth/restrict.js";
 import { showToast } from "../../dialogs.js";
 import { element, ignoringRepeats, renderWhenChanged } from "../../dom.js";
 import { errorMessage } from "../../requests.js";
-import { changeJob, redriveJob } from "../api.js";
+import { changeJob, redriveJob, timeOutWait } from "../api.js";
 import { openCancelDialog, showChange } from "../dialogs/cancel-job.js";
 import { confirmLateRedrive } from "../dialogs/redrive-child.js";
 import { showRedriveReport } from "../dialogs/redrive-report.js";
@@ -56,8 +56,8 @@ export function makeJobButtons(name, onChanged, currentSignal) {
     // The job may get its signal, and reach its next wait, while the dialog is open.
     const shown = job;
     confirmTimeout(shown.wait.name, async () => {
-      const { changed } = await changeJob(name, shown, "retry");
-      if (!changed) throw new Error("the job has run since, or no longer waits for this signal, so nothing was changed");
+      const isTimedOut = await timeOutWait(name, shown.ref, shown.wait.name);
+      if (!isTimedOut) throw new Error("the job no longer waits for this signal, so nothing was changed");
       showToast("The wait has timed out");
       await refresh();
     });
@@ -74,7 +74,7 @@ export function makeJobButtons(name, onChanged, currentSignal) {
       const send = () => openSignalDialog(name, job, refresh);
       return [
         button("Send signal", REQUESTS.signalJob, send),
-        button("Time out the wait", REQUESTS.retryJob, timeOut),
+        button("Time out the wait", REQUESTS.timeOutWait, timeOut),
         button(verb, REQUESTS.cancelJob, cancel),
       ];
     }

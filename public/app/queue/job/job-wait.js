@@ -47,13 +47,9 @@ export async function readOpenWaits(queue, { ref, wait, waits }, signal) {
   return found?.waits ?? [wait];
 }
 
-/** A retry takes the branch of the timeout, which may be a refund, so it needs a confirmation. */
+/** The job takes the branch of the timeout, which may be a refund, so it needs a confirmation. */
 export function confirmTimeout(signalName, submit) {
-  const text = [
-    "The job goes on without the signal ",
-    element("code", {}, signalName),
-    ", as if its time were up. Any other wait or sleep that it is in ends too. This cannot be undone.",
-  ];
+  const text = ["The job goes on without the signal ", element("code", {}, signalName), ", as if its time were up. This cannot be undone."];
   const content = element("p", { class: "signal-name" }, text);
   openDialog({ title: "Time out the wait", content, submitLabel: "Time out", isDanger: true, submit });
 }

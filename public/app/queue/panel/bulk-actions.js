@@ -32,7 +32,7 @@ const RUN = {
   request: REQUESTS.retryJob,
   done: "Ended the wait of",
   text: "They become ready, and their sleeps end now.",
-  // A retry would time out a wait for a signal.
+  // A retry would not end such a wait, and would fire a timeout that races with it.
   select: (jobs) => jobs.filter((job) => !waitsForOthers(job)),
   left: "waiting for a signal or for children",
   apply: changing("retry"),

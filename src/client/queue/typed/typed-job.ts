@@ -9,14 +9,14 @@ import type { CallOptions } from "../../core/options.ts";
 import { errorText } from "../core/error-text.ts";
 import type { PicoJob, ResultOptions } from "../job.ts";
 import type { RerunOptions } from "../job-recovery.ts";
-import { checkUndefined } from "./coerced-nulls.ts";
 import { checkBody, type Definition, findSignal, subjectOf } from "./definition.ts";
+import { signalToStore } from "./signal-values.ts";
 import type { JobOf, QueueSchemas } from "./types.ts";
-import { checkBeforeSending, parseOptional, restoreUndefined } from "./validation.ts";
+import { parseOptional } from "./validation.ts";
 
 /** Changes the handle in place, so that it keeps all its other methods. */
 export function toTypedJob(queue: Definition, job: PicoJob, ref: string): JobOf<QueueSchemas> {
-  const { result, signal, rerun } = job;
+  const { result, rerun } = job;
   return Object.assign(job, {
     result: acceptingSignal(0, async (options: ResultOptions = {}): Promise<unknown> => {
       const stored = await result.call(job, withParsedReports(queue, ref, options));
@@ -24,12 +24,8 @@ export function toTypedJob(queue: Definition, job: PicoJob, ref: string): JobOf<
       return parseOptional(queue.schemas.result, stored, subjectOf(queue, "result"), (message) => new Error(message));
     }),
 
-    signal: acceptingSignal(2, async (name: string, given: unknown, options: CallOptions = {}): Promise<boolean> => {
-      const { schema, subject } = findSignal(queue, name);
-      if (given === undefined) checkUndefined(schema, subject);
-      const value = given ?? null;
-      if (restoreUndefined(schema, value, subject) !== undefined) checkBeforeSending(schema, value, subject);
-      return signal.call(job, name, value, options);
+    signal: acceptingSignal(2, async (name: string, ...rest: [value?: unknown, options?: CallOptions]): Promise<boolean> => {
+      return job.sendSignal(name, signalToStore(findSignal(queue, name), name, rest), rest[1]);
     }),
 
     rerun: acceptingSignal(0, async (options: RerunOptions = {}): Promise<string> => {

@@ -101,10 +101,13 @@ export function valueEvent(type: "progress" | "result", value: string): EventTex
 }
 
 /** `repeats` has the indexes of the values that get `"repeat":true`, because an earlier delivery has reported them already. */
-export function progressEvents(progress: readonly string[], repeats: ReadonlySet<number> | null): EventText[] {
+export function progressEvents({ progress, steps }: Report, repeats: ReadonlySet<number> | null): EventText[] {
   return progress.map((value, index) => {
-    const event = valueEvent("progress", value);
-    return repeats?.has(index) === true ? { ...event, text: event.text.slice(0, -1) + REPEAT_ENDING } : event;
+    const { type, text } = valueEvent("progress", value);
+    const step = steps?.[index] ?? null;
+    // These members must follow `value`, because `streams/output-errors.ts` recognizes a worker's error by the start of its event.
+    const ofStep = step === null ? "" : `,"step":${JSON.stringify(step.name)},"attempt":${step.attempt}`;
+    return { type, text: text.slice(0, -1) + ofStep + (repeats?.has(index) === true ? REPEAT_ENDING : "}") };
   });
 }
 
@@ -148,9 +151,9 @@ export function valuesOfReport(text: string): Pick<Report, "progress" | "result"
 }
 
 /** Encodes a report for the call to the coordinator. Keep this layout, since the coordinator may run the previous release. */
-export function encodeReport({ receipt, seq, isStart, progress, replayed, result }: Report): string {
+export function encodeReport({ receipt, seq, isStart, progress, replayed, steps, result }: Report): string {
   // Cut off the closing brace, and add the values as they are, because they are JSON text already.
-  const head = JSON.stringify({ receipt, seq, isStart, replayed }).slice(0, -1);
+  const head = JSON.stringify({ receipt, seq, isStart, replayed, steps }).slice(0, -1);
   return `${head},"progress":[${progress.join(",")}]${result === null ? "" : `,"result":${result}`}}`;
 }
 
@@ -162,6 +165,7 @@ export function decodeReport(text: string): Report {
     isStart: members.get("isStart") === "true",
     progress: elementsOf(members.get("progress") ?? "[]"),
     replayed: JSON.parse(members.get("replayed") ?? "[]"),
+    steps: JSON.parse(members.get("steps") ?? "[]"),
     result: members.get("result") ?? null,
   };
 }

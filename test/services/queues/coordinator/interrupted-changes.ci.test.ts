@@ -62,7 +62,7 @@ test("a retry that has ended a wait, but not woken its job, has an unknown outco
   const { receipt } = await queue.receiveOne();
   await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: 0, step: { type: "wait", name: "approval", ms: DAY_MS } });
   await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
-  using _end = await endAfter(queue, Steps.prototype, "endWaits");
+  using _end = await endAfter(queue, Steps.prototype, "endSleeps");
   expect(await queue.errorOf("POST", `/messages/${ref}/retry`)).toStartWith("500 the request may have taken effect");
 });
 

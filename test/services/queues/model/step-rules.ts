@@ -81,8 +81,8 @@ export class StepModel {
     return starts.filter((start) => starts.find(({ name }) => name === start.name) === start);
   }
 
-  endWaits(job) {
-    for (const { name } of this.openWaitsOf(job)) this.recordsOf(job).push({ type: "elapsed", name });
+  endSleeps(job) {
+    for (const { type, name } of this.openWaitsOf(job)) if (type !== "wait") this.recordsOf(job).push({ type: "elapsed", name });
   }
 
   /** A dead letter can still run, unless its dead-letter queue has finished it. */
