@@ -8,6 +8,8 @@ import { type Addresses, NodeProcess } from "./node-process.ts";
 import { realClock } from "./real-clock.ts";
 import { realNetwork } from "./real-fetch.ts";
 
+export { type FastForwardOptions, fastForward } from "./fast-forward.ts";
+
 const START_TIMEOUT_MS_DEFAULT = 60_000;
 
 /** The options of `startPico`. */

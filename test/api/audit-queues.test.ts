@@ -84,6 +84,16 @@ describe.each([
     ]);
   });
 
+  test("the timeout of a wait is logged once, with its name", async () => {
+    await fail(0);
+    const { ref } = await post("/messages", { body: "order" });
+    const [{ receipt }] = (await post("/receive")).messages;
+    await post(`/messages/${ref}/steps`, { receipt, from: 0, step: { type: "wait", name: "approval", ms: 3_600_000 } });
+    takeLines();
+    for (const waitName of ["other", "approval", "approval"]) await post(`/messages/${ref}/timeouts`, { name: waitName });
+    expect(takeLines()).toEqual([{ act: "time_out_wait", detail: `${ref} approval`, ...who }]);
+  });
+
   test("a pause and a resumption are logged, and settings that leave the pause as it is are not", async () => {
     takeLines();
     for (const body of [{ paused: true }, { paused: true }, { leaseMs: 5000 }]) await ok(token, urlOf(""), { method: "PATCH", body });

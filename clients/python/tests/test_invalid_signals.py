@@ -28,7 +28,7 @@ def test_a_valid_signal_and_a_redrive_finish_the_job_with_one_charge(queue, is_a
         return await job.wait_for_async("approval", parse=require_bool)
 
     job = queue.job(queue.send(None, attempts_max=1, output=True))
-    job.signal("approval")
+    job.signal("approval", "maybe")
     queue.work(handle_async if is_async else handle, until_empty=True)
     assert job.describe().failed_step == "approval (invalid, record 0)"
     assert job.signal("approval", True)
@@ -45,7 +45,7 @@ def test_a_signal_stays_if_the_handler_has_caught_its_error(queue):
             raise PermanentError("refused") from error
 
     job = queue.job(queue.send(None))
-    job.signal("approval")
+    job.signal("approval", "maybe")
     queue.work(handle, until_empty=True)
     assert not job.signal("approval", True)
 
@@ -58,7 +58,7 @@ def test_a_signal_is_replaced_if_its_error_leaves_a_task_group(queue):
             group.create_task(job.wait_for_async("address"))
 
     job = queue.job(queue.send(None, attempts_max=1))
-    job.signal("approval")
+    job.signal("approval", "maybe")
     queue.work(handle, until_empty=True)
     assert job.signal("approval", True)
 
@@ -94,7 +94,7 @@ def test_a_signal_is_replaced_if_its_task_group_has_another_error_too(queue):
             group.create_task(job.wait_for_async("approval", parse=require_bool))
 
     job = queue.job(queue.send(None, attempts_max=1))
-    job.signal("approval")
+    job.signal("approval", "maybe")
     queue.work(handle, until_empty=True)
     assert job.signal("approval", True)
 

@@ -7,13 +7,13 @@ from support.waiting import WAIT_SECONDS_MAX, wait_until
 HOUR_MS = 3_600_000
 
 
-def put_to_sleep(node, queue, *names):
+def put_to_sleep(node, queue, *names, kind="wait"):
     """Does what a worker does whose handler reaches these waits."""
     path = f"/_sys/queues/{queue.name}"
     [message] = node.request("POST", f"{path}/receive", {}).json()["messages"]
     ref, receipt = message["ref"], message["receipt"]
     for position, name in enumerate(names, len(queue.job(ref).steps())):
-        step = {"type": "wait", "name": name, "ms": HOUR_MS}
+        step = {"type": kind, "name": name, "ms": HOUR_MS}
         node.request("POST", f"{path}/messages/{ref}/steps", {"receipt": receipt, "from": position, "step": step})
     node.request("POST", f"{path}/settle", {"snooze": [{"receipt": receipt, "delayMs": HOUR_MS}]})
 
@@ -30,14 +30,14 @@ def test_describe_lists_all_open_waits_and_names_the_newest(node, queue):
     assert [wait.name for wait in status.waits] == ["cancel", "approval"]
 
 
-def test_a_retry_whose_response_is_lost_leaves_the_next_wait_open(node, start_proxy, queue):
+def test_a_retry_whose_response_is_lost_leaves_the_next_sleep_open(node, start_proxy, queue):
     job = queue.job(queue.send(1))
-    put_to_sleep(node, queue, "first")
+    put_to_sleep(node, queue, "first", kind="sleep")
     lose_response = first(1, LOSE_RESPONSE, is_retry)
 
     def rule(request):
         if job.describe().state == "ready":
-            put_to_sleep(node, queue, "second")
+            put_to_sleep(node, queue, "second", kind="sleep")
         return lose_response(request)
 
     assert Client(start_proxy(rule).url).queue(queue.name).job(job.ref).retry()

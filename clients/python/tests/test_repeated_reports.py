@@ -57,8 +57,8 @@ def test_each_wake_marks_the_reports_before_its_last_stored_call(pico, queue, st
     job.retry()
 
     every, fresh = [], []
-    job.result(WAIT_SECONDS_MAX, on_progress=every.append)
-    job.result(on_progress=fresh.append, skip_repeats=True)
+    job.result(WAIT_SECONDS_MAX, on_progress=every.append, skip_repeats=False)
+    job.result(on_progress=fresh.append)
     assert reports_of(pico, job) == "5 25 (5) (25) 60 (5) (25) (60) 100"
     assert every == [5, 25, 5, 25, 60, 5, 25, 60, 100]
     assert fresh == [5, 25, 60, 100]

@@ -121,7 +121,7 @@ def test_a_wait_gets_a_signal_from_before_or_after_it_or_else_its_default(queue,
     start_worker(queue, handler)
     wait_for_wait(job, "late")
     assert job.signal("late")
-    assert job.result() == [2**70, None, "timed out"]
+    assert job.result() == [2**70, True, "timed out"]
     wait_until(lambda: job.describe().state == "done")
     assert not job.signal("too late")
 

@@ -295,7 +295,7 @@ test("a job shows its steps and what it waits for, and a signal wakes it with al
     'TIME\tstep\tcharge\\tcard\t-\t{"id":7}',
     "TIME\twait\tapproval\tTIME\t-",
     'TIME\tsignal\tapproval\t-\t{"by":1234567890123456789}',
-    "TIME\tsignal\tbare\t-\tnull",
+    "TIME\tsignal\tbare\t-\ttrue",
     "TIME\tsignal\tnegative\t-\t-1",
     "",
   ]);
@@ -464,7 +464,7 @@ test("job and dead name the step that failed", async () => {
   }
 });
 
-test("job names all open waits, and retry says that it has timed them out", async () => {
+test("job names all open waits, and retry says that they stay open", async () => {
   await start("create raced");
   const queue = client.queue("raced");
   const ref = await queue.send("order");
@@ -480,9 +480,7 @@ test("job names all open waits, and retry says that it has timed them out", asyn
   expect(output.split("\t").slice(9, -1)).toEqual(["wait", "approval"]);
   expect(errors).toBe('pico: the job has 2 open waits: wait "cancel", wait "approval"\n');
   expect(JSON.parse((await start(`job raced ${ref} --json`)).output).waits).toMatchObject([{ name: "cancel" }, { name: "approval" }]);
-  expect((await start(`retry raced ${ref}`)).errors).toStartWith(
-    'retried=true\npico: this has timed out the wait for "cancel", "approval"',
-  );
+  expect((await start(`retry raced ${ref}`)).errors).toStartWith('retried=true\npico: the job still waits for "cancel", "approval"');
   expect((await start(`retry raced ${ref}`)).errors).toBe("retried=false\n");
 });
 

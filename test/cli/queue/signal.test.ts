@@ -48,8 +48,8 @@ test("an invalid value fails the command, and a valid one then replaces it", asy
   const { queue, ref, deliver, run } = await startOrder();
   const failure =
     /^1 accepted=true\npico: .*the signal is stored, but the job has failed: invalid signal "approval" .*a valid signal can replace it/;
-  expect(await run("signal", ["approval"], deliver)).toMatch(failure);
-  expect(await run("signal", ["approval"])).toMatch(failure);
+  expect(await run("signal", ["approval", "1"], deliver)).toMatch(failure);
+  expect(await run("signal", ["approval", "1"])).toMatch(failure);
   expect(await run("signal", ["other"])).toContain('the job cannot go on, because its signal "approval" is invalid');
   expect(await run("retry")).toContain('retried=true\npico: the job still has the invalid signal "approval"');
   await deliver();
@@ -81,9 +81,26 @@ test("a valid signal that finishes the job prints no note", async () => {
   expect(await run("signal", ["approval", "true"], deliver)).toBe("0 accepted=true\n");
 });
 
+test("a signal without a value is true, and null is refused", async () => {
+  const { queue, ref, run } = await startOrder();
+  expect(await run("signal", ["approval", "null"])).toMatch(/^[12] .*would look like the timeout/);
+  await run("signal", ["approval"]);
+  expect((await queue.job(ref).steps()).at(-1)).toMatchObject({ type: "signal", value: true });
+});
+
+test("retry leaves a wait open, and time-out ends the one that it names", async () => {
+  const { queue, ref, deliver, run } = await startOrder();
+  expect(await run("retry")).toContain('the job still waits for "approval"');
+  await deliver();
+  expect(await run("time-out", ["aproval"])).toMatch(/^1 .*does not wait for the signal "aproval"/);
+  expect(await run("time-out", ["approval"])).toBe("0 timedOut=true\n");
+  await deliver();
+  expect((await queue.job(ref).describe()).outcome).toBe("succeeded");
+});
+
 test("a job that dies after its signal is shown with its error", async () => {
   const { deliver, run } = await startOrder((order) => approve(order).catch(() => Promise.reject(new Error("the order has failed"))));
-  expect(await run("signal", ["approval"], deliver)).toContain("the job has got the signal, and has died: the order has failed");
+  expect(await run("signal", ["approval", "1"], deliver)).toContain("the job has got the signal, and has died: the order has failed");
 });
 
 test("a redrive of one job does not time out its wait", async () => {
@@ -136,7 +153,7 @@ test("a signal that is too late is told what has ended the wait", async () => {
     /^1 .*that wait has got another value, false; if that value is invalid, repeat/,
   );
   const timedOut = await startOrder();
-  await timedOut.run("retry");
+  await timedOut.run("time-out", ["approval"]);
   expect(await timedOut.run("signal", ["approval", "true"])).toMatch(/^1 .*that wait has timed out at 20/);
 });
 
@@ -149,6 +166,6 @@ test("an invalid signal on which a step depends is final, and the error has the 
       throw error;
     }
   });
-  await run("signal", ["approval"], deliver);
+  await run("signal", ["approval", "1"], deliver);
   expect(await run("signal", ["approval", "true"])).toMatch(/^1 .*has stored steps that may depend on it; .*change the handler/);
 });

@@ -6,10 +6,10 @@ import { JobRequests } from "../../services/queues/job-requests.ts";
 
 const DAY_MS = 86_400_000;
 
-async function startWaiting(queue, name) {
+async function startSleeping(queue, name) {
   const { ref, receipt } = await queue.receiveOne();
   const { next } = await queue.call("GET", `/messages/${ref}/steps`);
-  await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: next, step: { type: "wait", name, ms: DAY_MS } });
+  await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: next, step: { type: "sleep", name, ms: DAY_MS } });
   await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
 }
 
@@ -27,7 +27,7 @@ async function sendJob(cluster) {
 }
 
 test.each([
-  ["time out the next wait", startWaiting, { state: "delayed", waits: [{ name: "second" }] }],
+  ["end the next sleep", startSleeping, { state: "delayed", waits: [{ name: "second" }] }],
   ["redrive the next dead letter", (queue) => queue.rejectAll(), { state: "dead" }],
 ])("a retry whose response is lost does not %s", async (_what, deliver, expected) => {
   await using cluster = new PayloadCluster();
@@ -46,7 +46,7 @@ test.each([
 test("a retry whose request is lost is repeated, with the job's tag", async () => {
   await using cluster = new PayloadCluster();
   const { queue, ref } = await sendJob(cluster);
-  await startWaiting(queue, "first");
+  await startSleeping(queue, "first");
   let hasTag = null;
   const job = jobWith(queue, ref, async (_send, url) => {
     hasTag = url.includes("?tag=");
@@ -67,14 +67,14 @@ test("a retry waits for the tag of a dead letter that is being stored", async ()
   expect(queries).toEqual(["?tag=dead-1"]);
 });
 
-test("a retry that arrives after the job has reached its next wait changes nothing", async () => {
+test("a retry that arrives after the job has reached its next sleep changes nothing", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const ref = await queue.post();
-  await startWaiting(queue, "first");
+  await startSleeping(queue, "first");
   const job = jobWith(queue, ref, async (send) => {
-    await job.signal("first");
-    await startWaiting(queue, "second");
+    await queue.call("POST", `/messages/${ref}/retry`);
+    await startSleeping(queue, "second");
     return send();
   });
   expect(await job.retry()).toBe(false);
@@ -87,7 +87,7 @@ test("the tags in the lists of jobs outlast a restart, and each works once", asy
   await before.post();
   await before.rejectAll();
   await before.post();
-  await startWaiting(before, "first");
+  await startSleeping(before, "first");
   await before.post({ delayMs: DAY_MS });
   const list = async (state) => (await before.call("GET", `/messages?state=${state}`)).messages;
   const jobs = [...(await list("dead")), ...(await list("delayed"))];

@@ -47,7 +47,7 @@ test.each([
   expect(await reportsOf(scene)).toBe("5 25 (5) (25) 60 (5) (25) (60) 100");
 });
 
-test("readers get every report unless they skip the repeats, as the command does on a terminal", async () => {
+test("readers and the command skip the repeats by default", async () => {
   await using scene = await withOutput();
   await runOrder(scene);
   const { ref } = await scene.job.describe();
@@ -55,8 +55,8 @@ test("readers get every report unless they skip the repeats, as the command does
   for (const job of [scene.job, typed]) {
     const all = [];
     const fresh = [];
-    await job.result({ onProgress: (...values) => all.push(...values) });
-    await job.result({ onProgress: (value) => fresh.push(value), skipRepeats: true });
+    await job.result({ onProgress: (...values) => all.push(...values), skipRepeats: false });
+    await job.result({ onProgress: (value) => fresh.push(value) });
     expect(all).toEqual([5, 25, 5, 25, 60, 5, 25, 60, 100]);
     expect(fresh).toEqual([5, 25, 60, 100]);
   }
@@ -68,7 +68,7 @@ test("readers get every report unless they skip the repeats, as the command does
     return self.errorText.trim().split("\n").join(" ");
   };
   expect(await printed(true)).toBe("5 25 60 100");
-  expect(await printed(false)).toBe("5 25 5 25 60 5 25 60 100");
+  expect(await printed(false)).toBe("5 25 60 100");
 });
 
 test("a retry and a redrive mark no report within a step, or after the last stored one", async () => {
@@ -194,7 +194,7 @@ test("the repeats are marked in an output that has a stream of its own, and seve
   await scene.job.retry();
   await scene.deliver(handler, AT_ONCE);
   const reports = [];
-  await scene.job.result({ onProgress: (value) => reports.push(value), skipRepeats: true });
+  await scene.job.result({ onProgress: (value) => reports.push(value) });
   expect(reports.filter((value) => value !== "word")).toEqual([5, 25, 60]);
 });
 

@@ -272,8 +272,18 @@ describeInBrowser("the jobs of a queue", () => {
       await page.getByRole("dialog").getByRole("combobox").selectOption("cancel");
       await page.getByRole("dialog").getByLabel("Value").fill("null");
       await page.getByRole("button", { name: "Send", exact: true }).click();
+      await page.getByText("would look like the wait's timeout").waitFor();
+      await page.getByRole("dialog").getByLabel("Value").fill("");
+      await page.getByRole("button", { name: "Send", exact: true }).click();
       await page.getByText("The signal is sent").waitFor();
-      expect((await job.steps()).at(-1)).toMatchObject({ type: "signal", name: "cancel" });
+      expect((await job.steps()).at(-1)).toMatchObject({ type: "signal", name: "cancel", value: true });
+
+      await putToSleep("racing", "wait", ["address"]);
+      await page.getByText('waits for the signal "address"').first().waitFor();
+      await page.getByRole("button", { name: "Time out the wait" }).click();
+      await page.getByRole("dialog").getByRole("button", { name: "Time out" }).click();
+      await page.getByText("The wait has timed out").waitFor();
+      expect((await job.steps()).slice(-2)).toMatchObject([{ type: "wait" }, { type: "elapsed", name: "address" }]);
     },
     TEST_MS_MAX,
   );

@@ -13,7 +13,7 @@ import { isSameOrigin, type JobOrigin, type JobStep } from "../../../src/wire/jo
 import type { World } from "../world/world.ts";
 import { type Rerun, RerunChecker } from "./rerun-checker.ts";
 
-/** A run is far shorter than this wait, so only a signal or a retry ends it. It is the last wait of a job that has it. */
+/** A run is far shorter than this wait, so only a signal or a request for its timeout ends it. It is the last wait of a job that has it. */
 export const APPROVAL = { type: "wait", name: "approval", ms: 10 * 86_400_000 } as const;
 
 export const KINDS = { step: "value", wait: "start", sleep: "start", signal: "end", elapsed: "end" } as const;

@@ -117,8 +117,13 @@ export class StepRequests {
   }
 
   async retry(job: SteppedJob): Promise<void> {
-    for (const { name } of job.program) this.checker.noteEnding(job, name, null);
+    for (const { type, name } of job.program) if (type === "sleep") this.checker.noteEnding(job, name, null);
     await this.#ask(job, "latest", "retry", (jobs, ref) => jobs.change(ref, "retry"));
+  }
+
+  async timeOut(job: SteppedJob, name: string): Promise<void> {
+    this.checker.noteEnding(job, name, null);
+    await this.#ask(job, "first", `time out ${name}`, (jobs, ref) => jobs.timeOut(ref, name));
   }
 
   async isDead(job: SteppedJob): Promise<boolean> {

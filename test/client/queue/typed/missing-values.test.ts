@@ -30,8 +30,8 @@ test("a child's missing result is not coerced from null", async () => {
 });
 
 test.each([
-  ["void", z.void(), null],
-  ["optional", z.string().optional(), null],
+  ["void", z.void(), true],
+  ["optional", z.string().optional(), true],
   ["coerced and optional", OptionalDate, null],
   ["one with a default", z.number().default(3), 3],
 ])("a signal without a value differs from a timeout if its schema is %s", async (_case, go, expected) => {
@@ -40,6 +40,30 @@ test.each([
   await job.signal("go", undefined);
   await queue.work(async (message) => ({ value: await message.waitFor("go", 60_000) }), QUIETLY);
   expect(await job.result()).toStrictEqual({ value: expected });
+});
+
+test.each([
+  ["boolean", z.boolean(), true],
+  ["unchecked", unchecked(), true],
+  ["void", z.void(), true],
+  ["null", z.null(), null],
+])("a signal without a value is the same from a typed and an untyped sender if its schema is %s", async (_case, go, expected) => {
+  const queue = await newQueue({ body: z.null(), result: unchecked(), signals: { go } });
+  const ref = await queue.send(null);
+  await queue.job(ref).signal("go:typed");
+  await client().queue(queue.name).job(ref).signal("go:untyped");
+  expect((await queue.job(ref).steps()).map(({ value }) => value)).toEqual([true, true]);
+  await queue.work(async (job) => [await job.waitFor("go:typed", 60_000), await job.waitFor("go:untyped", 60_000)], QUIETLY);
+  expect(await queue.job(ref).result()).toEqual([expected, expected]);
+});
+
+test("neither undefined nor null becomes an approval", async () => {
+  const queue = await newQueue({ body: z.null(), result: unchecked(), signals: { approval: z.boolean().optional() } });
+  const job = queue.job(await queue.send(null));
+  await expect(job.signal("approval", undefined)).rejects.toThrow("would look like the timeout");
+  await job.signal("approval", null as never);
+  await queue.work((order) => order.waitFor("approval", 60_000), QUIETLY);
+  expect(await job.result()).toBeNull();
 });
 
 test.each([

@@ -67,7 +67,7 @@ describe("signals", () => {
     const queue = await newQueue(schemas, { attemptsMax: 2, finishedJobs });
     const ref = await queue.send(null);
     const job = queue.job(ref);
-    await client().queue(queue.name).job(ref).signal("approval");
+    await client().queue(queue.name).job(ref).signal("approval", "yes");
     let chargeCount = 0;
     const handler = queue.handler(async (order) => {
       await order.step("charge", () => ++chargeCount);
@@ -90,7 +90,7 @@ describe("signals", () => {
     const queue = await newQueue(schemas);
     const ref = await queue.send(null);
     const job = queue.job(ref);
-    await client().queue(queue.name).job(ref).signal("approval");
+    await client().queue(queue.name).job(ref).signal("approval", "yes");
     await run(
       queue.handler((order) => order.waitFor("approval", 60_000).catch((cause) => Promise.reject(new Error("refused", { cause })))),
     );

@@ -55,12 +55,12 @@ test("a purge gets 503 if the coordinator ends before it, or if its record is re
   expect(await queue.fates(ref)).toEqual(["ready"]);
 });
 
-test("a retry that has ended a wait, but not woken its job, has an unknown outcome", async () => {
+test("a retry that has ended a sleep, but not woken its job, has an unknown outcome", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const ref = await queue.post();
   const { receipt } = await queue.receiveOne();
-  await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: 0, step: { type: "wait", name: "approval", ms: DAY_MS } });
+  await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: 0, step: { type: "sleep", name: "night", ms: DAY_MS } });
   await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
   using _end = await endAfter(queue, Steps.prototype, "endSleeps");
   expect(await queue.errorOf("POST", `/messages/${ref}/retry`)).toStartWith("500 the request may have taken effect");

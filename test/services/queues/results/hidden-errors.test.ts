@@ -36,18 +36,22 @@ test.each([
   expect(await queue.eventsOf(stream)).toEqual([event, { type: "started", attempt: 1 }, event]);
 });
 
-test("the report of a failed Django task keeps its exception's class, and loses its traceback", async () => {
-  await using cluster = new PayloadCluster();
-  const queue = await JobRequests.create(cluster);
-  const ref = await queue.post({ output: true });
-  const stream = await queue.openOutput(ref);
-  const failed = { event: "failed", at: 1.5, exception: "builtins.KeyError", traceback: 'File "tasks.py"\nKeyError: password' };
-  const own = { event: "failed", at: 1.5, row: 7 };
-  await queue.call("POST", `/messages/${ref}/output`, { receipt: (await queue.receiveOne()).receipt, progress: [failed, own] });
-  const values = (await queue.eventsOf(stream)).flatMap(({ value }) => value ?? []);
-  expect(values).toEqual([{ ...failed, traceback: "the queue hides errors, so see the worker's log" }, own]);
-  expect((await queue.call("GET", `/messages/${ref}/output?from=0`)).events.map(({ value }) => value)).toEqual([failed, own]);
-});
+test.each([null, { name: "run", attempt: 1 }])(
+  "the report of a failed Django task in the step %j loses only its traceback",
+  async (step) => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    const ref = await queue.post({ output: true });
+    const stream = await queue.openOutput(ref);
+    const failed = { event: "failed", at: 1.5, exception: "builtins.KeyError", traceback: 'File "tasks.py"\nKeyError: password' };
+    const own = { event: "failed", at: 1.5, row: 7 };
+    const { receipt } = await queue.receiveOne();
+    await queue.call("POST", `/messages/${ref}/output`, { receipt, progress: [failed, own], steps: [step, step] });
+    const values = (await queue.eventsOf(stream)).flatMap(({ value }) => value ?? []);
+    expect(values).toEqual([{ ...failed, traceback: "the queue hides errors, so see the worker's log" }, own]);
+    expect((await queue.call("GET", `/messages/${ref}/output?from=0`)).events.map(({ value }) => value)).toEqual([failed, own]);
+  },
+);
 
 test.each([
   ["of this release", COMMAND_VERSION],

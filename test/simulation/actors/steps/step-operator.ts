@@ -1,4 +1,4 @@
-/** Sends jobs with steps, lists their records, and looks them up, retries them and cancels them. */
+/** Sends jobs with steps, lists their records, and looks them up, retries them, times out their waits and cancels them. */
 import { APPROVAL, type Instruction, isReplaced } from "../../checkers/step-checker.ts";
 import { ClientActor, type Stage } from "../../clients/stage.ts";
 import type { StepRequests } from "../../clients/step-requests.ts";
@@ -25,6 +25,7 @@ export class StepOperator extends ClientActor {
     if (prng.chance(0.5)) return requests.list(job);
     await requests.lookUp(job);
     if (prng.chance(0.3)) await requests.retry(job);
+    else if (prng.chance(0.3)) await requests.timeOut(job, APPROVAL.name);
   }
 
   #drawProgram(): Instruction[] {

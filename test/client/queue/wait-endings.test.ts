@@ -1,0 +1,94 @@
+/** A wait for a signal times out only if its time is up, or if a call names it. */
+import { expect, test } from "bun:test";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
+import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+import { JobRequests } from "../../services/queues/job-requests.ts";
+import { DAY_MS, Scene } from "./step-scene.ts";
+
+const AT_ONCE = { sleepAfterMs: 0 };
+const withOutput = () => Scene.withJob({}, { output: true });
+
+async function order(job) {
+  await job.sleep("cooling off", DAY_MS);
+  return (await job.waitFor("approval", DAY_MS)) ? "shipped" : "refunded";
+}
+
+const waitForAll = (job) => Promise.all([job.waitFor("approval", DAY_MS), job.waitFor("address", DAY_MS), job.sleep("night", DAY_MS)]);
+const openWaitsOf = async ({ job }: Scene) => (await job.describe()).waits?.map(({ name }) => name);
+
+test("a second retry leaves the wait open, and a signal without a value then approves the order", async () => {
+  await using scene = await withOutput();
+  for (let round = 0; round < 2; round++) {
+    await scene.deliver(order, AT_ONCE);
+    await scene.job.retry();
+  }
+  expect([await scene.deliver(order, AT_ONCE), await openWaitsOf(scene)]).toEqual(["delayed", ["approval"]]);
+  await scene.job.signal("approval");
+  await scene.deliver(order, AT_ONCE);
+  expect(await scene.job.result()).toBe("shipped");
+});
+
+test("a retry ends the sleep beside a wait", async () => {
+  await using scene = await withOutput();
+  await scene.deliver(waitForAll);
+  await scene.job.retry();
+  await scene.deliver(waitForAll);
+  expect(await openWaitsOf(scene)).toEqual(["approval", "address"]);
+});
+
+test("a request without a value stores true, and the null of an older client is still accepted", async () => {
+  await using scene = await withOutput();
+  const url = `${scene.node.url}/_sys/queues/jobs/messages/${(await scene.job.describe()).ref}/signals`;
+  for (const body of ['{"name":"a"}', '{"name":"b","value":null}']) await fetch(url, { method: "POST", body });
+  expect((await scene.job.steps()).map(({ value }) => value)).toEqual([true, null]);
+});
+
+test.each([null, undefined])("a signal with the value %p is refused", async (value) => {
+  await using scene = await withOutput();
+  await expect(scene.job.signal("approval", value)).rejects.toMatchObject({
+    code: "bad_request",
+    message: expect.stringContaining("would look like the timeout"),
+  });
+  expect(await scene.records()).toEqual([]);
+});
+
+test("timeOut ends only the named wait, wakes the job, and is safe to repeat", async () => {
+  await using scene = await withOutput();
+  await scene.deliver(waitForAll);
+  expect([await scene.job.timeOut("approval"), await scene.job.timeOut("approval")]).toEqual([true, true]);
+  expect((await scene.job.describe()).state).toBe("ready");
+  expect((await scene.records()).slice(3)).toEqual(["elapsed approval"]);
+  await scene.deliver(waitForAll);
+  expect([await openWaitsOf(scene), await scene.job.signal("approval")]).toEqual([["address", "night"], false]);
+});
+
+test("timeOut changes nothing for a sleep, a wait that has not started or has its signal, or a job that has ended", async () => {
+  await using scene = await withOutput();
+  const { job } = scene;
+  expect(await job.timeOut("approval")).toBe(false);
+  await job.signal("address", "Main Street");
+  await scene.deliver(waitForAll);
+  expect([await job.timeOut("night"), await job.timeOut("address"), await job.timeOut("other")]).toEqual([false, false, false]);
+  expect(await openWaitsOf(scene)).toEqual(["approval", "night"]);
+  await job.cancel();
+  expect(await job.timeOut("approval")).toBe(false);
+});
+
+test("while an older node is live, the retry of a job that waits for a signal is refused, but not that of a sleeper", async () => {
+  await using cluster = new PayloadCluster();
+  await cluster.start(2, COMMAND_VERSION - 1);
+  const queue = await JobRequests.create(cluster);
+  const snooze = async (type: string): Promise<string> => {
+    await queue.post();
+    const { ref, receipt } = await queue.receiveOne();
+    await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: 0, step: { type, name: "pause", ms: DAY_MS } });
+    await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
+    return ref;
+  };
+  const waiting = await snooze("wait");
+  const { retryTag } = await queue.call("GET", `/messages/${waiting}`);
+  for (const query of ["", `?tag=${retryTag}`]) {
+    expect(await queue.errorOf("POST", `/messages/${waiting}/retry${query}`)).toMatch(/^503 .*node 2 runs an older version/);
+  }
+  expect(await queue.call("POST", `/messages/${await snooze("sleep")}/retry`)).toMatchObject({ changed: true });
+});
