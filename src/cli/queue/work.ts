@@ -1,6 +1,7 @@
 /** `pico queue work`: runs a command for each message. */
 import { resolve } from "node:path";
 import { JobWarning, type QueueMessage } from "../../client/queue/core/message.ts";
+import { isMissingQueue } from "../../client/queue/many-queues/deleted-queues.ts";
 import { consequenceOf } from "../../client/queue/working/failure-log.ts";
 import { WORK_CONCURRENCY_MAX } from "../../client/queue/working/work-options.ts";
 import { OFFSET_MAX } from "../../domain/limits.ts";
@@ -42,6 +43,7 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
     defineCallFlag("--snooze", "DURATION", `deliver a job again this long after exit code ${EXIT_CODE_SNOOZE}, up to 30d`, null),
     defineCallFlag("--lease", "DURATION", "how long jobs wait if this worker dies", "the queue's lease"),
     defineCallFlag("--until-empty", null, "exit once the queue has no ready, leased or delayed job", null),
+    defineCallFlag("--until-idle", null, "exit once no job is due, without waiting for delayed jobs or other workers", null),
     { ...RETRY_FLAG, defaultText: "no limit" },
   ],
   isClient: true,
@@ -80,7 +82,11 @@ async function work(call: CommandCall): Promise<number> {
   const onError = (error: unknown, message: QueueMessage | null): void => {
     // The program cannot be started, which would use up the attempts of every message.
     if (error instanceof PicoError) throw error;
-    if (message === null) return;
+    if (message === null) {
+      // The notice reports an outage.
+      if (isMissingQueue(error)) printNote(self, messageOf(error));
+      return;
+    }
     printNote(self, `${headingOf(error, message)}: ${messageOf(error)}`);
     // A server that has no references has no command for a single job either.
     if (message.ref !== "") printNote(self, describeJob(error, message));
@@ -88,6 +94,7 @@ async function work(call: CommandCall): Promise<number> {
   const options = {
     concurrency,
     untilEmpty: values.isOn("--until-empty"),
+    untilIdle: values.isOn("--until-idle"),
     fair: values.isOn("--fair"),
     signal: stopping.signal,
     onError,

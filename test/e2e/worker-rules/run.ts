@@ -15,9 +15,11 @@ import { BATCH_SCENARIOS } from "./batches/batch-scenarios.ts";
 import { runBatchScenario } from "./batches/batch-stage.ts";
 import { Injector } from "./injector.ts";
 import { CARRIED_RESULT_SCENARIOS } from "./many-queues/carried-result-scenarios.ts";
+import { DELETION_SCENARIOS } from "./many-queues/deletion-scenarios.ts";
 import { EXTENSION_SCENARIOS } from "./many-queues/extension-scenarios.ts";
 import { FALLBACK_SCENARIOS } from "./many-queues/fallback-scenarios.ts";
 import { GROUP_SCENARIOS } from "./many-queues/group-scenarios.ts";
+import { IDLE_SCENARIOS } from "./many-queues/idle-scenarios.ts";
 
 import { LOST_DELIVERY_SCENARIOS } from "./many-queues/lost-delivery-scenarios.ts";
 
@@ -130,6 +132,8 @@ async function runLanguage(url: string, language: Language, verdicts: SuiteVerdi
   const staged = [...FALLBACK_SCENARIOS, ...GROUP_SCENARIOS, ...UNREACHABLE_SCENARIOS, ...SHARED_ROUTE_SCENARIOS, ...EXTENSION_SCENARIOS];
   const all = [
     ...staged,
+    ...DELETION_SCENARIOS,
+    ...IDLE_SCENARIOS,
     ...LOST_DELIVERY_SCENARIOS,
     ...CARRIED_RESULT_SCENARIOS,
     ...SHARED_RETRY_SCENARIOS,

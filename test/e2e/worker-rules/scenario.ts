@@ -120,6 +120,7 @@ export interface WorkerOptions {
   readonly fair?: boolean;
   /** Only for a worker that a scenario directs. Any other always ends once its queues are empty. */
   readonly untilEmpty?: boolean;
+  readonly untilIdle?: boolean;
   readonly timeoutMs?: number;
   readonly sleepAfterMs?: number;
   /** What `tracing.attempt` or `around` does. */

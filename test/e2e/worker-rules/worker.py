@@ -63,6 +63,7 @@ class ScenarioWorker:
             around=self.hook if "hook" in self.options else None,
             on_error=self.on_error,
             until_empty="queues" not in self.assignment or self.options.get("untilEmpty", False),
+            until_idle=self.options.get("untilIdle", False),
             stop=self.stop,
         )
 

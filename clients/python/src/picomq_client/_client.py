@@ -123,8 +123,9 @@ class Client:
             handlers: The name of each queue with its handler, the most urgent first, as in `{"urgent": send, "bulk": send}`.
             fair: Gives each free slot to the queue with the fewest jobs running in this worker instead, so that no queue starves.
                 Equals take turns.
-            options: Those of `Queue.work`: `concurrency`, `until_empty`, `timeout`, `cancel_coroutines`, `lease`, `sleep_after`, `around`,
-                `on_error`, `stop` and `handle_signals`. The queues share the slots, and one stop ends the work on all of them.
+            options: Those of `Queue.work`: `concurrency`, `until_empty`, `until_idle`, `timeout`, `cancel_coroutines`, `lease`,
+                `sleep_after`, `around`, `on_error`, `stop` and `handle_signals`. The queues share the slots, and one stop ends the work on
+                all of them. If one is deleted, `on_error` gets a `PicoError` with None, and the worker serves the others.
         """
         run_worker(self._transport, handlers, options, fair=fair)
 

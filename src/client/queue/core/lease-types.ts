@@ -46,7 +46,7 @@ export interface ReceiveRequest extends SettleRequest {
   readonly waitMs: number;
   readonly leaseMs: number | undefined;
   readonly receiverId?: string;
-  /** The most jobs that have failed before. Only a receive from one queue may have it. */
+  /** The most jobs that have failed before. */
   readonly retriesMax?: number;
   readonly results?: readonly CarriedResult[];
 }
@@ -60,6 +60,8 @@ export interface Received {
   readonly failed?: readonly string[];
   /** Only in a receive from many queues: the names of the queues that were skipped because they could not be reached. */
   readonly unreachable?: readonly string[];
+  /** Only in a receive from many queues that has `missing`: the names of the queues that do not exist. */
+  readonly missing?: readonly string[];
   /** A receive with `waitOnly` has found a job. */
   readonly hasJobs?: boolean;
   /** The outcomes were sent twice, so a stale ack may have had its effect the first time. */
@@ -71,6 +73,8 @@ export interface SharedReceiveRequest extends ReceiveRequest {
   readonly queues: readonly string[];
   /** Only from a fair worker: the number of jobs that it is running for each of `queues`. */
   readonly running?: readonly number[];
+  /** Those of `queues` that are known to be deleted. With this list, a queue that does not exist is no error. */
+  readonly missing?: readonly string[];
   /** Leases nothing. */
   readonly waitOnly?: true;
 }

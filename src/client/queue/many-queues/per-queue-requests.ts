@@ -7,6 +7,7 @@ import type { QueueSettlement, Received, ReceiveRequest } from "../core/lease-ty
 import type { QueueMessage } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import { partOf, receiptOf, receiptsOf } from "../core/settlements.ts";
+import type { DeletedQueues } from "./deleted-queues.ts";
 import type { LeasedJobs } from "./leased-jobs.ts";
 
 export class PerQueueRequests {
@@ -18,14 +19,15 @@ export class PerQueueRequests {
   constructor(
     private readonly queues: readonly QueueRoutes[],
     private readonly leased: LeasedJobs,
+    private readonly deleted: DeletedQueues,
     private readonly isFair: boolean,
   ) {}
 
-  /** Sends each outcome to the queue that issued its receipt. Returns the stale receipts. */
+  /** Sends each outcome to the queue that issued its receipt. Returns the stale receipts, which include those of deleted queues. */
   async settle(outcomes: QueueSettlement, signal?: AbortSignal): Promise<readonly string[]> {
     const settleAt = async (queue: QueueRoutes): Promise<readonly string[]> => {
       const own = partOf(outcomes, (receipt) => this.leased.queueOfReceipt(receipt) === queue);
-      const stale = await queue.settle(own, signal);
+      const stale = (await this.deleted.unlessDeleted(queue.queue, () => queue.settle(own, signal))) ?? receiptsOf(own);
       this.leased.remove(own);
       return stale;
     };
@@ -61,7 +63,8 @@ export class PerQueueRequests {
     const finished: string[] = [];
     const failed: string[] = [];
     const receiveFrom = async (queue: QueueRoutes, changes: Partial<ReceiveRequest>): Promise<readonly QueueMessage[]> => {
-      const received = await queue.receive({ max, leaseMs, waitMs: 0, ...changes }, signal).catch((error) => void failures.push(error));
+      const receive = (): Promise<Received> => queue.receive({ max, leaseMs, waitMs: 0, ...changes }, signal);
+      const received = await this.deleted.unlessDeleted(queue.queue, receive).catch((error) => void failures.push(error));
       if (received === undefined) {
         unreachable.push(queue.queue);
         failed.push(...(changes.results ?? []).map(receiptOf));
@@ -94,7 +97,7 @@ export class PerQueueRequests {
     };
     if (mayWait) {
       this.#waitingId = receiverId;
-      await Promise.all(queues.map(waitAt));
+      await Promise.all(queues.filter(({ queue }) => !this.deleted.has(queue)).map(waitAt));
     }
     if (!hasJobs && failures.length > 0) throw failures[0];
     return { messages: [], stale, finished };

@@ -126,6 +126,21 @@ async function checksForEmptinessWithFewConnections(stage: Stage): Promise<void>
   assert.ok(openCountMax <= 4, `${openCountMax} requests were open at the same time`);
 }
 
+async function skipsDeletedQueue(stage: Stage): Promise<void> {
+  await stage.startWorker();
+  await untilIdle(stage);
+  await stage.queue(FIRST).delete();
+  await stage.request("a request that skips the queue", ({ body }) => body.missing?.length === 1);
+  await stage.send(LAST);
+  assert.equal(queuesOf(await stage.runJobs(1)), LAST);
+  await stage.queue(FIRST).create();
+  await stage.send(FIRST);
+  assert.equal(queuesOf(await stage.runJobs(1)), FIRST);
+  assert.deepEqual(stage.requests.filter(isSeparate), []);
+  await stage.stop(/^outage$/);
+  await stage.reset();
+}
+
 export const GROUP_SCENARIOS: readonly StagedScenario[] = [
   {
     // One scenario has all the rules, because creating the queues is its main cost.
@@ -138,6 +153,7 @@ export const GROUP_SCENARIOS: readonly StagedScenario[] = [
       await leasesNoSurplus(stage);
       await extendsLeasesInAllGroups(stage);
       if (stage.language === "typescript") await carriesResultsAndNamesLostRequests(stage);
+      await skipsDeletedQueue(stage);
       await checksForEmptinessWithFewConnections(stage);
     },
   },

@@ -28,6 +28,7 @@ export interface StagedScenario {
 /** The members of a receive or a settle that the scenarios read. */
 interface RequestBody {
   readonly queues?: readonly string[];
+  readonly missing?: readonly string[];
   readonly max?: number;
   readonly waitMs?: number;
   readonly waitOnly?: boolean;

@@ -28,6 +28,7 @@ ErrorListener = Callable[[BaseException, Job | None], object]
 class WorkOptions(TypedDict, total=False):
     concurrency: int
     until_empty: bool
+    until_idle: bool
     timeout: Seconds | None
     cancel_coroutines: bool
     lease: Seconds | None
@@ -55,6 +56,8 @@ class WorkSettings:
         #: The most jobs that the worker has at a time.
         self.slot_count = self.concurrency
         self.until_empty = options.get("until_empty", False)
+        self.until_idle = options.get("until_idle", False)
+        self.stops_by_itself = self.until_empty or self.until_idle
         self.timeout = _optional_seconds("timeout", options.get("timeout"), TIMEOUT_SECONDS_MIN)
         self.cancel_coroutines = options.get("cancel_coroutines", False)
         self.lease = _optional_seconds("lease", options.get("lease"), LEASE_SECONDS_MIN, LEASE_SECONDS_MAX)

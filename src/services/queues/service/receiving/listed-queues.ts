@@ -14,6 +14,22 @@ import type { ListedQueues } from "./shared-receive.ts";
 
 type ViewSource = Pick<Metadata, "view" | "registration" | "catchUp">;
 
+/**
+ * Returns the queues that do not exist. The view is refreshed only if it differs from what the worker expects, so that a worker with a
+ * deleted queue does not need the database for each request.
+ */
+export async function findMissingQueues(
+  metadata: ViewSource,
+  access: QueueAccess,
+  queues: readonly string[],
+  expected: ReadonlySet<string>,
+): Promise<ReadonlySet<string>> {
+  for (const queue of queues) access.checkName(queue, "consume");
+  const isMissing = (queue: string): boolean => metadata.view.streamByName(queueStreamName(queue)) === null;
+  if (queues.some((queue) => isMissing(queue) !== expected.has(queue))) await requireCurrentView(metadata);
+  return new Set(queues.filter(isMissing));
+}
+
 /** Checks the token against every queue. If it throws, the request must settle nothing. */
 export async function findListedQueues(
   metadata: ViewSource,

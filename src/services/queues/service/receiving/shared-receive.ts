@@ -333,7 +333,8 @@ export class SharedReceive {
     const settlements = new Map(this.#unsentSettlements);
     this.#unsentSettlements.clear();
     const exchanges = new Map<number, Promise<QueueResponse>>();
-    const leasing = [...shares].slice(0, QUEUES_PER_RESPONSE_MAX);
+    // Each queue applies `retriesMax` by itself, so it holds for the response only if a single queue leases.
+    const leasing = [...shares].slice(0, this.request.retriesMax === undefined ? QUEUES_PER_RESPONSE_MAX : 1);
     // The response has at most twice the size of one from a single queue: the first queue may use that size, and the others share as much.
     const sharedLimit = { bytes: Math.floor(QUEUE_RECEIVE_BYTES / Math.max(1, leasing.length - 1)), isStrict: true };
     for (const [at, [queueAt, max]] of leasing.entries()) {
@@ -393,8 +394,9 @@ export class SharedReceive {
 
   /** This and `#settle` return null if the queue has been deleted. */
   async #receive(queueId: number, max: number, sizeLimit: SizeLimit | undefined, settle: Settlement | undefined): Promise<Received | null> {
-    const { leaseMs, requestId } = this.request;
-    const request = { max, waitMs: 0, leaseMs, isolatesSuspects: true, ...(sizeLimit && { sizeLimit }), ...(settle && { settle }) };
+    const { leaseMs, retriesMax, requestId } = this.request;
+    const limits = { max, waitMs: 0, leaseMs, ...(retriesMax && { retriesMax }), ...(sizeLimit && { sizeLimit }) };
+    const request = { ...limits, isolatesSuspects: true, ...(settle && { settle }) };
     // The call does not wait, so it is not interrupted either. Its response would be lost, with the leases in it.
     return (await this.deps.receive(queueId, [requestId === undefined ? request : { ...request, requestId }]))?.result ?? null;
   }

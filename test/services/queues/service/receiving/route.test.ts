@@ -41,6 +41,38 @@ test("a response names the queue that has failed", async () => {
   expect(await post({ queues: ["jobs", "mail"], max: 5 })).toMatchObject({ messages: [{ body: "first" }], unreachable: ["mail"] });
 });
 
+test("with missing, a queue that does not exist is skipped and named, and its receipts are stale", async () => {
+  await using cluster = new PayloadCluster();
+  const { jobs, mail, post } = await start(cluster);
+  await mail.send("gone");
+  const { receipt } = await mail.receiveOne();
+  await mail.fetch("DELETE", "");
+  await jobs.send("first");
+  const request = { queues: ["mail", "jobs"], running: [0, 3], ack: [receipt] };
+  expect(await post(request)).toMatchObject({ status: 404 });
+  expect(await post({ ...request, missing: [] })).toMatchObject({
+    messages: [{ queue: "jobs", body: "first" }],
+    stale: [receipt],
+    missing: ["mail"],
+  });
+  expect(await post({ queues: ["mail"], missing: ["mail"] })).toMatchObject({ messages: [], missing: ["mail"] });
+
+  await mail.call("PUT", "");
+  await mail.send("back");
+  expect(await post({ queues: ["mail", "jobs"], missing: ["mail"] })).toMatchObject({ messages: [{ body: "back" }], missing: [] });
+});
+
+test("retriesMax limits the retries of all queues together", async () => {
+  await using cluster = new PayloadCluster();
+  const { jobs, mail, post } = await start(cluster);
+  for (const queue of [jobs, mail]) {
+    await queue.sendAll(["a", "b"]);
+    await queue.settle({ retry: (await queue.receive()).map(({ receipt }) => ({ receipt, delayMs: 0 })) });
+  }
+  const { messages } = await post({ queues: ["jobs", "mail"], max: 10, retriesMax: 1 });
+  expect(messages).toMatchObject([{ queue: "jobs", attempt: 2 }]);
+});
+
 test.each([
   [{ queues: [] }, 400, "a list of 1 to 1000 queue names"],
   [{ queues: Array.from({ length: 1001 }, (_, at) => `q${at}`) }, 400, "a list of 1 to 1000 queue names"],

@@ -38,10 +38,10 @@ class QueueSet:
         self._poll_place: tuple[str, Place] | None = None
         self._interrupted_poll_id: str | None = None
 
-    def are_empty(self) -> bool:
-        """A queue that had jobs last time probably still has, which saves the requests to all others."""
+    def are_without(self, has_jobs: Callable[[Document], bool]) -> bool:
+        """Returns whether no queue has such jobs. One that had them last time probably still has, which saves the other requests."""
         for routes in sorted(self._queues.values(), key=lambda routes: routes is not self._last_busy_queue):
-            if not routes.is_empty():
+            if routes.has(has_jobs):
                 self._last_busy_queue = routes
                 return False
         return True

@@ -55,7 +55,7 @@ def poll(
     if reply.jobs:
         on_received(reply.jobs)
     elif has_several:
-        _wait_at_all(queues, request, on_received)
+        _wait_at_all([routes for routes in queues if not routes.is_deleted()], request, on_received)
     return reply.unreachable
 
 
