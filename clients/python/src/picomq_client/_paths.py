@@ -37,9 +37,13 @@ def schedule_path(queue: str, name: str) -> str:
     return f"{queue_path(queue)}/schedules/{_segment('schedule', name, example='nightly')}"
 
 
-def job_path(queue: str, ref: str) -> str:
+def check_ref(ref: object) -> None:
     if not isinstance(ref, str) or not REF.fullmatch(ref):
-        raise ValueError(f"invalid reference {ref!r}; pass the str that send has returned")
+        raise ValueError(f"invalid reference {ref!r}; pass the str that send has returned, or an id as in job(id=...)")
+
+
+def job_path(queue: str, ref: str) -> str:
+    check_ref(ref)
     return f"{queue_path(queue)}/messages/{ref}"
 
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from types import EllipsisType
+
 from .._job_handle import JobHandle
+from .._job_id import JobId
 from .._value_types import Body
 from .finished import FinishedJobMethods
 from .jobs import JobMethods
@@ -37,6 +40,11 @@ class Queue(
     def __repr__(self) -> str:
         return f"<Queue {self.name!r}>"
 
-    def job(self, ref: str) -> JobHandle:
-        """Returns the handle of one job, without a request."""
-        return JobHandle(self._transport, self._result_waits, self.name, ref)
+    def job(self, ref: str | EllipsisType = ..., *, id: str | EllipsisType = ...) -> JobHandle:
+        """Returns the handle of one job, without a request. Pass its reference, or the `id` that it was sent with.
+
+        If no job has that id, `cancel` returns False, and the other methods raise `PicoError` with the code `not_found`.
+        """
+        if (ref is ...) == (id is ...):
+            raise TypeError("job takes either a reference or an id, as in job(ref) or job(id='order-7')")
+        return JobHandle(self._transport, self._result_waits, self.name, JobId(id) if ref is ... else ref)
