@@ -264,7 +264,8 @@ def test_hundreds_of_tasks_need_no_thread_each(queue, job, start_worker):
     count_before = threading.active_count()
     start_worker(queue, handler)
     wait_until(lambda: job.describe().state == "delayed")
-    job.retry()
+    for number in range(100):
+        wait_until(lambda name=f"reply {number}": job.time_out(name))
     assert job.result() == list(range(100))
     assert len(thread_counts) == 100
     assert max(thread_counts) < count_before + 50

@@ -232,3 +232,10 @@ test("the server rejects the index of a replayed report that is not in progress"
   const response = await fetch(await outputUrl(scene), { method: "POST", body: JSON.stringify({ receipt, progress: [5], replayed: [1] }) });
   expect([response.status, (await response.json()).message]).toEqual([400, expect.stringContaining("an index into progress")]);
 });
+
+test("the server rejects a list of steps that does not match the reports", async () => {
+  await using scene = await withOutput();
+  const [{ receipt }] = await scene.queue.receive();
+  const response = await fetch(await outputUrl(scene), { method: "POST", body: JSON.stringify({ receipt, progress: [5], steps: [] }) });
+  expect([response.status, (await response.json()).message]).toEqual([400, expect.stringContaining("the length of steps")]);
+});

@@ -126,7 +126,7 @@ describe("attempt", () => {
         await message.waitFor("approval", 3_600_000).catch(() => {});
       };
       await queue.work(handle, { signal: stop.signal });
-      await job.retry();
+      await (delivery === 0 ? job.retry() : job.timeOut("approval"));
     }
     expect(ends).toEqual([expect.stringContaining("SnoozeError"), expect.stringContaining("SnoozeError"), "undefined"]);
   });

@@ -25,7 +25,7 @@ export class StepOperator extends ClientActor {
     if (prng.chance(0.5)) return requests.list(job);
     await requests.lookUp(job);
     if (prng.chance(0.3)) await requests.retry(job);
-    else if (prng.chance(0.3)) await requests.timeOut(job, APPROVAL.name);
+    if (prng.chance(0.2)) await requests.timeOut(job, APPROVAL.name);
   }
 
   #drawProgram(): Instruction[] {

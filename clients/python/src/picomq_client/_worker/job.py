@@ -104,19 +104,23 @@ class Job(Record[Body_co]):
         """
         with self._reporting():
             if self._output is not None:
-                self._output.report(value, is_replayed=self._is_replaying())
+                self._output.report(value, self._reporting_step(), is_replayed=self._is_replaying())
 
     async def report_async(self, value: object) -> None:
         """Like `report`, but does not block the event loop, and can be cancelled."""
         output = self._output
         with self._reporting():
+            step = self._reporting_step()
             is_replayed = self._is_replaying()
-            await (asyncio.sleep(0) if output is None else in_thread(lambda: output.report(value, is_replayed=is_replayed)))
+            await (asyncio.sleep(0) if output is None else in_thread(lambda: output.report(value, step, is_replayed=is_replayed)))
+
+    def _reporting_step(self) -> Document | None:
+        """Returns the name and the attempt of the step whose function is running here, if any."""
+        step = calling.current_step.get()
+        return {"name": step.name, "attempt": self.attempt} if step is not None and step.phase == "running" else None
 
     def _is_replaying(self) -> bool:
-        step = calling.current_step.get()
-        is_within_step = step is not None and step.phase == "running"
-        return self._lease.takes_replayed and not is_within_step and self._open_steps().is_replaying()
+        return self._lease.takes_replayed and self._reporting_step() is None and self._open_steps().is_replaying()
 
     def _reporting(self) -> contextlib.AbstractContextManager[None]:
         """A report shows that the handler is working. That is no news within a plain step, whose reports must not delay a held result."""

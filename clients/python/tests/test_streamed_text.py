@@ -1,0 +1,72 @@
+"""A reader that starts over at each `on_attempt` ends with the right text, whichever part of the job has run again."""
+
+import pytest
+
+from picomq_client._progress_follower import ProgressFollower
+from picomq_client.testing import fast_forward
+
+DAY = 86_400
+
+
+@pytest.mark.parametrize("backoff", [0, DAY])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_text_of_several_steps_is_right_after_retries_and_a_sleep(queue, backoff, is_async):
+    drafts = ["Rome", "Lyon", "Paris"]
+
+    def answer(job):
+        job.report(drafts.pop(0))
+        if drafts:
+            raise ConnectionError
+
+    async def answer_async(job):
+        await job.report_async(drafts.pop(0))
+        if drafts:
+            raise ConnectionError
+
+    def handle(job):
+        job.report("Q: ")
+        job.step("question", job.report, "The capital?")
+        job.report(" A: ")
+        job.step("answer", answer, job)
+        job.sleep("review", DAY)
+        job.report(".")
+
+    async def handle_async(job):
+        await job.report_async("Q: ")
+        await job.step_async("question", job.report_async, "The capital?")
+        await job.report_async(" A: ")
+        await job.step_async("answer", answer_async, job)
+        await job.sleep_async("review", DAY)
+        await job.report_async(".")
+
+    queue.update_settings(attempts_max=3, backoff=backoff, backoff_max=DAY)
+    job = queue.job(queue.send(None, output=True))
+    with fast_forward(job):
+        queue.work(handle_async if is_async else handle, until_empty=True)
+    words = []
+    job.result(on_attempt=lambda _: words.clear(), on_progress=words.append)
+    assert "".join(words) == "Q: The capital? A: Paris."
+
+
+@pytest.mark.parametrize(
+    ("events", "expected"),
+    [
+        ("start x@a1 start", "|x|x"),
+        ("start x@a1 y@b1 start z@b1", "|xy|xy|xz"),
+        ("start x@a1 y@b1 z@a1 X@a2 Z@a2", "|xyz|XyZ"),
+        ("start o p x@a1 start o start o p", "|opx|o|opx"),
+        ("start o x@a1 start y@b1", "|ox|xy"),
+        ("start o x@a1 start", "|ox|x"),
+        ("start x@a1 y@b1 X@a2 z@b1", "|xy|Xyz"),
+    ],
+)
+def test_each_report_that_still_counts_comes_again_in_its_place(events, expected):
+    """A plain letter is a report outside steps, `x@a2` one in attempt 2 of step a, and `|` a call of `on_attempt`."""
+    calls = []
+    follower = ProgressFollower(calls.append, lambda _: calls.append("|"), skip_repeats=False)
+    for event in events.split():
+        value, _, run = event.partition("@")
+        of_step = {"step": run[0], "attempt": int(run[1])} if run else {}
+        follower.follow({"type": "started", "attempt": 1} if event == "start" else {"type": "progress", "value": value, **of_step})
+    follower.release_all()
+    assert "".join(calls) == expected

@@ -1,0 +1,70 @@
+/** A reader that starts over at each `onAttempt` ends with the right text, whichever part of the job has run again. */
+import { expect, test } from "bun:test";
+import { unchecked } from "../../../src/client/index.ts";
+import { ProgressFollower } from "../../../src/client/queue/progress-follower.ts";
+import { fastForward } from "../../../src/testing/index.ts";
+import { QUIETLY, useSharedNode } from "./typed/shared-node.ts";
+
+const DAY_MS = 86_400_000;
+const { newQueue } = useSharedNode();
+
+async function textOf(job): Promise<string> {
+  let text = "";
+  const onAttempt = (): void => {
+    text = "";
+  };
+  const onProgress = (words: string): void => {
+    text += words;
+  };
+  await job.result({ onAttempt, onProgress });
+  return text;
+}
+
+test.each([
+  ["at once", 0],
+  ["in a later delivery", DAY_MS],
+])("the text of several steps is right if the second is retried %s, and the job then sleeps", async (_when, backoffMs) => {
+  const queue = await newQueue({ body: unchecked(), progress: unchecked() }, { attemptsMax: 3, backoffMs, backoffMaxMs: DAY_MS });
+  const job = queue.job(await queue.send(null));
+  const drafts = ["Rome", "Lyon", "Paris"];
+  const handler = async (answer): Promise<void> => {
+    await answer.report("Q: ");
+    await answer.step("question", () => answer.report("The capital?"));
+    await answer.report(" A: ");
+    await answer.step("answer", async () => {
+      await answer.report("It is ");
+      await answer.report(drafts.shift());
+      if (drafts.length > 0) throw new Error("the model is overloaded");
+    });
+    await answer.sleep("review", DAY_MS);
+    await answer.report(".");
+  };
+  const [live] = await Promise.all([textOf(job), queue.work(handler, QUIETLY), fastForward(job)]);
+  expect([live, await textOf(job)]).toEqual(Array(2).fill("Q: The capital? A: It is Paris."));
+});
+
+/** Takes events such as "start", "x" for a report outside steps, and "x@a2" for one in attempt 2 of step a. "|" is an `onAttempt`. */
+async function callsFor(events: string): Promise<string> {
+  const calls: unknown[] = [];
+  const onAttempt = () => calls.push("|");
+  const follower = new ProgressFollower({ onAttempt, onProgress: (value) => calls.push(value), skipRepeats: false, parse: JSON.parse });
+  for (const event of events.split(" ")) {
+    const [value, run] = event.split("@");
+    const ofStep = run === undefined ? {} : { step: run[0], attempt: Number(run[1]) };
+    await follower.follow(JSON.stringify([event === "start" ? { type: "started", attempt: 1 } : { type: "progress", value, ...ofStep }]));
+  }
+  await follower.releaseAll();
+  return calls.join("");
+}
+
+test.each([
+  ["a stored step's reports come again at once", "start x@a1 start", "|x|x"],
+  ["a step that has crashed starts over, although its attempt is the same", "start x@a1 y@b1 start z@b1", "|xy|xy|xz"],
+  ["an inner step's reports keep their place in the outer one", "start x@a1 y@b1 z@a1 X@a2 Z@a2", "|xyz|XyZ"],
+  ["a delivery that ends early loses no report", "start o p x@a1 start o start o p", "|opx|o|opx"],
+  ["a delivery with fewer reports holds none back", "start o x@a1 start y@b1", "|ox|xy"],
+  ["nor does the end of the job", "start o x@a1 start", "|ox|x"],
+  ["a step's retry leaves a concurrent step's reports", "start x@a1 y@b1 X@a2 z@b1", "|xy|Xyz"],
+])("%s", async (_name, events, expected) => {
+  expect(await callsFor(events)).toBe(expected);
+});
