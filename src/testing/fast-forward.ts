@@ -23,25 +23,25 @@ export interface FastForwardOptions {
  */
 export async function fastForward(job: Omit<PicoJob, "result" | "signal" | "rerun">, options: FastForwardOptions = {}): Promise<JobStatus> {
   checkOptionNames("fastForward", options, ["timeOut", "signal"]);
-  const { timeOut = [], signal } = options;
+  const { timeOut = [], ...callOptions } = options;
   if (!Array.isArray(timeOut) || timeOut.some((name) => typeof name !== "string")) {
     throw invalidInput(`timeOut is ${describeValue(timeOut)}; pass a list of the names of waits, such as ["approval"]`);
   }
   const unreached = new Set<string>(timeOut);
   for (;;) {
-    const status = await job.describe({ latest: true, signal });
+    const status = await job.describe({ latest: true, ...callOptions });
     if (status.state === "done") return status;
     if (status.state === "dead") throw new Error(`job ${status.ref} has died: ${status.error}`);
     const waits = status.waits ?? [];
     const named = waits.find(({ type, name }) => type === "wait" && timeOut.includes(name));
     if (named !== undefined) {
-      await job.timeOut(named.name, { signal });
+      await job.timeOut(named.name, callOptions);
       unreached.delete(named.name);
     } else if (status.state !== "delayed" || status.call !== undefined) {
       await new Promise<void>((resolve) => realClock.schedule(POLL_INTERVAL_MS, resolve));
     } else if (waits.length === 0 || waits.some(({ type }) => type !== "wait")) {
       // A plain retry would redrive the job if it has died since the lookup.
-      await job.retryAndDescribe({ signal }, "delayed");
+      await job.retryAndDescribe(callOptions, "delayed");
     } else if (unreached.size > 0) {
       const problem = `job ${status.ref} waits for the signal ${JSON.stringify(status.wait?.name)}`;
       throw new Error(`${problem}, and has not reached ${JSON.stringify([...unreached])}; send that signal first, or correct timeOut`);
