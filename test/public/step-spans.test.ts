@@ -50,16 +50,29 @@ test("a wait is unfinished, and no longer open, once its job has ended", () => {
 
 test("the timeline of a discarded letter ends at its death, and the failed step's time is unknown if that is", () => {
   const discarded = { timestamp: 0, endedAt: 900, outcome: "cancelled", error: "no address" };
-  expect(layOut([entry("failed", "b", 20)], { ...discarded, deadAt: 20 }, NOW_MS).toMs).toBe(20);
-  expect(spansOf([entry("failed", "b", 900)], discarded)).toEqual(["unknown 900-900"]);
+  expect(layOut([entry("unstored", "b", 20)], { ...discarded, deadAt: 20 }, NOW_MS).toMs).toBe(20);
+  expect(spansOf([entry("unstored", "b", 900)], discarded)).toEqual(["unknown 900-900"]);
 });
 
 test("a missing end is unknown if the summary is partial", () => {
-  const entries = [entry("step", "a", 10), entry("call", "c", 20), entry("failed", "b", 90)];
+  const entries = [entry("step", "a", 10), entry("call", "c", 20), entry("unstored", "b", 90)];
   expect(spansOf(entries, { timestamp: 0, endedAt: 90, areStepsOmitted: true })).toEqual(["gap 0-10", "unknown 20-20", "unknown 90-90"]);
 });
 
 test("a failed step lasts until its job's death, and is open while it is retried", () => {
-  expect(spansOf([entry("step", "a", 10), entry("failed", "b", 600)], { timestamp: 0, deadAt: 600 })).toEqual(["gap 0-10", "gap 10-600"]);
-  expect(spansOf([entry("failed", "b", NOW_MS)], { timestamp: 0 })).toEqual(["open 0-1000"]);
+  expect(spansOf([entry("step", "a", 10), entry("unstored", "b", 600)], { timestamp: 0, deadAt: 600 })).toEqual(["gap 0-10", "gap 10-600"]);
+  expect(spansOf([entry("unstored", "b", NOW_MS)], { timestamp: 0 })).toEqual(["open 0-1000"]);
+});
+
+test("each attempt of a step has a span, which begins when its backoff has ended, or a user has ended that", () => {
+  const entries = [
+    entry("retry", "ship", 20, { ms: 100, fromMs: 0 }),
+    entry("retry", "ship", 130, { ms: 500, fromMs: 0 }),
+    entry("elapsed", "ship", 200),
+    entry("failed", "ship", 210, { fromMs: 0 }),
+    entry("reopened", "ship", 211),
+    entry("step", "ship", 300, { fromMs: 0 }),
+  ];
+  const expected = ["gap 10-20", "gap 120-130", "instant 200-200", "gap 200-210", "instant 211-211", "gap 211-300"];
+  expect(spansOf(entries, { timestamp: 0, startedAt: 10, endedAt: 300 })).toEqual(expected);
 });

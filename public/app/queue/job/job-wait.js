@@ -6,6 +6,7 @@ import { findJob } from "../api.js";
 
 /** A wait without a timeout is stored as one of 100 years. */
 const ENDLESS_MS = 50 * 365 * 86_400_000;
+const WAIT_PHRASES = { wait: "waits for the signal", sleep: "sleeps in", retry: "waits to retry the step" };
 
 export function waitsForSignal({ wait }) {
   return wait?.type === "wait";
@@ -24,13 +25,14 @@ export function showDelayReason(tag, job) {
 
 function delayReasonOf(job) {
   if (waitsForSignal(job)) return { label: "needs signal", state: "signal" };
+  if (job.wait?.type === "retry") return { label: "backoff", state: "bad" };
   if (job.call !== undefined) return { label: "awaits children", state: "warn" };
   if (job.snoozed) return { label: job.wait === undefined ? "snoozed" : "sleeping", state: "asleep" };
   return job.attempts > 0 ? { label: "backoff", state: "bad" } : { label: "delayed", state: "neutral" };
 }
 
 export function describeWait({ type, name, untilMs }, nowMs) {
-  const what = type === "wait" ? `waits for the signal "${name}"` : `sleeps in "${name}"`;
+  const what = `${WAIT_PHRASES[type]} "${name}"`;
   const leftMs = Math.max(0, untilMs - nowMs);
   return leftMs > ENDLESS_MS ? `${what} ${formatEnd(untilMs, nowMs)}` : `${what} ${formatEnd(untilMs, nowMs)} (${formatDuration(leftMs)})`;
 }

@@ -11,6 +11,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { LeasedJob } from "../../../services/queues/definitions/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
 import { copyIdHeader, movedHeadersOf } from "../../../services/queues/definitions/record-headers.ts";
+import { STEPS_VERSION } from "../../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { nameInArn } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
@@ -176,7 +177,8 @@ async function run(call: Call, source: Queue, started: Task): Promise<void> {
 async function moveSome(call: Call, source: Queue, destination: string | null, max: number): Promise<number> {
   const { context, detachedQueues: queues, grant } = call;
   grant?.checkValid();
-  const request = { max, waitMs: 0, leaseMs: LEASE_MS, keyRuns: true };
+  // A move runs no handler, so it may take a job with any steps.
+  const request = { max, waitMs: 0, leaseMs: LEASE_MS, keyRuns: true, stepsVersion: STEPS_VERSION };
   const { messages } = await rideOutOutage(context, () => queues.receive(source.storedName, request, context.stopping));
   // A receive that the stop has ended returns nothing, which does not mean that the queue is empty.
   if (messages.length === 0) context.stopping.throwIfAborted();

@@ -20,14 +20,16 @@ import type { StoredStep } from "../workflows/steps/step-format.ts";
 const ENTRIES_MAX = 100;
 const SUMMARY_BYTES_MAX = 16 * KIB;
 const LISTED_CHILDREN_MAX = 10;
+/** What may come between two attempts of a step. `elapsed` ends a backoff early. */
+const BEFORE_ATTEMPT_TYPES: readonly string[] = ["retry", "elapsed", "reopened"];
 
 export interface SummaryEntry {
   readonly type: Exclude<StoredStep["type"], "ended">;
   readonly name: string;
   readonly atMs: number;
-  /** The estimated start of a step. If the step followed no other result, this is absent until `withJobStart` sets it. */
+  /** The estimated start of a step's attempt. If the step followed no other result, this is absent until `withJobStart` sets it. */
   readonly fromMs?: number | undefined;
-  /** How long a sleep or a wait could last at most. */
+  /** How long a sleep, a wait or the backoff after a `retry` could last at most. */
   readonly ms?: number;
   /** When a sleep, a wait or a call ended. */
   readonly endedAtMs?: number | undefined;
@@ -87,7 +89,7 @@ export class WorkflowSummaryBuilder {
     const steps: SummaryEntry[] = [];
     let sizeBytes = "[]".length;
     for (const listed of this.#listed) {
-      const isStep = listed.entry.type === "step";
+      const isStep = isAttempt(listed.entry);
       const entry = isStep ? this.#withStart(listed, steps) : this.#withEnd(listed, hasAllRecords);
       // Leave room for the time that `withJobStart` adds.
       sizeBytes += Buffer.byteLength(JSON.stringify(isStep ? { ...entry, fromMs: entry.atMs } : entry)) + ",".length;
@@ -151,7 +153,14 @@ export class WorkflowSummaryBuilder {
   #withStart({ entry, seen }: Listed, earlier: readonly SummaryEntry[]): SummaryEntry {
     // `seen - 1` is the offset of the last record that the handler had. Without `seen`, use the latest end before this step's.
     const lastResultAtMs = seen === undefined ? lastEndUntil(earlier, entry.atMs) : this.#timesMs.get(seen - 1);
-    return lastResultAtMs === undefined ? entry : { ...entry, fromMs: Math.min(lastResultAtMs, entry.atMs) };
+    const boundsMs = [lastResultAtMs, this.#endOfBackoff(entry, earlier)].filter((boundMs) => boundMs !== undefined);
+    return boundsMs.length === 0 ? entry : { ...entry, fromMs: Math.min(Math.max(...boundsMs), entry.atMs) };
+  }
+
+  /** Returns when the step's previous attempt let it run again, or undefined for its first attempt. */
+  #endOfBackoff({ name }: SummaryEntry, earlier: readonly SummaryEntry[]): number | undefined {
+    const previous = earlier.findLast((each) => each.name === name && BEFORE_ATTEMPT_TYPES.includes(each.type));
+    return previous === undefined ? undefined : previous.atMs + (previous.ms ?? 0);
   }
 
   /** Adds the time at which a sleep, a wait or a call ended, and the counts of a call's children. */
@@ -169,9 +178,14 @@ export class WorkflowSummaryBuilder {
   }
 }
 
+/** Whether the entry is one run of a step's function. */
+function isAttempt({ type }: SummaryEntry): boolean {
+  return type === "step" || type === "retry" || type === "failed";
+}
+
 /** Returns the latest time, up to `untilMs`, at which any of the entries ended. */
 function lastEndUntil(entries: readonly SummaryEntry[], untilMs: number): number | undefined {
-  const endsMs = entries.flatMap(({ type, atMs, endedAtMs }) => (type === "step" ? atMs : (endedAtMs ?? [])));
+  const endsMs = entries.flatMap(({ type, atMs, endedAtMs }) => (type === "step" || type === "failed" ? atMs : (endedAtMs ?? [])));
   const earlierMs = endsMs.filter((endMs) => endMs <= untilMs);
   return earlierMs.length === 0 ? undefined : Math.max(...earlierMs);
 }
@@ -182,7 +196,7 @@ function lastEndUntil(entries: readonly SummaryEntry[], untilMs: number): number
  */
 export function withJobStart(summary: WorkflowSummary, job: { readonly sentAtMs: number; readonly startedAtMs: number }): WorkflowSummary {
   const steps = summary.steps?.map((entry) => {
-    if (entry.type !== "step") return entry;
+    if (!isAttempt(entry)) return entry;
     // The step began after both of these times. One that is later than the step's own record is ignored.
     const boundsMs = [entry.fromMs ?? Math.min(job.sentAtMs, entry.atMs), job.startedAtMs];
     return { ...entry, fromMs: Math.max(...boundsMs.filter((boundMs) => boundMs <= entry.atMs)) };

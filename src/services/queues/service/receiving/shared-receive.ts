@@ -394,9 +394,9 @@ export class SharedReceive {
 
   /** This and `#settle` return null if the queue has been deleted. */
   async #receive(queueId: number, max: number, sizeLimit: SizeLimit | undefined, settle: Settlement | undefined): Promise<Received | null> {
-    const { leaseMs, retriesMax, requestId } = this.request;
+    const { leaseMs, retriesMax, requestId, stepsVersion = 1 } = this.request;
     const limits = { max, waitMs: 0, leaseMs, ...(retriesMax && { retriesMax }), ...(sizeLimit && { sizeLimit }) };
-    const request = { ...limits, isolatesSuspects: true, ...(settle && { settle }) };
+    const request = { ...limits, isolatesSuspects: true, stepsVersion, ...(settle && { settle }) };
     // The call does not wait, so it is not interrupted either. Its response would be lost, with the leases in it.
     return (await this.deps.receive(queueId, [requestId === undefined ? request : { ...request, requestId }]))?.result ?? null;
   }
