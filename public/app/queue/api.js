@@ -57,6 +57,11 @@ export async function findJob(name, ref, signal) {
   return (await sendForJson(jobPath(name, ref), { signal })).value;
 }
 
+/** Returns the reference of the job that has this id, or null if none has. */
+export async function findRefOfId(name, id, signal) {
+  return (await sendForJson(`${queuePath(name)}/ref${encodeQuery({ id })}`, { signal })).value.ref;
+}
+
 /** Like `findJob`, but a job that the queue does not know is returned as done, with an `absence` of "in doubt" or "not found". */
 export async function findJobOrAbsence(name, ref, signal) {
   const { value, text, status, headers } = await sendForJson(jobPath(name, ref), { signal, accepted: [404] });

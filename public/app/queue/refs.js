@@ -1,6 +1,6 @@
 /** References of jobs. Each starts with a hash of its queue's stored name, as in `src/wire/jobs.ts`. */
 import { sendForJson } from "../requests.js";
-import { listQueues } from "./api.js";
+import { findRefOfId, listQueues } from "./api.js";
 
 /** The time has 13 digits, so that neither an id such as `inv-2030-01-31` nor half a reference passes for one. */
 const REF = /^([0-9a-z]{1,7})-(\d{1,15})-(\d{1,15})-(\d{13})$/;
@@ -37,10 +37,17 @@ export async function loadNameResolver(signal) {
   return (name) => (name.startsWith(prefix) ? name : `${prefix.replace(/\/$/, "")}/${name.replace(/^\/+/, "")}`);
 }
 
+/** Returns the `{ name, ref }` of a job that the user has named on the page of the queue `name`, by its reference or by its id. */
+export async function locateJob(name, text, signal) {
+  if (parseRef(text) !== null) return { name: await findQueueOf(text, name, signal), ref: text };
+  const ref = await findRefOfId(name, text, signal);
+  if (ref !== null) return { name, ref };
+  throw new Error(`No job has the id "${text}". If it was cancelled, or ended a while ago, search the finished jobs for it.`);
+}
+
 /** Returns the name of the queue that a reference belongs to. It lists the queues only if that is not `likelyName`. */
 export async function findQueueOf(ref, likelyName, signal) {
-  const prefix = parseRef(ref)?.prefix;
-  if (prefix === undefined) throw new Error(`"${ref}" is not the reference of a job. Use the search box to find an id, a key or a text.`);
+  const { prefix } = parseRef(ref);
   if (refPrefixOf(likelyName) === prefix) return likelyName;
   const storedNameOf = await loadNameResolver(signal);
   const isOwner = (name) => refPrefixOf(storedNameOf(name)) === prefix;

@@ -19,6 +19,7 @@ import { finishedStreamOf, lookUpFinishedJob } from "./finished-lookup.ts";
 import { noteInvalidSignal } from "./invalid-signal.ts";
 import { changeMatches, forOneJob, noteOpenCall, REF_OPERAND, withJob } from "./job-command.ts";
 import { printFinishedJob, printJob } from "./job-lines.ts";
+import { findOperandRefOfAnyJob } from "./job-operand.ts";
 import { JobTable } from "./job-table.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
@@ -57,7 +58,7 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     run: listJobs,
   },
   {
-    ...forOneJob("job", "print one job", COLUMNS, describeJob),
+    ...forOneJob("job", "print one job", COLUMNS, describeJob, { findRef: findOperandRefOfAnyJob }),
     flags: [JSON_FLAG, RETRY_FLAG],
   },
   {
@@ -83,7 +84,7 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
   },
   forOneJob("retry", "run a delayed job now, or redrive a dead letter", RETRY_TEXT, retryJob),
   {
-    ...forOneJob("result", "wait for a job's result", "", printResult, OFFSET_MAX),
+    ...forOneJob("result", "wait for a job's result", "", printResult, { retryMs: OFFSET_MAX, findRef: findOperandRefOfAnyJob }),
     description: [
       "Prints it as JSON, and the progress on stderr.",
       "The exit code is 0 if the job succeeded. If it left no result, a note on stderr says so, and stdout stays empty. The exit code " +
@@ -138,14 +139,21 @@ function cancelJobs(call: CommandCall): Promise<number> {
   const state = call.values.choice("--state", LISTED_STATES);
   if (ref === undefined) {
     if (filters !== null) return changeMatches(call, { change: "cancelled", filters, state });
-    throw new PicoError("settings", "missing required argument 'REF'; give a job's reference, or a filter such as --id", { flag: "REF" });
+    throw new PicoError("settings", "missing required argument 'REF'; give a job's id or reference, or a filter such as --key", {
+      flag: "REF",
+    });
   }
   if (filters !== null || state !== null) {
     throw new PicoError("settings", `REF ${JSON.stringify(ref)} cannot be combined with a filter or --state; use one of them`, {
       flag: "REF",
     });
   }
-  return withJob(call, async (job) => call.self.errors.write(`cancelled=${await job.cancel()}\n`));
+  const { self } = call;
+  const whenMissing = ({ message }: Error): void => {
+    self.errors.write("cancelled=false\n");
+    printNote(self, message);
+  };
+  return withJob(call, async (job) => self.errors.write(`cancelled=${await job.cancel()}\n`), { whenMissing });
 }
 
 async function printResult(job: PicoJob, { self }: CommandCall, open: OpenQueue): Promise<void> {

@@ -87,7 +87,7 @@ test("an empty or unknown step, an empty body and a malformed reference change n
     { words: [scene.ref, "--from", ""], text: "is empty" },
     { words: [scene.ref, "--body", ""], text: "is empty" },
     { words: [scene.ref, "--from", "parse"], text: '"parse"' },
-    { words: ["order-7"], text: "invalid reference" },
+    { words: ["order-7"], text: 'no job has the id "order-7"' },
   ];
   for (const { words, text } of problems) {
     const { exitCode, stdout, stderr } = await scene.run("rerun", words);

@@ -289,7 +289,28 @@ describeInBrowser("the page of a job", () => {
       expect(await page.locator("main").getByRole("button").count()).toBe(0);
 
       await open("order-7");
-      await page.getByText('"order-7" is not the reference of a job').waitFor();
+      await page.getByText('No job has the id "order-7"').waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "an id leads to its job, in a link and in the search box",
+    async () => {
+      const queue = client.queue("by-id");
+      await queue.create();
+      const id = "order 7&x=1";
+      const ref = await queue.send("late", { id, delayMs: HOUR_MS });
+      const page = await dashboard.open(`#/queues/by-id?job=${encodeURIComponent(id)}`);
+      await stateIs(page, "delayed");
+      expect(page.url()).toEndWith(`job=${ref}`);
+
+      await page.getByRole("link", { name: "by-id", exact: true }).click();
+      await page.getByLabel("Find jobs").fill(id);
+      await page.keyboard.press("Enter");
+      await stateIs(page, "delayed");
+      await page.goBack();
+      await page.getByRole("link", { name: "Delayed (1 of 1)" }).waitFor();
     },
     TEST_MS_MAX,
   );

@@ -1,7 +1,7 @@
 /** Follows one job. Each poll looks it up again until it is done. Its record among the finished jobs then adds the body and the result. */
 import { isDenied, RequestError, UnreachableError } from "../../requests.js";
 import { findJobOrAbsence } from "../api.js";
-import { findQueueOf, parseRef } from "../refs.js";
+import { locateJob, parseRef } from "../refs.js";
 import { JobSearch } from "../search/job-search.js";
 import { RecordScan, scanCopies } from "../search/record-scan.js";
 import { headerOf } from "./job-facts.js";
@@ -13,10 +13,11 @@ const RECENT_MS = 60_000;
 
 /**
  * Returns `{ poll(), content() }`, and calls `render` when the content changes. That is `{ job, error, isStreamDenied }`, with a `search`
- * and its `resume` while the job's record may still be found. `redirect` gets the name of the job's queue, if that is another one.
+ * and its `resume` while the job's record may still be found. `redirect` gets the job's queue and reference, if that queue is another one,
+ * or `ref` is an id.
  */
 export function makeJobLookup({ name, ref, stream, redirect, render, signal }) {
-  let owner = null;
+  let place = null;
   let job = null;
   /** What the job was sent with. The queue forgets that at the job's end, but the page goes on showing it. */
   let sent = {};
@@ -45,8 +46,8 @@ export function makeJobLookup({ name, ref, stream, redirect, render, signal }) {
   const load = async () => {
     isLoading = true;
     try {
-      owner ??= await findQueueOf(ref, name, signal);
-      if (owner !== name) return redirect(owner);
+      place ??= await locateJob(name, ref, signal);
+      if (place.name !== name || place.ref !== ref) return redirect(place.name, place.ref);
       job = await findJobOrAbsence(name, ref, signal);
       error = null;
       if (job.state === "dead") seenDeath = { outcome: "dead", endedAt: job.deadAt };

@@ -89,7 +89,7 @@ export function makeJobPage({ name, job: ref, died }, { listHref, onChanged, ref
     keepFocus();
   };
   const startLookup = () => {
-    const redirect = (owner) => signal.aborted || navigate(queueHref(owner, { job: ref }), { replace: true });
+    const redirect = (owner, job = ref) => signal.aborted || navigate(queueHref(owner, { job }), { replace: true });
     const options = { name, ref, stream: queue.finishedJobs ?? null, render, signal };
     if (died !== null && options.stream === null) return redirect(name);
     if (died === null) lookup = makeJobLookup({ ...options, redirect });

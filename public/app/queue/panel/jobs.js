@@ -8,6 +8,7 @@
 import { element, renderWhenChanged, setText } from "../../dom.js";
 import { errorMessage, isDenied } from "../../requests.js";
 import { queueHref } from "../../routes.js";
+import { findRefOfId } from "../api.js";
 import { makeGroupList, surveyErrors } from "../errors/group-list.js";
 import { openGroupView } from "../errors/group-view.js";
 import { parseRef } from "../refs.js";
@@ -86,6 +87,14 @@ export function makeJobs(name, { refresh, navigate, signal }) {
     else if (text === route.search) restart();
     else navigate(queueHref(name, { tab: TABS[currentState()]?.tab, search: text }));
   };
+  /** The search starts at once, and reports any trouble. If the text is a job's id, that job's page follows. */
+  const onSubmit = async (text) => {
+    onSearch(text);
+    if (text === "" || parseRef(text) !== null) return;
+    const searchSignal = viewAbort.signal;
+    const ref = await findRefOfId(name, text, searchSignal).catch(() => null);
+    if (ref !== null && !searchSignal.aborted && !visibility.isHidden) navigate(queueHref(name, { job: ref }));
+  };
   /** The jobs have left their tab for another one, whose matches are now out of date. Finished jobs stay where they are. */
   const onChanged = async (jobs) => {
     const state = currentState();
@@ -107,7 +116,7 @@ export function makeJobs(name, { refresh, navigate, signal }) {
   };
 
   const tabs = makeTabs(name);
-  const searchBox = makeSearchBox(onSearch);
+  const searchBox = makeSearchBox(onSearch, onSubmit);
   const searchBar = makeSearchBar(restart);
   const groupList = makeGroupList(name, restart);
   const bulkActions = makeBulkActions(name, onChanged, visibility);
@@ -229,7 +238,8 @@ function showPageButton(button, label, turn) {
 
 function emptyTextOf({ search, forward }, state, route, { historyMax, finishedJobs }) {
   if (route.error !== "") return "None of the letters that were looked at is still dead with this error.";
-  if (route.search !== "" && search === undefined) return "Only a reference can find a finished job here.";
+  if (route.search !== "" && search === undefined)
+    return "Only a reference, or the id of a job that has just ended, can find a finished job here.";
   if (route.search !== "") return `No job in this tab matches. ${adviceWithoutMatches(route.search)}`.trim();
   if (search !== undefined) return `None. ${finishedJobs} has no job of this queue yet.`;
   if (forward !== null) return "None in this part of the queue.";

@@ -5,15 +5,15 @@ import { parseRef } from "../refs.js";
 import { hintFor } from "../search/query.js";
 import { parseQuery } from "../search/query-parser.js";
 
-/** `onSearch` gets the text. Returns `{ node, show(text) }`. */
-export function makeSearchBox(onSearch) {
+/** `onSubmit` gets the text. `onSearch` gets an empty text or a reference as soon as it is typed. Returns `{ node, show(text) }`. */
+export function makeSearchBox(onSearch, onSubmit) {
   const oninput = () => {
     const text = input.value.trim();
     if (text === "" || parseRef(text) !== null) onSearch(text);
   };
   const onsubmit = (event) => {
     event.preventDefault();
-    onSearch(input.value.trim());
+    onSubmit(input.value.trim());
   };
   const input = element("input", {
     id: "search",

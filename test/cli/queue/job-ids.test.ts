@@ -1,0 +1,48 @@
+/** The commands for one job take its id in place of its reference. */
+import { afterAll, expect, test } from "bun:test";
+import { runProgram } from "../../../src/cli/program.ts";
+import { PermanentError, PicoClient } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { FakeProcess } from "../fake-process.ts";
+
+const HOUR_MS = 3_600_000;
+const node = await MemoryNode.start();
+const client = new PicoClient({ url: node.pico });
+afterAll(() => node[Symbol.asyncDispose]());
+
+async function pico(line: string) {
+  const self = new FakeProcess({ environment: { PICO_ENDPOINT: node.pico } });
+  const exitCode = await runProgram(["queue", ...line.split(" ")], self);
+  return { exitCode, output: self.outputText, errors: self.errorText };
+}
+
+test.each(["order-7", "inv-2030-01-31"])("each command reaches the job with the id %s", async (id) => {
+  const queue = client.queue(id);
+  await queue.create();
+  const ref = await queue.send(7, { id, delayMs: HOUR_MS, output: true });
+  const run = (command: string, rest = "") => pico(`${command} ${id} ${id} ${rest}`.trim());
+  const decline = () => queue.work(() => Promise.reject(new PermanentError("declined")), { untilEmpty: true, onError() {} });
+  expect((await run("job")).output).toStartWith(`${ref}\tdelayed`);
+  expect((await run("signal", "approval")).errors).toStartWith("accepted=true");
+  expect((await run("steps")).output).toContain("approval");
+  expect((await run("retry")).errors).toStartWith("retried=true");
+  await decline();
+  expect((await run("redrive")).errors).toStartWith("redriven=1");
+  await decline();
+  expect((await run("rerun", "--yes")).exitCode).toBe(0);
+  await queue.work(() => "paid", { untilEmpty: true });
+  expect((await run("result")).output).toBe('"paid"\n');
+});
+
+test("a cancel frees the id, which only the stream of finished jobs still knows", async () => {
+  const queue = client.queue("kept");
+  await queue.create({ finishedJobs: "/kept/finished" });
+  const ref = await queue.send(7, { id: "order-7" });
+  expect((await pico("cancel kept order-7")).errors).toBe("cancelled=true\n");
+  const missing = expect.stringContaining('no job has the id "order-7"');
+  expect(await pico("cancel kept order-7")).toMatchObject({ exitCode: 0, errors: missing });
+  expect(await pico("retry kept order-7")).toMatchObject({ exitCode: 1, errors: missing });
+  await eventually("its end is appended", async () => (await pico("job kept order-7")).output.startsWith(`${ref}\tdone`));
+  expect(await pico("job kept order-8")).toMatchObject({ exitCode: 1, output: "" });
+});

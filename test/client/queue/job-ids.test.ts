@@ -1,0 +1,72 @@
+/** `PicoQueue.job({ id })`. The server's tests have the rules of which job has an id. */
+import { afterAll, expect, test } from "bun:test";
+import { z } from "zod";
+import { defineQueue, PermanentError, PicoClient } from "../../../src/client/index.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+
+const HOUR_MS = 3_600_000;
+const id = "order 7&id=é+/#";
+const node = await MemoryNode.start();
+const client = new PicoClient({ url: node.pico });
+afterAll(() => node[Symbol.asyncDispose]());
+
+test("each method of a typed handle reaches the job that has the id", async () => {
+  const queue = defineQueue(client, "typed", { body: z.number(), result: z.string().nullable(), signals: { approval: z.string() } });
+  await queue.create();
+  const ref = await queue.send(7, { id, delayMs: HOUR_MS });
+  const job = queue.job({ id });
+  expect([await job.describe(), await job.describe({ latest: true })]).toMatchObject([{ ref, state: "delayed" }, { ref }]);
+  expect(await job.outputStream()).toBe(await queue.job(ref).outputStream());
+  expect(await job.signal("approval", "yes")).toBe(true);
+  expect(await job.steps()).toMatchObject([{ name: "approval" }]);
+  expect(await job.retry()).toBe(true);
+  await queue.work((message) => message.waitFor("approval", HOUR_MS), { untilEmpty: true });
+  expect([await job.result(), await job.result({ onProgress() {} })]).toEqual(["yes", "yes"]);
+});
+
+test("an id leads to a dead job, and follows its redrive and its rerun", async () => {
+  const queue = client.queue("dying");
+  await queue.create();
+  await queue.send(7, { id });
+  const decline = () => queue.work(() => Promise.reject(new PermanentError("declined")), { untilEmpty: true, onError() {} });
+  const job = queue.job({ id });
+  await decline();
+  expect(await job.redrive()).toMatchObject({ redriven: 1 });
+  await decline();
+  const ref = await job.rerun();
+  expect(await job.describe()).toMatchObject({ ref, state: "ready" });
+});
+
+test("without a job, cancel returns false, and the other methods throw", async () => {
+  const queue = client.queue("empty");
+  await queue.create();
+  const job = queue.job({ id: "order-8" });
+  expect(await job.cancel()).toBe(false);
+  const missing = { code: "not_found", message: expect.stringContaining('no job has the id "order-8"') };
+  for (const method of ["describe", "retry", "redrive", "rerun", "result", "steps", "outputStream"]) {
+    await expect(job[method]()).rejects.toMatchObject(missing);
+  }
+  for (const method of ["signal", "timeOut"]) await expect(job[method]("approval")).rejects.toMatchObject(missing);
+});
+
+test("a cancel that is repeated after a lost response leaves the next job with that id alone", async () => {
+  const queue = client.queue("repeated");
+  await queue.create();
+  await queue.send("first", { id });
+  let successor: string | undefined;
+  const losesFirstCancel = async (url, request) => {
+    const response = await fetch(url, request);
+    if (request.method !== "DELETE" || successor !== undefined) return response;
+    successor = await queue.send("second", { id });
+    throw new Error("the connection was reset");
+  };
+  await new PicoClient({ url: node.pico, seams: { fetch: losesFirstCancel } }).queue("repeated").job({ id }).cancel();
+  expect(await queue.job({ id }).describe()).toMatchObject({ ref: successor, state: "ready" });
+});
+
+test("mistakes name their remedy", () => {
+  const queue = client.queue("mistakes");
+  expect(() => queue.job("order-7")).toThrow("for an id, pass { id }");
+  for (const value of [undefined, 7, ""]) expect(() => queue.job({ id: value })).toThrow("pass the string that the job was sent with");
+  expect(() => queue.job({ id, key: "anna" })).toThrow("key");
+});
