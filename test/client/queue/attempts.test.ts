@@ -13,11 +13,10 @@ const untilAborted = ({ signal }: QueueMessage) =>
 describe("a result", () => {
   test.each([
     [[undefined, undefined], "[null,null]"],
-    [{ mean: Number.NaN, absent: undefined, method() {} }, '{"mean":null}'],
-    [{ at: new Date(0), map: new Map() }, '{"at":"1970-01-01T00:00:00.000Z","map":{}}'],
+    [{ at: new Date(0), absent: undefined }, '{"at":"1970-01-01T00:00:00.000Z"}'],
     [{ id: 1234567890123456789n }, '{"id":"1234567890123456789"}'],
-    [() => {}, "null"],
-  ])("and a report are encoded as by JSON.stringify: %#", async (value, json) => {
+    [undefined, "null"],
+  ])("and a report are encoded as JSON: %#", async (value, json) => {
     const server = new ScriptedQueue().work((message) => message.report(value).then(() => value));
     await server.deliver("0.1", WITH_OUTPUT);
     expect(server.written).toEqual([
@@ -27,11 +26,24 @@ describe("a result", () => {
     expect([server.outcomes, server.errors]).toEqual([["ack 0.1"], []]);
   });
 
-  test.each([new Map([[1, 2]]), new Set([1])])("that loses the entries of a collection is stored, with one warning: %#", async (tags) => {
-    const server = new ScriptedQueue().work(() => ({ tags }));
-    await server.deliver(["0.1", "1.1"], WITH_OUTPUT);
-    expect(server.written[0]).toContain('"result":{"tags":{}}');
-    expect([server.outcomes, server.errors]).toEqual([["ack 0.1", "ack 1.1"], [expect.stringContaining("is stored as {}")]]);
+  test.each([
+    ["a Map", new Map([[1, 2]])],
+    ["a Set", new Set([1])],
+    ["NaN", Number.NaN],
+    ["an invalid Date", new Date(Number.NaN)],
+    ["bytes", new Uint8Array(1)],
+    ["an Error", new Error("no")],
+    ["a promise", Promise.resolve(1)],
+    ["a function", () => {}],
+  ])("and a report with %s are refused, as a body is", async (_, tags) => {
+    const server = new ScriptedQueue().work((message) => message.report({ tags }).then(() => ({ tags })));
+    await server.deliver("0.1", WITH_OUTPUT);
+    expect(server.written.join()).not.toContain("tags");
+    expect(server.outcomes).toEqual(["ack 0.1"]);
+    expect(server.errors).toEqual([
+      expect.stringMatching(/the job goes on.*cannot serialize .* in member "tags"/),
+      expect.stringMatching(/the job succeeded.*cannot serialize .* in member "tags"/),
+    ]);
   });
 
   const cycle: unknown[] = [];

@@ -9,11 +9,11 @@ const CoercedDate = z.coerce.date();
 const INVALID_DATE = new Date("31/01/2030");
 
 const MISREAD = [
-  ["an invalid Date", CoercedDate, INVALID_DATE, "has an invalid Date"],
-  ["a nested invalid Date", z.object({ due: CoercedDate }), { due: INVALID_DATE }, 'has an invalid Date in member "due"'],
-  ["NaN", z.coerce.number(), Number.NaN, "has NaN"],
-  ["a nested Infinity", z.array(z.number().nullable()), [1, 1 / 0], "has Infinity in element 1"],
-  ["an unchecked NaN", unchecked(), { total: Number.NaN }, 'has NaN in member "total"'],
+  ["an invalid Date", CoercedDate, INVALID_DATE, "cannot serialize an invalid Date"],
+  ["a nested invalid Date", z.object({ due: CoercedDate }), { due: INVALID_DATE }, 'cannot serialize an invalid Date in member "due"'],
+  ["NaN", z.coerce.number(), Number.NaN, "cannot serialize NaN"],
+  ["a nested Infinity", z.array(z.number().nullable()), [1, 1 / 0], "cannot serialize Infinity in element 1"],
+  ["an unchecked NaN", unchecked(), { total: Number.NaN }, 'cannot serialize NaN in member "total"'],
   ["undefined", CoercedDate, undefined, "is undefined"],
   ["an undefined element", z.object({ days: z.array(CoercedDate.optional()) }), { days: [undefined] }, "has an undefined element"],
 ];
@@ -26,7 +26,7 @@ test.each(MISREAD)("a result with %s is not stored, and its job does not run aga
   await expect(job.result()).rejects.toMatchObject({ name: "JobError", outcome: "succeeded" });
   expect(await job.describe()).toMatchObject({ outcome: "succeeded", attempts: 1 });
   expect(errors).toEqual([expect.any(JobWarning)]);
-  expect(String(errors[0])).toContain(`the result in queue ${queue.name} ${problem}`);
+  expect(String(errors[0])).toContain(problem);
 });
 
 test.each(MISREAD)("a report with %s is skipped with one warning", async (_case, progress, value, problem) => {
@@ -37,7 +37,7 @@ test.each(MISREAD)("a report with %s is skipped with one warning", async (_case,
   await queue.work(reportTwice, { untilEmpty: true, onError: (error) => errors.push(String(error)) });
   const reports: unknown[] = [];
   expect(await job.result({ onProgress: (report) => reports.push(report) })).toBe("done");
-  expect([reports, errors]).toEqual([[], [expect.stringContaining(`the progress in queue ${queue.name} ${problem}`)]]);
+  expect([reports, errors]).toEqual([[], [expect.stringContaining(problem)]]);
 });
 
 test.each([
@@ -67,7 +67,7 @@ test.each([
   const errors: unknown[] = [];
   const parent = parents.handler((job) => call(job, children));
   await client().work(...route(parent, child), { untilEmpty: true, sleepAfterMs: 0, onError: (error) => errors.push(error) });
-  expect(await deadErrors(parents)).toEqual([expect.stringContaining("has an invalid Date")]);
+  expect(await deadErrors(parents)).toEqual([expect.stringContaining("cannot serialize an invalid Date")]);
   expect([runCount, errors.some((error) => error instanceof JobError)]).toEqual([1, false]);
 });
 
