@@ -27,8 +27,9 @@ export interface Tracing {
   inject?(headers: Record<string, string>): void;
   /**
    * Called for each run of a handler. `run` starts the handler in the hook's context, and settles as the attempt does: it rejects at a
-   * timeout, and with `SnoozeError` for a snooze, a sleep or a wait. The hook cannot change the job's outcome. If it throws an error of its
-   * own or does not call `run`, the worker's `onError` gets a `JobWarning`.
+   * timeout, with a step's error if the job sleeps before that step's retry, and with `SnoozeError` for any other sleep, wait or snooze.
+   * The hook cannot change the job's outcome. If it throws an error of its own or does not call `run`,
+   * the worker's `onError` gets a `JobWarning`.
    */
   attempt?(attempt: TracedAttempt, run: () => Promise<void>): unknown;
 }
@@ -79,15 +80,15 @@ export class AttemptTracer {
 
   /**
    * Calls `start` exactly once, inside the `attempt` hook if there is one. The returned promise settles like that of `start`. `start` must
-   * not throw synchronously.
+   * not throw synchronously. If it rejects, the hook gets the error that `toTraced` returns.
    */
-  trace(message: QueueMessage, start: () => Promise<unknown>): Promise<unknown> {
+  trace(message: QueueMessage, start: () => Promise<unknown>, toTraced: (error: unknown) => unknown): Promise<unknown> {
     if (this.deps.tracing.attempt === undefined) return start();
     return new Promise((resolve) => {
       void this.#callHook(message, () => {
         const outcome = start();
         resolve(outcome);
-        return outcome;
+        return outcome.catch((error: unknown) => Promise.reject(toTraced(error)));
       });
     });
   }

@@ -1,16 +1,16 @@
 /**
- * The worker interrupts a handler by rejecting the promises of its steps and waits, for example when the job goes to sleep. This file keeps
- * those errors from ending the process if they become unhandled rejections.
+ * Keeps the errors that a job's methods throw into its handler from ending the process if they become unhandled rejections.
  *
- * For example, a handler starts two async functions that each call `waitFor`, and awaits one after the other. When the job goes to sleep,
- * both reject, and nothing ever awaits the second. That promise is the program's own, so the client cannot attach a `catch` to it, and has
- * to listen for unhandled rejections instead. Any other unhandled rejection has the effect that it would have without the client.
+ * For example, a handler starts two async functions that each run a step, and awaits one after the other. The second step fails while the
+ * handler still awaits the first. That function's promise is the program's own, so the client cannot attach a `catch` to it, and has to
+ * listen for unhandled rejections instead. Any other unhandled rejection has the effect that it would have without the client.
  *
  * The rule is that no error which a job's methods throw into its handler ends the process. Each is registered in one of these places:
  * - `Delivery.haltWith` and `abort` have the errors that already decide the outcome: sleeps, timeouts, lost leases, limits and mistakes.
- * - `QueueMessage.runForHandler` has those that the handler may catch, such as a schema's. If one goes unhandled, it fails the attempt, as
- *   the error of a step's function does (`JobSteps.noteUnawaitedError`).
- * - A child's `JobError` is a stored result (`child-calls.ts`). It has no effect until the handler awaits it, perhaps in a later delivery.
+ * - `QueueMessage.runForHandler` has those that the handler may catch, such as a schema's. If one goes unhandled, it fails the attempt
+ *   (`JobSteps.noteUnawaitedError`).
+ * - A `StepError` and a child's `JobError` are stored results (`failed-step.ts`, `child-calls.ts`). They have no effect until the handler
+ *   awaits them, perhaps in a later delivery.
  */
 import { printWarning } from "../../core/environment.ts";
 import { errorReport } from "./error-text.ts";
@@ -49,9 +49,9 @@ export function allowUnhandledRejection(error: unknown, onUnhandled: () => void 
 }
 
 /**
- * Whether a worker has interrupted a handler with this error or one of its causes, for example because the job went to sleep, lost its
- * lease or got an invalid signal. The worker deals with the job, so a program's listener for `unhandledRejection` can ignore such
- * an error.
+ * Whether a worker has interrupted a handler with this error or one of its causes, for example because a step has failed, or the
+ * job has lost its lease or got an invalid signal. The worker deals with the job, so a program's listener for `unhandledRejection` can
+ * ignore such an error.
  */
 export function isJobInterruption(error: unknown): boolean {
   const allowed = (globalThis as unknown as Runtime)[ALLOWED_ERRORS];

@@ -5,12 +5,20 @@
  * - The job went to sleep while its handler was still doing work outside steps.
  * - A replay had to skip operations of an earlier delivery (`result-order.ts`), so a race may have another winner now.
  * - The handler gave up on a slow step after a timer of its own, and ran another step as a fallback. Both steps then have their effects.
- * - The handler returned without awaiting a `call` or `callEach`.
+ * - The handler returned without awaiting a `call` or `callEach`, or a step that is to be retried.
+ * - The job went to sleep without retrying a step that may have lost a race (`retry-timing.ts`).
  */
 import type { Delivery } from "../core/delivery.ts";
 import type { Operation } from "./operation.ts";
 import type { ResultOrder } from "./result-order.ts";
-import { fallbackWarning, interruptedWorkWarning, skippedOperationsWarning, unawaitedCallWarning } from "./step-warnings.ts";
+import {
+  droppedRetryWarning,
+  fallbackWarning,
+  heldRetryWarning,
+  interruptedWorkWarning,
+  skippedOperationsWarning,
+  unawaitedCallWarning,
+} from "./step-warnings.ts";
 
 export class StepDiagnostics {
   /** The steps whose functions have returned in this delivery. */
@@ -63,7 +71,9 @@ export class StepDiagnostics {
     this.delivery.warn(skippedOperationsWarning(skippedNames));
   }
 
-  noteSleep(pendingWaits: readonly Operation[], sleepAfterMs: number): void {
+  noteSleep(pendingWaits: readonly Operation[], heldSteps: Iterable<Operation>, sleepAfterMs: number): void {
+    const [held] = heldSteps;
+    if (held !== undefined) this.delivery.warn(heldRetryWarning(held.name, pendingWaits));
     this.#warningIfStillWorking = interruptedWorkWarning(pendingWaits, sleepAfterMs);
   }
 
@@ -75,11 +85,15 @@ export class StepDiagnostics {
 
   /**
    * Warns of a `call` or `callEach` that the handler never awaited. If the handler has received any result since it made the call, there is
-   * no warning, because the call may have lost a race.
+   * no warning, because the call may have lost a race. It also warns of a failed step whose retry is dropped, unless that was overtaken.
    */
-  noteSuccess(callsWithoutResult: Iterable<Operation>): void {
+  noteSuccess(callsWithoutResult: Iterable<Operation>, openOperations: Iterable<Operation>): void {
     const unawaited = [...callsWithoutResult].find(({ seen, enclosingSteps }) => seen === this.order.seen && enclosingSteps.length === 0);
     if (unawaited !== undefined) this.delivery.warn(unawaitedCallWarning(unawaited.name));
+    for (const { name, hasFailedBefore, isRunning, hasResult, overtakenAt, signal } of openOperations) {
+      const isInBackoff = hasFailedBefore && !isRunning && !hasResult;
+      if (isInBackoff && overtakenAt === null && !signal?.aborted) this.delivery.warn(droppedRetryWarning(name));
+    }
   }
 
   noteHandlerEnd(): void {

@@ -1,6 +1,7 @@
 /** Buffers a worker's outcomes and lease extensions until its next request to the queue. */
-import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX, QUEUE_SETTLE_MAX } from "../../../wire/queue-settings.ts";
+import { QUEUE_ERROR_CHARACTERS_MAX, QUEUE_SETTLE_MAX } from "../../../wire/queue-settings.ts";
 import type { QueueSettlement } from "../core/lease-types.ts";
+import { toRetryDelayMs } from "../core/message.ts";
 import type { Extension } from "./leases.ts";
 
 /** The most items in each list of a request. They keep it below the server's size limit, even if JSON escapes every character. */
@@ -54,13 +55,10 @@ export class Outcomes {
     this.#extend.push(extension);
   }
 
-  /**
-   * Fails an attempt. `delayMs` often comes from another service's `Retry-After`, so it is clamped, or ignored if it is not a number. The
-   * server would otherwise reject the whole request, including the outcomes of other jobs.
-   */
-  retry(failure: AttemptFailure, delayMs = Number.NaN): void {
-    const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
-    this.#retry.push({ ...toSentFailure(failure), ...(Number.isNaN(wholeMs) ? {} : { delayMs: wholeMs }) });
+  /** Fails an attempt. An invalid delay would make the server reject the whole request, including the outcomes of other jobs. */
+  retry(failure: AttemptFailure, delayMs?: number): void {
+    const wholeMs = toRetryDelayMs(delayMs);
+    this.#retry.push({ ...toSentFailure(failure), ...(wholeMs !== undefined && { delayMs: wholeMs }) });
   }
 
   reject(failure: AttemptFailure): void {
