@@ -93,6 +93,8 @@ export class StepScheduler {
     await this.#pendingWaits.add(operation, untilMs);
     if (this.#isWaiting && operation.kind !== "call") this.#shortWaitCount += 1;
     this.#noteEndOfWaiting();
+    // Each attempt of a step has the whole timeout, even if its backoff was too short for a pause.
+    if (operation.attempt.number > 0) this.#waitedUntilMs = this.deps.clock.monotonicMs();
     this.noteActivity();
     this.steps.store.requireRunning();
   }
@@ -132,7 +134,6 @@ export class StepScheduler {
     }
     this.#pendingWaits.watchDeadlines();
     if (this.#pendingWaits.resumeEnded()) return;
-    if (delivery.abortReason === null && this.#retryDueSteps()) return;
     const action = nextAction({
       openOperations: this.steps.openOperations(),
       pendingWaits: this.#pendingWaits.operations,
@@ -140,6 +141,10 @@ export class StepScheduler {
       isAborted: delivery.abortReason !== null,
       hasHandlerEnded: delivery.hasReached("draining"),
     });
+    // Without a backoff, the retries of a step could keep a stopping worker from ending. So it leaves them to the next delivery.
+    const leavesRetries =
+      this.deps.worker.isStopped && action === "sleep" && this.#pendingWaits.dueSteps.every(({ attempt }) => attempt.number > 0);
+    if (action !== "haltForAbort" && !leavesRetries && this.#retryDueSteps()) return;
     if (action === "haltForAbort") this.halt(delivery.abortReason);
     else if (action === "haltForHandlerEnd") this.halt(handlerEndedBefore("wait"));
     else if (action === "awaitMissingOperations") this.#awaitMissingOperations();
