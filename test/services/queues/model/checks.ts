@@ -12,7 +12,8 @@ export async function checkCounts(api, queue) {
   if (!mayBeStalled) expectEqual("a queue is not stalled", queue.name, description.stalled, null);
   expectEqual("a fair queue has a small backlog in view", queue.name, description.outOfView, queue.settings.fair ? 0 : undefined);
   for (const state of LISTED) expectEqual(`the count of ${state}`, queue.name, description[state], queue.inState(state).length);
-  for (const [total, count] of Object.entries(queue.totals)) expectEqual(`the total of ${total}`, queue.name, description[total], count);
+  for (const [total, count] of Object.entries(queue.shownTotals))
+    expectEqual(`the total of ${total}`, queue.name, description[total], count);
 }
 
 export async function checkList(api, queue, state) {

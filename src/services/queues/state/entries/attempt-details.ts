@@ -9,6 +9,7 @@
 import type { Failure } from "../../definitions/queue-service.ts";
 import type { DetailsRow, QueueRecord } from "../format/record.ts";
 import type { RecordPart, StateTable } from "../format/state-table.ts";
+import { LEASE_EXPIRED } from "./entries.ts";
 import type { Entry } from "./entry.ts";
 
 /**
@@ -37,12 +38,16 @@ export class AttemptDetails implements StateTable {
   /** During a load, the stored details by stream and offset, until `attachLoaded` gives them to their entries. */
   readonly #loaded = new Map<string, Values>();
 
+  /** An entry for which `isFailureInDoubt` is true shows that its lease has expired, but keeps its earlier error (`lease-requests.ts`). */
+  constructor(private readonly isFailureInDoubt: (entry: Entry) => boolean = () => false) {}
+
   get hasChanges(): boolean {
     return this.#changed.size > 0;
   }
 
   of(entry: Entry): Values | undefined {
-    return this.#byEntry.get(entry)?.values;
+    const values = this.#byEntry.get(entry)?.values;
+    return this.isFailureInDoubt(entry) ? { error: LEASE_EXPIRED, attemptsMax: values?.attemptsMax ?? null } : values;
   }
 
   noteAttemptsMax(entry: Entry, attemptsMax: number): void {

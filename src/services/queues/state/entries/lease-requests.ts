@@ -8,6 +8,8 @@
  * id no leased entry has any more.
  *
  * A job whose lease has expired is remembered until it is leased again or ends. It looks like any other waiting job, so the row lists it.
+ * Until then its failure is in doubt, because its worker may still say that it never had the job. A count of failures must not go down, and
+ * a replaced error could not be brought back. So both change only once the doubt is over.
  * A receive is also remembered while one of its cancelled jobs keeps a key busy (`key-locks.ts`).
  *
  * Invariants:
@@ -52,7 +54,19 @@ export class LeaseRequests implements StateTable {
   /** During a load, the last stored row of each lease id. */
   readonly #loaded = new Map<number, RequestRow>();
 
+  #onFailure: (entry: Entry) => void = () => {};
+
   constructor(private readonly entries: LoadedEntries) {}
+
+  /** Sets the function that is called when an expired lease that was in doubt turns out to be a failed attempt. */
+  onFailure(listener: (entry: Entry) => void): void {
+    this.#onFailure = listener;
+  }
+
+  /** Whether the entry's lease has expired, and its attempt may still be given back. */
+  isFailureInDoubt(entry: Entry): boolean {
+    return this.#byExpiredEntry.has(entry);
+  }
 
   get size(): number {
     return this.#byLeaseId.size;
@@ -80,7 +94,10 @@ export class LeaseRequests implements StateTable {
   /** `EntryTable` calls it before an entry changes to `state`. */
   noteStateChange(entry: Entry, state: EntryState): void {
     if (entry.state === "leased" && state !== "leased") this.#noteLeaseEnd(entry);
-    if (this.#byExpiredEntry.size > 0 && (state === "leased" || state === "dead" || state === "settled")) this.#removeExpired(entry);
+    const endsDoubt = state === "leased" || state === "dead" || state === "settled";
+    if (this.#byExpiredEntry.size === 0 || !endsDoubt || !this.isFailureInDoubt(entry)) return;
+    this.#removeExpired(entry);
+    this.#onFailure(entry);
   }
 
   /** Call it before a lease ends because it has expired. */
@@ -142,7 +159,10 @@ export class LeaseRequests implements StateTable {
 
   /** Forgets a request that may still have leases, which a load must therefore be told. */
   #revoke(request: OpenRequest): void {
-    for (const entry of request.expired) this.#byExpiredEntry.delete(entry);
+    for (const entry of request.expired) {
+      this.#byExpiredEntry.delete(entry);
+      this.#onFailure(entry);
+    }
     this.#forget(request);
     this.#changed.add(request.leaseId);
   }

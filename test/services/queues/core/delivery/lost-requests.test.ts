@@ -99,6 +99,36 @@ describe.each(Object.entries(INTERRUPTIONS))("after %s", (_, interrupt) => {
     expect(attemptsOf(await receive(queue))).toEqual(["a1", "b1"]);
   });
 
+  test("such a job has its earlier error again, and the lost delivery never counts as failed", async () => {
+    using stage = await Stage.start();
+    const queue = await queueWith(stage, { attemptsMax: 5 }, "a");
+    const [{ ref, receipt }] = await receive(queue);
+    await queue.settle({ retry: [{ receipt, delayMs: 0, error: "no stock", failedStep: "reserve" }] });
+    await receive(queue, { requestId: "lost" });
+    await stage.node.jump(LEASE_MS);
+    expect(await queue.call("GET", "")).toMatchObject({ failed: 1 });
+    await interrupt(stage);
+    await queue.settle({ lostRequests: ["lost"] });
+    await interrupt(stage);
+    expect(await queue.call("GET", `/messages/${ref}`)).toMatchObject({ error: "no stock", failedStep: "reserve" });
+    expect(attemptsOf(await receive(queue))).toEqual(["a2"]);
+    expect(await queue.call("GET", "")).toMatchObject({ failed: 1 });
+  });
+
+  test("an expired lease that is not named counts as failed once, when its job is delivered again or ends", async () => {
+    using stage = await Stage.start();
+    const queue = await queueWith(stage, { attemptsMax: 5 }, "ab");
+    const [first, second] = await receive(queue, { requestId: "crashed" });
+    await stage.node.jump(LEASE_MS);
+    expect(await queue.call("GET", "")).toMatchObject({ ready: 2, failed: 0 });
+    await interrupt(stage);
+    await queue.call("DELETE", `/messages/${second.ref}`);
+    expect(attemptsOf(await receive(queue, { leaseMs: 600_000 }))).toEqual(["a2"]);
+    await interrupt(stage);
+    expect(await queue.call("GET", "")).toMatchObject({ failed: 2 });
+    expect(await queue.call("GET", `/messages/${first.ref}`)).toMatchObject({ error: "the lease expired" });
+  });
+
   test.each([false, true])(
     "a ready job that gets its attempt back is no longer a retry, and is delivered once (fair: %p)",
     async (fair) => {
