@@ -4,6 +4,7 @@ import { subcode } from "../../../wire/error-subcodes.ts";
 import type { PausedKey } from "../../../wire/queue-keys.ts";
 import { adviceForMoreRoom } from "../core/capacity.ts";
 import type { QueueContext } from "../core/context.ts";
+import { advance } from "../core/endings/settlement.ts";
 import { keyOf } from "../state/entries/entry.ts";
 import { tracksKeys } from "../state/entries/needed-fields.ts";
 import type { QueueState } from "../state/state.ts";
@@ -30,11 +31,14 @@ export function pauseKey(context: QueueContext, name: KeyName, forMs: number): n
     entries.resumeKey(hash);
     return null;
   }
+  // A load may have brought back more ended windows than one call of `advance` drops.
+  const nowMs = context.nowMs();
+  while (!entries.keyWindows.hasRoomToPause(hash) && entries.keyWindows.nextDueAtMs <= nowMs) advance(context.state, nowMs);
   if (!entries.keyWindows.hasRoomToPause(hash)) {
     const problem = "the queue has no room to pause another key";
     throw new PicoError("capacity_exceeded", `${problem}; resume some keys, pause the whole queue, or ${adviceForMoreRoom(context.state)}`);
   }
-  const untilMs = context.nowMs() + forMs;
+  const untilMs = nowMs + forMs;
   const earlier = entries.keyWindows.pauses.get(hash);
   if (earlier !== undefined && earlier.untilMs >= untilMs) return earlier.untilMs;
   entries.pauseKey(hash, { untilMs, text });

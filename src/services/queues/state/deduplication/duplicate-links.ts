@@ -44,6 +44,10 @@ export class DuplicateLinks implements StateTable {
     private readonly predecessorsOf: (job: JobOrigin) => readonly JobOrigin[] = () => [],
   ) {}
 
+  get size(): number {
+    return this.#originals.size;
+  }
+
   find(duplicate: JobOrigin): JobOrigin | null {
     return this.#originals.get(keyOf(duplicate)) ?? null;
   }
@@ -111,6 +115,11 @@ export class DuplicateLinks implements StateTable {
 
   apply({ originals = [] }: QueueRecord): void {
     for (const row of originals) if (row.kind === "link") this.put(row);
+  }
+
+  /** Forgets the links to jobs that have ended. */
+  prune(): void {
+    for (const [key, original] of this.#originals) if (this.whereIs(original) === "ended") this.#delete(key);
   }
 
   /** Yields the rows for a snapshot, and forgets the links to jobs that have ended. */

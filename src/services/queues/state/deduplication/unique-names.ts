@@ -147,6 +147,11 @@ export class UniqueNames implements StateTable {
     for (const row of uniques) this.put(row);
   }
 
+  /** Forgets the originals that have left the queue without a delivery. */
+  prune(): void {
+    for (const [digest, original] of this.#undelivered) if (!this.isWaiting(original)) this.#undelivered.delete(digest);
+  }
+
   /** Yields the rows for a snapshot, and forgets the originals that have left the queue without a delivery. */
   *#current(): Generator<UniqueRow> {
     for (const [digest, original] of this.#undelivered) {

@@ -27,6 +27,8 @@ const ROWS_PER_RECORD_MAX = 2000;
 const WINDOW_BYTES = 200;
 const BUCKET_BYTES = 40;
 const PAUSE_BYTES = 120;
+/** There is room for a pause in every window if the keys have up to 64 characters on average. */
+const AVERAGE_PAUSE_BYTES_MAX = PAUSE_BYTES + 2 * 64;
 
 interface KeyWindow extends HeapItem {
   readonly key: number;
@@ -183,7 +185,7 @@ export class KeyWindows implements StateTable {
   /** Whether the key can be paused. A pause has the key's text, so all pauses together also have a limit in bytes. */
   hasRoomToPause(key: number): boolean {
     if (this.#pauses.has(key)) return true;
-    return (this.#byKey.has(key) || this.size < this.sizeMax) && this.#pauseBytes < this.sizeMax * PAUSE_BYTES;
+    return (this.#byKey.has(key) || this.size < this.sizeMax) && this.#pauseBytes < this.sizeMax * AVERAGE_PAUSE_BYTES_MAX;
   }
 
   /** Replaces the key's pause. Null ends it. */
