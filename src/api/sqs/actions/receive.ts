@@ -6,6 +6,7 @@ import type { LeasedJob, ReceiveRequest } from "../../../services/queues/definit
 import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
 import { sizeOf } from "../../../services/topics/segments/merge-runs.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
+import { receiveUntilInterrupted } from "../../http/live/interrupted-receive.ts";
 import { budgetOf, sentCheckOf } from "../../http/server/response-budget.ts";
 import { ACCOUNT_ID } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
@@ -79,7 +80,8 @@ function idsOf(messages: readonly LeasedJob[]): string[] {
 async function poll(call: Call, { storedName }: Queue, request: ReceiveRequest): Promise<readonly LeasedJob[]> {
   const { exchange, context, grant } = call;
   const receive = async (waitMs: number, signal: AbortSignal): Promise<readonly LeasedJob[]> =>
-    (await call.queues.receive(storedName, { ...request, waitMs }, signal)).messages;
+    (await receiveUntilInterrupted({ queues: call.queues, stopping: context.stopping }, storedName, { ...request, waitMs }, signal))
+      .messages;
   const look = (): Promise<readonly LeasedJob[]> => whileWanted(call, (signal) => receive(0, signal));
   if (request.waitMs === 0) return look();
   const rejection = context.liveReads.capacityRejection(grant);

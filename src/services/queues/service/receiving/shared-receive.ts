@@ -37,7 +37,7 @@ import type {
   SizeLimit,
 } from "../../definitions/queue-service.ts";
 import { fromSettleReply, type SettleReply } from "../../definitions/settle-reply.ts";
-import type { AbandonedCalls } from "./abandoned-calls.ts";
+import { type AbandonedCalls, leasesInDoubt } from "./abandoned-calls.ts";
 import type { Interrupts } from "./interrupts.ts";
 import { awaitUnlessLate } from "./late-calls.ts";
 import { giveBackInMany, type LostInManyDeps } from "./lost-in-many.ts";
@@ -100,6 +100,8 @@ export class SharedReceive {
   #hasFoundJob = false;
   /** A queue has said that the worker has reported this request as lost. */
   #isLost = false;
+  /** A queue may have leased jobs that this request neither returns nor has released, so that they are left to the background. */
+  #mayHaveStrayLeases = false;
 
   /** `signal` aborts if the client leaves or the node stops. */
   constructor(
@@ -134,11 +136,12 @@ export class SharedReceive {
       if (this.#hasFoundJob) empty.noteJobReported(this.#queueIds);
       else empty.noteReceiveEnded(this.#queueIds);
     }
-    // If the client has left, release the jobs that some queues had granted by then. Otherwise, if the request only asked for jobs and has
-    // got none, report a queue's failure instead of an empty response.
-    if (signal.aborted) {
+    // If the client has left or the node stops, release the jobs that some queues had granted by then. Otherwise, if the request only asked
+    // for jobs and has got none, report a queue's failure instead of an empty response.
+    if (signal.aborted || (empty.isStopping && this.#mayHaveStrayLeases)) {
       const byQueue = Map.groupBy(this.#messages.splice(0), ({ queueAt }) => queueAt);
       await Promise.all(Array.from(byQueue, ([queueAt, messages]) => this.#release(queueAt, messages)));
+      if (this.#mayHaveStrayLeases) throw leasesInDoubt();
     } else if (!this.#hasJobs && settle === undefined && max > 0 && !isInterrupted) this.#throwIfQueueFails();
     // A job that must run alone comes first, because a worker runs it only if it has started no other. The rest follow the list's order.
     const messages = this.#keepQueueOrder().sort(
@@ -355,6 +358,7 @@ export class SharedReceive {
     for (const [queueAt, exchange] of late) {
       for (const receipt of receiptsWithResultsIn(settlements.get(queueAt) ?? {})) this.#failed.push(receipt);
       this.deps.empty.add(this.#idOf(queueAt), null);
+      if (shares.has(queueAt)) this.#mayHaveStrayLeases = true;
       exchange.then(({ messages }) => this.#release(queueAt, messages)).catch(this.deps.onFatal);
     }
   }
@@ -375,12 +379,14 @@ export class SharedReceive {
     const queueId = this.#idOf(queueAt);
     try {
       const received = max === 0 ? await this.#settle(queueId, settle ?? {}) : await this.#receive(queueId, max, sizeLimit, settle);
+      if (received?.mayHaveLeased === true) this.#mayHaveStrayLeases = true;
       if (received === null) this.#hasDeletedQueue = true;
       else if (received.isLost === true) this.#isLost = true;
       else if (max > 0 && received.messages.length === 0) this.deps.empty.add(queueId, null);
       return { queueAt, messages: [], stale: receiptsIn(settle ?? {}), ...received, failed: [] };
     } catch (error) {
       this.#noteFailure(queueAt, error);
+      if (max > 0 && isPicoError(error, "unknown_outcome")) this.#mayHaveStrayLeases = true;
       return { queueAt, messages: [], stale: [], failed: receiptsWithResultsIn(settle ?? {}) };
     }
   }
@@ -414,6 +420,7 @@ export class SharedReceive {
       await this.#settle(this.#idOf(queueAt), { release });
     } catch (error) {
       this.#noteFailure(queueAt, error);
+      this.#mayHaveStrayLeases = true;
       if (this.request.requestId !== undefined) this.deps.abandoned.report(this.#idOf(queueAt), { release });
     }
   }

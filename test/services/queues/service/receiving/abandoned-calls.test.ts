@@ -87,3 +87,24 @@ test("a node gives back the leases of a receive that could confirm only its sett
   expect(await attemptsOf({ requestId: "second", settle: { ack: [receipt] } })).toEqual([]);
   expect(await attemptsOf({})).toEqual([1]);
 });
+
+test("an interrupted receive from many queues fails if it cannot release the jobs that it has got", async () => {
+  using nodes = new NodeGroup();
+  const { other } = await start(nodes);
+  const stop = new AbortController();
+  const uninstall = patchMethod(
+    Coordinator.prototype,
+    "receive",
+    (receive) =>
+      async function (...values) {
+        uninstall();
+        const received = await receive.apply(this, values);
+        stop.abort();
+        nodes.isBlocked = () => true;
+        return received;
+      },
+  );
+  const outcome = other.queues.receiveFromMany(["jobs"], { ...REQUEST, requestId: "first" }, stop.signal).catch((error) => error);
+  await nodes.clock.advance(2000);
+  expect(await outcome).toMatchObject({ code: "unknown_outcome" });
+});
