@@ -184,4 +184,56 @@ describeInBrowser("the timeline of a job", () => {
     },
     TEST_MS_MAX,
   );
+
+  test(
+    "has a row for each failed attempt of a step, in its backoff, as a dead letter and after its end",
+    async () => {
+      const queue = client.queue("shipments");
+      await queue.create({ finishedJobs: "/finished" });
+      const ref = await queue.send("order");
+      let from = 0;
+      const store = async (receipt: string, step: object) => {
+        const body = JSON.stringify({ receipt, from, step });
+        const response = await fetch(`${dashboard.picoUrl}/_sys/queues/shipments/messages/${ref}/steps`, { method: "POST", body });
+        expect(await response.json()).toMatchObject({ stored: true });
+        from += 1;
+      };
+      const attempt = (type: string, number: number) => {
+        return { type, name: "ship", value: { attempt: number, error: { name: "TypeError", message: HOSTILE } }, seen: 0, used: 0 };
+      };
+      const [first] = await queue.receive();
+      await store(first.receipt, { ...attempt("retry", 1), ms: 0 });
+      await store(first.receipt, { ...attempt("retry", 2), ms: HOUR_MS });
+      await queue.settle({ snooze: [{ receipt: first.receipt, delayMs: HOUR_MS }] });
+
+      const page = await dashboard.open(`#/queues/shipments?job=${ref}`);
+      const rows = stepsIn(page).getByRole("listitem");
+      const readTypes = () => rows.evaluateAll((items) => items.map((item) => item.dataset.type));
+      await rows.getByText(`attempt 2: TypeError: ${HOSTILE}`).waitFor();
+      await page.getByText('waits to retry the step "ship"').waitFor();
+      expect(await readTypes()).toEqual(["retry", "retry"]);
+      expect(await rows.last().textContent()).toContain("failed attempt of ship, backoff until");
+
+      await queue.job(ref).retry();
+      from += 1;
+      const [second] = await queue.receive();
+      await store(second.receipt, attempt("failed", 3));
+      await store(second.receipt, { type: "reopened", name: "ship" });
+      await queue.settle({ reject: [{ receipt: second.receipt, error: "lost", failedStep: "ship" }] });
+      await page.getByRole("button", { name: "Rerun from here: ship" }).waitFor();
+      await rows.getByText("a redrive can repeat").waitFor();
+      const types = ["retry", "retry", "elapsed", "failed", "reopened"];
+      expect(await readTypes()).toEqual(types);
+      expect(await dashboard.hasRun(page)).toBe(false);
+
+      await queue.job(ref).retry();
+      const [third] = await queue.receive({ waitMs: 10_000 });
+      await store(third.receipt, { type: "step", name: "ship" });
+      await queue.settle({ ack: [third.receipt] });
+      await rows.getByText("attempt 2").waitFor({ state: "detached" });
+      await rows.nth(types.length).waitFor();
+      expect(await readTypes()).toEqual([...types, "step"]);
+    },
+    TEST_MS_MAX,
+  );
 });
