@@ -46,7 +46,7 @@ interface Row {
   readonly input?: (scene: Scene) => object;
   readonly query?: string;
   readonly ref?: "deadRef" | "leasedRef" | "delayedRef";
-  readonly prepare?: (core: NodeCore, name: string) => Promise<unknown>;
+  readonly prepare?: (core: NodeCore, name: string, leased: Pick<Scene, "leasedRef" | "receipt">) => Promise<unknown>;
   /** Absent if the request waits for both. */
   readonly waitsOnlyFor?: Wait;
 }
@@ -57,6 +57,12 @@ const arnOf = (name: string): string => `arn:aws:sqs:us-east-1:000000000000:${na
 
 function addSchedule({ queues }: NodeCore, name: string): Promise<unknown> {
   return queues.putSchedule(name, { name: "daily", timing: { everyMs: 24 * HOUR_MS }, record: record("tick") });
+}
+
+function addWait({ queues }: NodeCore, name: string, { leasedRef, receipt }: Pick<Scene, "leasedRef" | "receipt">): Promise<unknown> {
+  return queues
+    .jobs(name)
+    .exchangeSteps(leasedRef, { receipt, from: 0, step: { type: "wait", name: "approval", value: null, ms: HOUR_MS } });
 }
 
 function limitKeys({ queues }: NodeCore, name: string): Promise<unknown> {
@@ -105,6 +111,7 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/messages/{ref}/steps`, input: ({ receipt }) => ({ receipt, from: 0, step: STEP }) },
   { request: `POST ${QUEUE}/steps`, input: ({ receipt, leasedRef }) => ({ requests: [{ ref: leasedRef, receipt, from: 0, step: STEP }] }) },
   { request: `POST ${QUEUE}/messages/{ref}/signals`, input: () => ({ name: "approval" }) },
+  { request: `POST ${QUEUE}/messages/{ref}/timeouts`, input: () => ({ name: "approval" }), prepare: addWait },
   { request: `PUT ${QUEUE}/schedules/{schedule}`, input: () => ({ everyMs: 24 * HOUR_MS, body: "tick" }) },
   { request: `POST ${QUEUE}/schedules/{schedule}/run`, prepare: addSchedule },
   { request: `DELETE ${QUEUE}/schedules/{schedule}`, prepare: addSchedule },
@@ -147,7 +154,7 @@ async function createScene(core: NodeCore, name: string, { prepare }: Row): Prom
   const receipt = await receive();
   await send([]);
   const delayedRef = await send(queues.messageHeaders(HOUR_MS, null));
-  await prepare?.(core, name);
+  await prepare?.(core, name, { leasedRef, receipt });
   return { name, receipt, deadRef, leasedRef, delayedRef, builtByMs: Math.floor(core.metadata.databaseNowMs()) + 1000 };
 }
 

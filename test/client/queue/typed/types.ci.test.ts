@@ -75,9 +75,11 @@ typeOf(await silent.job("").result()).is<null>(true);
 
 const gated = defineQueue(client, "gated", { body: z.null(), signals: { go: z.void(), note: z.string().optional() } });
 await gated.job("").signal("go", undefined);
+await gated.job("").signal("go");
+await order.signal("approval");
 await gated.work(async (job) => {
-  typeOf(await job.waitFor("go", 1)).is<null | undefined>(true);
-  typeOf(await job.waitFor("note", 1)).is<string | null | undefined>(true);
+  typeOf(await job.waitFor("go", 1)).is<true | null | undefined>(true);
+  typeOf(await job.waitFor("note", 1)).is<string | true | null | undefined>(true);
 });
 
 type Json = null | string | Json[] | { [name: string]: Json };
@@ -147,6 +149,7 @@ const MISTAKES: Record<string, readonly [program: string, error: string]> = {
   "a step in a batch": ['mail.workBatch(([job]) => job.step("send", () => 1))', "'step' does not exist"],
   "an index in place of a job": ['mail.workBatch((jobs, batch) => batch.fail(0, "declined"))', "TypedBatchMessage<{ to: string; }"],
   "a wrong member of a result": ['(await invoices.job("").result()).link', "does not exist on type '{ url: string; at: string; }'"],
+  "a signal that needs a value": ['order.signal("paid:card")', "not assignable"],
   "a misspelled signal": ['order.signal("aproval", true)', '"approval" | "paid:card"'],
   "a wrong signal": ['order.signal("approval:2", "yes")', "'string' is not assignable to parameter of type 'boolean'"],
   "a wrong body of a rerun": ['invoices.job("").rerun({ value: { order: "1" } })', "'string' is not assignable to type 'number'"],
