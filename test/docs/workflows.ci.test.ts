@@ -1,14 +1,16 @@
 /** Runs the handlers that the guides to workflows and child jobs show. `test/client/examples.ci.test.ts` checks their types. */
-import { Database } from "bun:sqlite";
 import { afterAll, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PermanentError, type QueueMessage, type QueueSchemas, type Schema, type TypedMessage, unchecked } from "../../src/client/index.ts";
+import { fastForward } from "../../src/testing/index.ts";
+import { Scene } from "../client/queue/step-scene.ts";
 import { QUIETLY, useSharedNode } from "../client/queue/typed/shared-node.ts";
 import { eventually } from "../support/eventually.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const ROOT = join(import.meta.dir, "../..");
+const DAY_MS = 86_400_000;
 const ALBUM_SCHEMAS = { body: unchecked<string[]>(), result: unchecked() };
 
 const { client, newQueue } = useSharedNode();
@@ -29,8 +31,7 @@ function importBlock(guide: string, file: string) {
 }
 
 const { handleOrder, orderSchemas } = await importBlock("workflows.md", "orders.ts");
-const { skipWait } = await importBlock("workflows.md", "skip-wait.ts");
-const { handleTransfer } = await importBlock("workflows.md", "transfers.ts");
+const { handleBackfill } = await importBlock("workflows.md", "backfills.ts");
 const { handleAlbum, photoSchemas } = await importBlock("child-jobs.md", "albums.ts");
 const { handleNewsletter } = await importBlock("child-jobs.md", "newsletter.ts");
 const { handleTrip } = await importBlock("child-jobs.md", "trips.ts");
@@ -46,45 +47,60 @@ function pay(job: TypedMessage): string {
   return "paid";
 }
 
-test("an order is shipped after its approval, and refunded without one", async () => {
+test.each([
+  ["is shipped after its approval", true, 0, ["charge", "ship"]],
+  ["is refunded without an approval", false, 0, ["charge", "refund"]],
+  ["is not refunded if the carrier recovers", true, 2, ["charge", "ship"]],
+  ["is refunded if the carrier stays down, and not shipped by a redrive", true, 3, ["charge", "refund"]],
+])("an order %s", async (_name, isApproved, failureCount, expected) => {
   const orders = await newQueue<{ body: Schema; signals: { approval: Schema } }>(orderSchemas);
   const calls: string[] = [];
+  let attemptCount = 0;
   const shop = {
-    charge(cents: number) {
-      calls.push(`charge ${cents}`);
-      return `#${cents}`;
-    },
-    refund: (chargeId: string) => calls.push(`refund ${chargeId}`),
-    ship: (chargeId: string) => calls.push(`ship ${chargeId}`),
+    charge: () => calls.push("charge"),
+    refund: () => calls.push("refund"),
+    ship: () => (++attemptCount <= failureCount ? Promise.reject(new Error("the carrier is down")) : calls.push("ship")),
   };
-  const approved = orders.job(await orders.send({ cents: 100 }));
-  const forgotten = orders.job(await orders.send({ cents: 200 }));
-  await approved.signal("approval", true);
-  await Promise.all([orders.work((job) => handleOrder(job, shop), { untilEmpty: true }), skipWait(forgotten)]);
-  expect(calls).toEqual(["charge 100", "ship #100", "charge 200", "refund #200"]);
+  const order = orders.job(await orders.send({ cents: 100 }));
+  if (isApproved) await order.signal("approval");
+  const work = () => orders.work((job) => handleOrder(job, shop), QUIETLY);
+  await Promise.all([work(), isApproved || fastForward(order, { timeOut: ["approval"] })]);
+  expect(await orders.redrive()).toBe(failureCount === 3 ? 1 : 0);
+  await work();
+  expect(calls).toEqual(expected);
 });
 
-test("a transfer keeps each step's writes through a rollback, a repeated step and a sleep", async () => {
-  using database = new Database(":memory:");
-  database.run("CREATE TABLE entries (job, step, account, cents, UNIQUE (job, step, account))");
-  const faults = ["before the commit", "after the commit"];
-  async function inTransaction(run): Promise<void> {
-    const fault = faults.shift();
-    database.run("BEGIN");
-    await run(async (text, values) => database.run(text, values));
-    database.run(fault === "before the commit" ? "ROLLBACK" : "COMMIT");
-    if (fault !== undefined) throw new Error(`the connection was lost ${fault}`);
+test.each([
+  ["holds up a waiting job", 1, "cooling off"],
+  ["spares a job that has stored an earlier version", 2, "succeeded"],
+])("an added sleep %s", async (_name, firstVersionThatSleeps, expected) => {
+  await using scene = await Scene.withJob();
+  const handlerOf = (release: number) => async (job: QueueMessage) => {
+    const version = await job.step("version", () => release);
+    if (release === 2 && version >= firstVersionThatSleeps) await job.sleep("cooling off", DAY_MS);
+    await job.waitFor("approval", DAY_MS);
+  };
+  await scene.deliver(handlerOf(1));
+  await scene.job.signal("approval");
+  await scene.deliver(handlerOf(2));
+  const { wait, outcome } = await scene.job.describe();
+  expect(wait?.name ?? outcome).toBe(expected);
+});
+
+test("a backfill goes on in the next worker, in the same attempt", async () => {
+  const backfills = await newQueue({ body: unchecked() });
+  await backfills.send(["users", "orders"]);
+  const copies: string[] = [];
+  for (const worker of ["old", "new"]) {
+    const stopping = new AbortController();
+    const handle = (job: TypedMessage) =>
+      handleBackfill(job, stopping.signal, (table: string) => {
+        copies.push(`${worker} ${table} ${job.attempt}`);
+        if (worker === "old") stopping.abort();
+      });
+    await backfills.work(handle, { signal: stopping.signal, untilEmpty: true });
   }
-  const balances = () => Object.fromEntries(database.query("SELECT account, sum(cents) FROM entries GROUP BY account").values());
-  const transfers = client().queue("transfers");
-  await transfers.create({ backoffMs: 0 });
-  const transfer = transfers.job(await transfers.send({ cents: 100, holdMs: 3_600_000 }));
-  const working = transfers.work((job) => handleTransfer(job, inTransaction), QUIETLY);
-  await eventually(async () => (await transfer.describe()).wait !== undefined);
-  expect(balances()).toEqual({ buyer: -100, escrow: 100 });
-  await transfer.retry();
-  await working;
-  expect(balances()).toEqual({ buyer: -100, escrow: 0, seller: 100 });
+  expect(copies).toEqual(["old users 1", "new orders 1"]);
 });
 
 test("an album lists the photo that has failed", async () => {
@@ -105,7 +121,8 @@ test("an album that times out cancels its photo", async () => {
   const album = albums.job(await albums.send(["slow"]));
   const running = albums.work((job) => handleAlbum(job, photos), QUIETLY);
   const [photo] = await photos.receive({ waitMs: 30_000 });
-  await skipWait(album);
+  await eventually(async () => (await album.describe()).wait !== undefined);
+  await album.retry();
   await running;
   expect(await album.result()).toEqual({ timedOut: true });
   await expect(photos.job(photo?.ref ?? "").result()).rejects.toMatchObject({ outcome: "cancelled" });
