@@ -24,9 +24,10 @@ NEVER_WAITING = {
     "Stream.read",
     "Cancellation.is_set",
     "Job.json",
+    "Job.with_options",
 }
 #: These return a `Listing`, which `async for` takes too.
-LISTINGS = {"Client.list_queues", "Queue.dead_letters", "Queue.jobs", "Queue.schedules"}
+LISTINGS = {"Client.list_queues", "Queue.dead_letters", "Queue.finished_jobs", "Queue.jobs", "Queue.schedules"}
 
 
 def test_every_method_that_waits_has_an_awaitable_twin():
@@ -212,12 +213,12 @@ def test_a_branch_that_fails_is_retried_although_another_waits(queue, start_work
 
 
 def test_a_step_that_times_out_is_cancelled_and_not_stored(queue):
-    async def generate(job):
-        await asyncio.sleep(3600 if job.attempt == 1 else 0)
-        return job.attempt
+    async def generate(attempt):
+        await asyncio.sleep(3600 if attempt == 1 else 0)
+        return attempt
 
     async def handler(job):
-        return await asyncio.wait_for(job.step_async("generate", generate, job), 0.2 if job.attempt == 1 else None)
+        return await asyncio.wait_for(job.step_async("generate", generate, job.attempt), 0.2 if job.attempt == 1 else None)
 
     job = queue.job(queue.send(None, output=True))
     queue.work(handler, until_empty=True)

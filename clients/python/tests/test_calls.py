@@ -185,6 +185,7 @@ def test_a_death_that_a_step_has_awaited_is_final_even_if_a_replay_reaches_the_c
 
     deliver(queue, handler)
     children.redrive()
+    queue.redrive()
     deliver(queue, with_slow_branch)
     assert call_names(parent) == ["bill"]
     assert "rerun this job from that call" in parent.describe().error

@@ -1,4 +1,4 @@
-"""A step that is cancelled has failed, unless it has lost a race. Otherwise one delivery refunds the order that the next one ships."""
+"""No step starts after another was cancelled, unless that has lost a race. Otherwise one delivery refunds what the next one ships."""
 
 import asyncio
 import contextlib
@@ -143,12 +143,12 @@ def assert_ships_without_refund(queue, give_up_on_shipping):
         await give_up_on_shipping(job, asyncio.Event())
         try:
             await job.step_async("refund", effects.append, "refunded")
-        except RuntimeError as error:
-            errors.append(str(error))
+        except Exception:
+            effects.append("caught")
         raise Snooze(0)
 
     queue.send(None)
-    queue.work(handler, until_empty=True)
+    queue.work(handler, until_empty=True, on_error=lambda error, job: errors.append(str(error)))
     assert effects == ["shipped"]
     assert REMEDY in errors[0]
 

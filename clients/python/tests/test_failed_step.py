@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from picomq_client import PermanentError
+from picomq_client import PermanentError, StepError
 from support.waiting import WAIT_SECONDS_MAX
 
 
@@ -19,31 +19,39 @@ def nests(job):
 
 
 def replaces_the_error(job):
-    with contextlib.suppress(PermanentError):
+    with contextlib.suppress(StepError):
         job.step("a", fail)
     raise PermanentError("another")
 
 
-def goes_on(job):
-    with contextlib.suppress(PermanentError):
+def compensates_and_wraps_the_error(job):
+    try:
         job.step("a", fail)
-    job.step("b", int)
+    except StepError as error:
+        job.step("b", int)
+        raise PermanentError("another") from error
 
 
 async def fails_beside_a_wait(job):
     await asyncio.gather(job.wait_for_async("go", timeout=600), job.step_async("a", fail))
 
 
-def fails_after_a_second_try(job):
-    with contextlib.suppress(PermanentError):
+def fails_after_going_on(job):
+    with contextlib.suppress(StepError):
         job.step("a", fail)
-    job.step("a", int)
+    job.step("b", int)
     fail()
 
 
 @pytest.mark.parametrize(
     ("handler", "expected"),
-    [(nests, "a"), (replaces_the_error, "a"), (goes_on, "a"), (fails_beside_a_wait, "a"), (fails_after_a_second_try, None)],
+    [
+        (nests, "a"),
+        (replaces_the_error, "a"),
+        (compensates_and_wraps_the_error, "a"),
+        (fails_beside_a_wait, "a"),
+        (fails_after_going_on, None),
+    ],
 )
 def test_a_dead_job_names_its_failed_step(queue, handler, expected):
     job = queue.job(queue.send(None))

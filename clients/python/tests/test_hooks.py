@@ -6,11 +6,13 @@ import contextvars
 import functools
 import gc
 import threading
+import time
 import weakref
 
 import pytest
 
 from picomq_client import Client, JobWarning, LeaseLost, PermanentError, Snooze
+from picomq_client._worker.steps.warnings import BLOCKING_SECONDS
 from support.proxy import DROP, PASS, first
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -187,9 +189,7 @@ def test_on_error_gets_the_warnings_of_output_steps_and_cancels_in_place_of_the_
 
     def handler(job):
         job.report({1})
-        for name in ["first", "second"]:
-            with contextlib.suppress(ZeroDivisionError):
-                job.step(name, lambda: 1 / 0)
+        asyncio.run(job.step_async("slow", lambda: time.sleep(BLOCKING_SECONDS)))
         queue.job(job.ref).cancel()
         wait_until(lambda: len(warnings) == 3)
 
@@ -201,7 +201,7 @@ def test_on_error_gets_the_warnings_of_output_steps_and_cancels_in_place_of_the_
 
     queue.send(1, output=True)
     queue.work(handler, on_error=on_error, until_empty=True)
-    for warning, expected in zip(warnings, ["cannot be stored", "after its step 'first'", "cancelled or purged"], strict=True):
+    for warning, expected in zip(warnings, ["cannot be stored", "in its step 'slow'", "cancelled or purged"], strict=True):
         assert expected in warning
         assert expected not in caplog.text
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from picomq_client import Client, LeaseLost, PermanentError
+from picomq_client import Client, LeaseLost, PermanentError, StepError
 from picomq_client._worker import lease_hold
 from support.proxy import DROP, PASS
 from support.waiting import WAIT_SECONDS_MAX, wait_until
@@ -213,7 +213,8 @@ def test_a_late_permanent_error_is_not_retried(queue, timeouts, transaction, cap
     queue.work(lambda job: job.step("charge", charge) if is_in_step else charge(), around=transaction, until_empty=True, **timeouts.options)
     status = job.describe()
     assert (status.state, status.attempts, status.error.splitlines()[0]) == ("dead", 1, "declined")
-    assert (timeouts.errors, transaction.endings) == ([TimeoutError, PermanentError], [PermanentError])
+    errors = [TimeoutError, PermanentError, StepError] if is_in_step else [TimeoutError, PermanentError]
+    assert (timeouts.errors, transaction.endings) == (errors, errors[-1:])
     assert "all the same" not in caplog.text
 
 

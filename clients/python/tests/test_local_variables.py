@@ -9,7 +9,7 @@ import weakref
 
 import pytest
 
-from picomq_client import Snooze
+from picomq_client import Snooze, StepError
 from picomq_client.testing import raise_error
 from support.waiting import wait_until
 
@@ -49,13 +49,14 @@ def fails_in_a_step(job):
 
 
 def succeeds_after_a_failed_step(job):
-    def decode(function):
-        with contextlib.suppress(ValueError):
-            job.step("decode", function)
-
     buffer = Buffer()
-    decode(buffer.fail)
-    decode(int)
+    with contextlib.suppress(StepError):
+        job.step("decode", lambda: buffer.fail())
+
+
+def backs_off(job):
+    buffer = Buffer()
+    job.with_options(attempts_max=2, backoff=3600).step("decode", lambda: buffer.fail())
 
 
 def snoozes(job):
@@ -122,6 +123,7 @@ def variables_of(error):
         fails_with_a_cause,
         fails_in_a_step,
         succeeds_after_a_failed_step,
+        backs_off,
         snoozes,
         sleeps,
         fails_async,
@@ -145,7 +147,7 @@ def test_on_error_sees_the_variables_and_can_keep_the_traceback(queue, handler):
     reports = []
     queue.send(1, attempts_max=1)
     queue.work(handler, until_empty=True, on_error=lambda error, job: reports.append((error, variables_of(error))))
-    [(error, variables)] = reports
+    error, variables = reports[0]
     assert "buffer" in variables
     assert "buffer.fail()" in "".join(traceback.format_exception(error))
 

@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 
-from picomq_client import Client, PermanentError
+from picomq_client import Client, PermanentError, Snooze
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 
@@ -64,8 +64,8 @@ def test_each_wake_marks_the_reports_before_its_last_stored_call(pico, queue, st
     assert fresh == [5, 25, 60, 100]
 
 
-def test_a_retry_and_a_redrive_mark_no_report_within_a_step_or_after_the_last_stored_one(pico, queue):
-    errors = [PermanentError("no address"), ValueError()]
+def test_a_snooze_and_a_redrive_mark_no_report_within_a_step_or_after_the_last_stored_one(pico, queue):
+    errors = [PermanentError("no address"), Snooze(0)]
 
     def ship(job):
         job.report("shipping")
@@ -82,7 +82,7 @@ def test_a_retry_and_a_redrive_mark_no_report_within_a_step_or_after_the_last_st
     queue.work(handler, until_empty=True)
     assert queue.redrive() == 1
     queue.work(handler, until_empty=True)
-    assert reports_of(pico, job) == "start charging charged shipping (start) charged shipping (start) charged shipping"
+    assert reports_of(pico, job) == "start charging charged shipping (start) charged shipping (start) (charged) shipping"
 
 
 def test_the_retry_of_a_job_without_steps_marks_nothing(pico, queue):

@@ -89,17 +89,13 @@ def test_a_job_sleeps_even_if_its_handler_swallows_that(queue, start_worker):
     assert [(step.type, step.name) for step in job.steps()] == [("sleep", "night")]
 
 
-def test_a_step_whose_function_swallows_a_sleep_is_not_stored(queue, start_worker):
+def test_a_step_whose_function_swallows_a_backoff_is_not_stored(queue):
     def poll(job):
         with contextlib.suppress(BaseException):
-            return job.wait_for("answer")
+            return job.with_options(backoff=0.3).step("answer", lambda: "whole" if job.attempt > 1 else fail())
         return "half"
 
-    job = queue.job(queue.send(None, output=True))
-    start_worker(queue, lambda job: job.step("outer", poll, job))
-    wait_for_wait(job, "answer")
-    job.signal("answer", "whole")
-    assert job.result() == "whole"
+    assert run(queue, lambda job: job.step("outer", poll, job)).result() == "whole"
 
 
 def test_a_short_sleep_ends_by_itself_and_not_early(queue):
@@ -124,30 +120,6 @@ def test_a_wait_gets_a_signal_from_before_or_after_it_or_else_its_default(queue,
     assert job.result() == [2**70, True, "timed out"]
     wait_until(lambda: job.describe().state == "done")
     assert not job.signal("too late")
-
-
-def test_no_step_starts_after_one_has_failed(queue, caplog):
-    refunds = []
-
-    def handler(job):
-        try:
-            job.step("ship", fail)
-        except ValueError:
-            with contextlib.suppress(ValueError):
-                job.step("refund", refunds.append, 1)
-
-    assert run(queue, handler).describe().error.startswith("ValueError: declined")
-    assert refunds == []
-    assert "catch the error inside the step's function" in caplog.text
-
-
-def test_a_failed_step_can_be_tried_again_in_the_same_attempt(queue):
-    def handler(job):
-        with contextlib.suppress(ValueError):
-            job.step("charge", fail)
-        return [job.step("charge", lambda: "second try"), job.step("ship", lambda: job.attempt)]
-
-    assert run(queue, handler).result() == ["second try", 1]
 
 
 async def fetch():
@@ -222,9 +194,12 @@ def test_a_cancelled_job_starts_no_further_step(queue):
 
 
 def test_a_function_that_has_seen_the_lease_lost_is_not_stored(node, queue):
+    runs = []
+
     def generate(job):
-        if job.attempt > 1:
+        if runs:
             return "whole"
+        runs.append(1)
         # The lease ends under the handler, as it does if another worker takes the job.
         receipt = job._open_steps()._lease.receipt
         node.request("POST", f"/_sys/queues/{queue.name}/settle", {"retry": [{"receipt": receipt, "delayMs": 0}]})

@@ -16,7 +16,7 @@ cancelled.
 """
 
 from ._client import Client
-from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze
+from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze, StepError, StoredError
 from ._job_handle import CallStep, ChildCounts, JobHandle, JobStatus, RedriveResult, SkippedCall, Step, Wait
 from ._listing import Listing
 from ._new_jobs import NewJob
@@ -37,6 +37,7 @@ from ._stream import Stream
 from ._worker.batches.job_batch import JobBatch
 from ._worker.cancellation import Cancellation
 from ._worker.job import Job
+from ._worker.step_runner import StepRunner
 
 __all__ = [
     "CallStep",
@@ -78,6 +79,9 @@ __all__ = [
     "SkippedJobs",
     "Snooze",
     "Step",
+    "StepError",
+    "StepRunner",
+    "StoredError",
     "Stream",
     "Wait",
 ]

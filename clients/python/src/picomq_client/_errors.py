@@ -71,16 +71,68 @@ class JobError(Exception):
         self.child = child
 
 
+class StoredError(Exception):
+    """What is stored of an exception that a step's function has raised. `str()` gives its message.
+
+    Attributes:
+        name: The name of its class, such as `ConnectionError`.
+        code: Its attribute `code`, if that was a string or an integer.
+        stack: Its traceback as text, innermost frame first.
+        cause: The same for its `__cause__`.
+    """
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        name: str = "Exception",
+        code: str | int | None = None,
+        stack: str | None = None,
+        cause: StoredError | None = None,
+    ) -> None:
+        super().__init__(message)
+        self.message = message
+        self.name = name
+        self.code = code
+        self.stack = stack
+        self.cause = cause
+        self.__cause__ = cause
+
+
+class StepError(Exception):
+    """Raised by `Job.step` for a step that has failed its last attempt, or has raised `PermanentError`.
+
+    It is built from the stored failure, so every delivery gets the same one. If the handler does not catch it, the job becomes a dead
+    letter.
+
+    Attributes:
+        step: The step's name.
+        attempts: How many attempts have failed.
+        cause: What is stored of the last attempt's exception. Its class is not kept, so test `cause.name` or `cause.code`.
+    """
+
+    def __init__(self, message: str, *, step: str = "", attempts: int = 1, cause: StoredError | None = None) -> None:
+        super().__init__(message)
+        self.step = step
+        self.attempts = attempts
+        self.cause = cause or StoredError(message)
+        self.__cause__ = self.cause
+        #: The innermost step, if this one has only passed its failure on.
+        self._origin = step
+        #: The exception itself, for the log and Sentry, if this delivery has run the function.
+        self._raised: BaseException | None = None
+
+
 class JobWarning(Exception):
     """Passed to a worker's `on_error` for what is not a failed attempt, such as a cancelled job or a result that cannot be stored."""
 
 
 class PermanentError(Exception):
-    """Raise it in a handler to make the job a dead letter now, because no retry can succeed."""
+    """Raise it if no retry can succeed. In a handler it makes the job a dead letter now, and in a step's function it fails that step."""
 
 
 class RetryLater(Exception):
-    """Raise it in a handler to fail the attempt, and to retry after `delay` seconds instead of the queue's backoff."""
+    """Raise it in a handler or a step's function to fail the attempt, and to retry after `delay` seconds instead of the backoff."""
 
     def __init__(self, message: str, delay: Seconds) -> None:
         super().__init__(message, delay)
@@ -93,8 +145,9 @@ class RetryLater(Exception):
 class Snooze(BaseException):
     """Raise it in a handler to run the job again after `delay` seconds, which is at most 30 days. The attempt does not count.
 
-    `Job.sleep`, `Job.wait_for`, `Job.call` and `Job.call_each` raise it too when the job goes to sleep. It is not an `Exception`, so that
-    `except Exception` lets it pass.
+    `Job.sleep`, `Job.wait_for`, `Job.call` and `Job.call_each` raise it too when the job goes to sleep. So does `Job.step` for a backoff,
+    and `__cause__` then has what the step's function has raised in this delivery. It is not an `Exception`, so that `except Exception`
+    lets it pass.
     """
 
     def __init__(self, delay: Seconds) -> None:
@@ -110,4 +163,11 @@ class LeaseLost(BaseException):
     """Raised by a job's steps and waits after the job was cancelled, or when another worker may have it. Let it end the handler.
 
     It is not an `Exception`, so that `except Exception` lets it pass.
+    """
+
+
+class Halted(BaseException):
+    """Ends a handler whose steps cannot go on because of an `Exception`, such as a mistake or a failed request.
+
+    That exception is the attempt's outcome. It is no stored failure, so the handler's `except Exception` must not see it.
     """

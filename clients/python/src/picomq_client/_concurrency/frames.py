@@ -22,7 +22,7 @@ RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC
 def clear_finished_frames(errors: Iterable[BaseException]) -> None:
     """The tracebacks can still be printed afterwards."""
     seen: set[FrameType] = set()
-    for error in _with_linked_errors(errors):
+    for error in with_linked_errors(errors):
         for passed_frame, _ in traceback.walk_tb(error.__traceback__):
             # A frame also keeps its callers, which the exception may never have reached.
             frame: FrameType | None = passed_frame
@@ -45,7 +45,7 @@ def clear_callers_after(task: asyncio.Task[object]) -> None:
     task.add_done_callback(clear)
 
 
-def _with_linked_errors(errors: Iterable[BaseException]) -> Iterator[BaseException]:
+def with_linked_errors(errors: Iterable[BaseException]) -> Iterator[BaseException]:
     seen_ids: set[int] = set()
     waiting: list[object] = list(errors)
     while waiting:

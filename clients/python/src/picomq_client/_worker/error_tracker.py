@@ -10,7 +10,7 @@ import contextlib
 import sys
 from collections.abc import Callable
 
-from .._errors import PermanentError
+from .._errors import PermanentError, StepError
 from .._log import log
 from .job import Job
 from .leases import Lease
@@ -23,6 +23,8 @@ class StandInError(PermanentError):
 
 
 def original_of(error: BaseException) -> BaseException:
+    if isinstance(error, StepError) and error._raised is not None:
+        return error._raised
     return error.error if isinstance(error, StandInError) else error
 
 

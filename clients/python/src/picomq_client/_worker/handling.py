@@ -25,7 +25,7 @@ from typing import Any, NoReturn
 from .._concurrency.loops import LOOP_CLOSED, Ending
 from .._concurrency.variables import set_variable
 from .._concurrency.watched_pool import unfinished_calls
-from .._errors import LeaseLost, PermanentError
+from .._errors import LeaseLost
 from .._json import Document
 from .._log import log
 from .cancellation import Cancellation
@@ -35,7 +35,7 @@ from .invocation import Invocation
 from .job import Job
 from .leases import Lease, Leases
 from .options import WorkSettings
-from .outcomes import only_error_of, summarize
+from .outcomes import is_final, summarize
 from .output import Output
 from .reporter import Reporter
 from .routes import Routes
@@ -93,7 +93,15 @@ class Handling:
         """Call it on the thread that will call `run`."""
         thread = threading.current_thread()
         transport = self._deps.routes.transport
-        job: Job = Job(transport, self._lease, message, self._cancellation, self._output, lambda: self._open_steps(thread))
+        job: Job = Job(
+            transport,
+            self._lease,
+            message,
+            self._cancellation,
+            self._output,
+            lambda: self._open_steps(thread),
+            self._deps.reporter.report_step_failure,
+        )
         if command_defaults.create_step_guard is not None and self._deps.settings.around is not None:
             job._step_guard = command_defaults.create_step_guard(job)
         return job
@@ -107,18 +115,23 @@ class Handling:
         set_variable(unfinished_calls, self._pool_calls)
         ending = Ending.of(lambda: self._invocation.run(job, self._conclude, self._note_hook_error))
         with self._lock:
-            if (ending.error is None or _is_permanent(ending.error)) and self.may_still_succeed():
+            if (ending.error is None or is_final(ending.error)) and self.may_still_succeed():
                 self._late_ending = ending
             has_succeeded_late = self._late_ending is not None and ending.error is None
             self.has_ended = True
         if self._abandoned_for is None:
             return ending.unwrap()
-        if ending.error is None or (self._invocation.has_returned_late and not _is_permanent(ending.error)):
+        if ending.error is None or (self._invocation.has_returned_late and not is_final(ending.error)):
             self._warn_of_late_return(has_succeeded=has_succeeded_late)
         raise Abandoned from ending.error
 
     def failed_step_of(self, error: BaseException) -> str | None:
         return None if self._steps is None else self._steps.failed_step_of(error)
+
+    def reopen_failures(self, error: BaseException) -> None:
+        """Call it if the job is about to die of this error. After a timeout, a compensation may have had its effect without a record."""
+        if self._steps is not None and self._abandoned_for is None:
+            self._steps.reopen_failures(error)
 
     def prepare_snooze(self) -> None:
         if self._steps is not None:
@@ -242,7 +255,7 @@ class Handling:
         try:
             result = self._with_steps(get_result)
         except BaseException as error:
-            if self._abandoned_for is None or (_is_permanent(error) and self.may_still_succeed()):
+            if self._abandoned_for is None or (is_final(error) and self.may_still_succeed()):
                 raise
             raise _copy_of(self._abandoned_for) from error
         if self._abandoned_for is not None and not self.may_still_succeed():
@@ -256,6 +269,8 @@ class Handling:
                 self._steps.note_return()
             self._store_result_before_losers_end(result)
         except BaseException as error:
+            if self._steps is not None:
+                self._steps.note_error(error)
             # A halt would take this exception's place.
             if is_request_to_exit(error):
                 self._deps.on_exit(error)
@@ -268,9 +283,12 @@ class Handling:
                 # The handler knows nothing of the worker's halt unless that has refused one of its calls.
                 is_unnoticed = halt is self._halt and self.may_still_succeed()
                 if halt is not None and not is_unnoticed:
-                    raise halt
+                    # It takes the place of the exception that has only carried it through the handler.
+                    raise halt from halt.__cause__
         if self._cancellation.was_seen:
             raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
+        if self._steps is not None and not self.is_result_stored:
+            self._steps.raise_unawaited_failure()
         return result
 
     def _note_hook_error(self, error: BaseException) -> None:
@@ -297,10 +315,6 @@ class Handling:
                 if self._halt is not None:
                     self._steps.interrupt(self._halt)
             return self._steps
-
-
-def _is_permanent(error: BaseException) -> bool:
-    return isinstance(only_error_of(error), PermanentError)
 
 
 def _copy_of(reason: Exception) -> Exception:

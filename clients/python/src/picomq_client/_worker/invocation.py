@@ -38,6 +38,7 @@ from .job import Job
 from .options import ContextManager, Handler, Hook
 from .outcomes import only_error_of
 from .steps import task_cancels
+from .steps.handler_task import awaiting_handler
 
 #: Gets a function that gives the handler's result. It blocks until the steps have ended, and gives the job's result.
 Conclude = Callable[[Callable[[], object]], object]
@@ -162,7 +163,7 @@ class Invocation:
             with task_cancels.watching_handler(self._task):
                 while inspect.isawaitable(returned):
                     self._raise_if_overruled()
-                    returned = await returned
+                    returned = await awaiting_handler(returned)
                     self._note_return(returned)
             return self._checked_result(returned)
         finally:

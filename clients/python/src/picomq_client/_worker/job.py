@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Iterable
 from datetime import datetime
-from typing import Any, ParamSpec, overload
+from functools import partial
+from typing import Any, NoReturn, Protocol
 
 from .._concurrency.loops import in_thread
 from .._durations import Seconds
@@ -19,22 +20,26 @@ from .._paths import REF
 from .._priority import priority_of
 from .._queue.base import QueueBase
 from .._records import Record, sent_id_of
-from .._value_types import Body_co, JsonValue, Value
-from .cancellation import Cancellation
+from .._value_types import Body_co
+from .cancellation import Cancellation, is_in_error_listener
 from .children.new_children import NewChildren, Parent, encode_children
 from .django_project import count_atomic_blocks
 from .job_end import EndListener
 from .leases import Lease
 from .output import Output
+from .step_runner import StepRunner
 from .steps import calling
+from .steps.attempts import NO_OPTIONS, StepAttempt, StepOptions, StopEvent, step_attempt_of
 from .steps.delivery import Delivery
 from .steps.guard import NO_GUARD
-from .steps.signal_values import SignalParser, check_parser, parse_signal
-
-P = ParamSpec("P")
+from .steps.signal_values import SignalParser, parse_signal
 
 
-class Job(Record[Body_co]):
+class StepFailureReporter(Protocol):
+    def __call__(self, error: BaseException, attempt: StepAttempt, job: Job) -> None: ...
+
+
+class Job(Record[Body_co], StepRunner):
     """One delivery of a job. It is a `Record`, so `json()`, `text`, `body`, `key`, `headers` and `payload` have what was sent.
 
     Attributes:
@@ -43,7 +48,6 @@ class Job(Record[Body_co]):
         id: The `id` that it was sent with, or None. A scheduled job has a generated one, and so has a child without an `id`. It stays
             the same through retries and every redrive.
         priority: The `priority` that it was sent with, or has inherited from its parent. The default is 0.
-        attempt: 1 for the first attempt.
         cancelled: Becomes true when the job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes
             to sleep. A handler that takes long should check it, and return.
     """
@@ -56,19 +60,21 @@ class Job(Record[Body_co]):
         cancellation: Cancellation,
         output: Output | None,
         open_steps: Callable[[], Delivery],
+        report_step_failure: StepFailureReporter,
     ) -> None:
         super().__init__(transport, message)
         self.queue = lease.queue
         self.id: str | None = sent_id_of(self.headers)
         self.priority: int = priority_of(self.headers)
         self.ref: str = message["ref"]
-        self.attempt: int = message["attempt"]
         self.cancelled = cancellation
+        self._attempt: int = message["attempt"]
         self._url = transport.url
         self._is_ordered: bool = message.get("ordered", False)
         self._lease = lease
         self._output = output
         self._open_steps = open_steps
+        self._report_step_failure = report_step_failure
         #: A hook may replace it.
         self._step_guard = NO_GUARD
         self._outer_atomic_blocks = count_atomic_blocks()
@@ -88,13 +94,21 @@ class Job(Record[Body_co]):
         return self.ref
 
     @property
+    def attempt(self) -> int:
+        """1 for the first attempt. In a step's function, and in `on_error` for that function's error, it counts that step's attempts."""
+        step = step_attempt_of(self._lease)
+        return self._attempt if step is None else step.number
+
+    @property
     def is_last_attempt(self) -> bool:
         """True if the job becomes a dead letter when this attempt fails, by the limit that applied at its delivery.
 
         A stored step gives the job its attempts back, so read it after the failure. In `on_error`, it is also true after a
-        `PermanentError`.
+        `PermanentError` or a `StepError`, and false for the error of a step's function. In that function, it is true if the step is not
+        tried again.
         """
-        return self._lease.is_last_attempt()
+        step = step_attempt_of(self._lease)
+        return self._lease.is_last_attempt() if step is None else step.is_last and not is_in_error_listener.get()
 
     def report(self, value: object) -> None:
         """Adds a value to the job's progress, if the job was sent with `output=True`.
@@ -128,46 +142,23 @@ class Job(Record[Body_co]):
         is_in_plain_step = step is not None and step.phase == "running" and not step.inner_names
         return contextlib.nullcontext() if is_in_plain_step else self._open_steps().reporting()
 
-    @overload
-    def step(self, name: str, function: Callable[P, JsonValue], /, *args: P.args, **kwargs: P.kwargs) -> JsonValue: ...
+    def with_options(
+        self, *, attempts_max: float | None = None, backoff: Seconds | None = None, stop: StopEvent | None = None, **unknown: NoReturn
+    ) -> StepRunner:
+        """Returns `step` and `step_async` with options, as in `job.with_options(attempts_max=3).step("ship", ship, order)`.
 
-    @overload
-    def step(self, name: str, function: Callable[P, Value], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
-
-    def step(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
-        """Calls the function with these arguments and stores its value as JSON, unless an earlier delivery of the job has.
-
-        If the worker dies before the value is stored, the function is called again. So give its effect an idempotency key, such as
-        `first_ref` with the name. If the function raises, no other step starts in this attempt, so catch inside it what the job should go
-        on after.
+        An unknown or invalid option makes the job a dead letter when the step is called.
 
         Args:
-            name: Unique within the job. In a loop, add the item's id.
-            function: Returns a value of up to 1 MiB that JSON can represent.
-
-        Returns:
-            The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text. Its static type
-            is the function's if JSON preserves that, and otherwise `Any`.
+            attempts_max: The step fails for good after this many attempts. `math.inf` sets no limit. The default is the job's limit.
+            backoff: The wait before the step's first retry, which doubles with each attempt. The default is the queue's.
+            stop: A `threading.Event` or an `asyncio.Event`. The step is retried until that is set, even if it seems to have lost a race.
+                It then fails for good, and `on_error` gets nothing. A function that is running is not interrupted.
         """
-        return calling.step(self._open_steps(), self._step_guard, name, function, args, kwargs)
+        return _StepsWithOptions(self, StepOptions(attempts_max, backoff, stop, unknown))
 
-    @overload
-    async def step_async(
-        self, name: str, function: Callable[P, Coroutine[Any, Any, JsonValue]], /, *args: P.args, **kwargs: P.kwargs
-    ) -> JsonValue: ...
-
-    @overload
-    async def step_async(self, name: str, function: Callable[P, JsonValue], /, *args: P.args, **kwargs: P.kwargs) -> JsonValue: ...
-
-    @overload
-    async def step_async(self, name: str, function: Callable[P, Value], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
-
-    async def step_async(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
-        """Like `step`, for an `async def` handler. The function runs on the event loop, and may be an `async def` too.
-
-        A step that is cancelled has failed, unless it has lost a race. To go on after a timeout, put that inside the function.
-        """
-        return await calling.step_async(self._open_steps(), self._step_guard, name, function, args, kwargs)
+    def _step_context(self, options: StepOptions = NO_OPTIONS) -> calling.StepContext:
+        return calling.StepContext(self._open_steps(), self._step_guard, options, partial(self._report_step_failure, job=self))
 
     def sleep(self, name: str, seconds: Seconds) -> None:
         """Gives the job back to the queue for this long, by raising `Snooze`. That uses no attempt and no worker.
@@ -191,16 +182,14 @@ class Job(Record[Body_co]):
                 this one.
         """
         steps = self._open_steps()
-        check_parser(name, parse)
-        return parse_signal(steps, name, calling.wait(steps, "wait", name, timeout, default), parse)
+        return parse_signal(steps, name, calling.wait(steps, "wait", name, timeout, default, parse), parse)
 
     async def wait_for_async(
         self, name: str, timeout: Seconds | None = None, *, default: object = None, parse: SignalParser | None = None
     ) -> Any:
         """Like `wait_for`, for an `async def` handler."""
         steps = self._open_steps()
-        check_parser(name, parse)
-        return parse_signal(steps, name, await calling.wait_async(steps, "wait", name, timeout, default), parse)
+        return parse_signal(steps, name, await calling.wait_async(steps, "wait", name, timeout, default, parse), parse)
 
     def call(
         self,
@@ -229,8 +218,8 @@ class Job(Record[Body_co]):
             priority: The default is this job's own, which any queue accepts. Any other but 0 needs a queue with `fair=True`.
 
         Raises:
-            JobError: As `JobHandle.result` would. The handler may catch it and go on. Otherwise it fails the attempt like any error, and
-                the next attempt waits for the child again if that has been redriven.
+            JobError: As `JobHandle.result` would. The handler may catch it and go on. Otherwise this job becomes a dead letter, and
+                after a redrive it waits for the child again if that has been redriven too.
         """
         options = NewJob(
             None,
@@ -330,3 +319,12 @@ class Job(Record[Body_co]):
         return lambda: encode_children(
             parent, name, queue, values, options, is_list=is_list, is_stored=self._open_steps().has_stored_call(name)
         )
+
+
+class _StepsWithOptions(StepRunner):
+    def __init__(self, job: Job[object], options: StepOptions) -> None:
+        self._job = job
+        self._options = options
+
+    def _step_context(self) -> calling.StepContext:
+        return self._job._step_context(self._options)

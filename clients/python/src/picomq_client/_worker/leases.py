@@ -37,8 +37,8 @@ class Lease:
         #: The attempt as the queue counts it now.
         self.attempt: int = message["attempt"]
         #: None if the job has no limit.
-        self._attempts_max: int | None = message["attemptsMax"]
-        #: Whether the attempt has ended with a `PermanentError` that the queue will accept.
+        self.attempts_max: int | None = message["attemptsMax"]
+        #: Whether the attempt has ended with an error that no retry can change, and the queue will accept the rejection.
         self.is_rejected = False
         self.is_first_delivery = self.attempt == 1 and not message.get("redelivered")
         self.arrived_at = time.monotonic()
@@ -65,7 +65,7 @@ class Lease:
     def is_last_attempt(self) -> bool:
         if self.is_rejected:
             return True
-        return self._attempts_max is not None and self.attempt >= self._attempts_max
+        return self.attempts_max is not None and self.attempt >= self.attempts_max
 
     def has_passed(self, share: float) -> bool:
         return time.monotonic() >= self.started_at + share * self.milliseconds / 1000

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import traceback
 from collections import deque
 from dataclasses import dataclass
@@ -9,7 +10,7 @@ from pathlib import Path
 from typing import Literal
 
 from .._durations import to_milliseconds
-from .._errors import JobError, PermanentError, RetryLater
+from .._errors import JobError, PermanentError, RetryLater, StepError, StoredError
 from .._json import Document
 from .children.final_deaths import note_on_finality
 from .leases import Lease
@@ -24,6 +25,10 @@ CAUSE_SEPARATOR = ": "
 OUTCOMES_MAX = 1000
 FAILURES_MAX = 100
 PACKAGE_DIRECTORY = str(Path(__file__).parent.parent)
+#: A line of a stored stack that is a frame, in any client.
+FRAME = re.compile(r"^ +at .*", re.MULTILINE)
+#: These stored names explain nothing.
+UNSHOWN_NAMES = ("Error", "PermanentError", "RetryLater", "RetryLaterError")
 
 
 @dataclass(frozen=True)
@@ -69,18 +74,29 @@ def to_settlement(outcomes: list[Outcome]) -> Document:
 
 def describe_failure(error: BaseException) -> str:
     """Returns the text for a dead letter: the exception with its causes, and then its frames, innermost first."""
+    if isinstance(error, StepError):
+        return describe_failure(error.cause)
+    frames = frames_of(error)
+    summary = describe_causes(error, ERROR_CHARACTERS_MAX - (TRACEBACK_CHARACTERS_MIN if frames else 0))
+    return "\n".join([summary, *frames])[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
+
+
+def describe_causes(error: BaseException, characters_max: int = ERROR_CHARACTERS_MAX) -> str:
     chain = [error]
-    while len(chain) <= CAUSES_MAX and chain[-1].__cause__ is not None:
-        chain.append(chain[-1].__cause__)
-    frames = [
+    while len(chain) <= CAUSES_MAX and (cause := chain[-1].__cause__) is not None:
+        chain.append(cause.cause if isinstance(cause, StepError) else cause)
+    return _join_within([summarize(link) for link in chain], characters_max)
+
+
+def frames_of(error: BaseException) -> list[str]:
+    """Returns a line for each frame of the user's code, innermost first."""
+    if isinstance(error, StoredError):
+        return FRAME.findall(error.stack or "")
+    return [
         f"  at {frame.f_code.co_name} ({frame.f_code.co_filename}:{line})"
-        for frame, line in traceback.walk_tb(error.__traceback__)
+        for frame, line in reversed(list(traceback.walk_tb(error.__traceback__)))
         if not frame.f_code.co_filename.startswith(PACKAGE_DIRECTORY)
     ]
-    characters_max = ERROR_CHARACTERS_MAX - (TRACEBACK_CHARACTERS_MIN if frames else 0)
-    summary = _join_within([summarize(link) for link in chain], characters_max)
-    text = "\n".join([summary, *reversed(frames)])
-    return text[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
 
 
 def _join_within(parts: list[str], characters_max: int) -> str:
@@ -93,17 +109,29 @@ def _join_within(parts: list[str], characters_max: int) -> str:
     return CAUSE_SEPARATOR.join(part if len(part) <= share else f"{part[: share - 1]}…" for part in parts)
 
 
-def summarize(error: BaseException) -> str:
+def message_of(error: BaseException) -> str:
     try:
-        message = str(error)
+        return str(error)
     except Exception:
-        message = "its message cannot be read"
+        return "its message cannot be read"
+
+
+def summarize(error: BaseException) -> str:
+    message = message_of(error)
     if isinstance(error, JobError) and error.child is not None:
         message = f"child {error.child['ref']} in queue {error.child['queue']}{note_on_finality(error)}: {message}"
+    name = error.name if isinstance(error, StoredError) else type(error).__name__
     # These only choose an outcome, so their names explain nothing.
-    if message and type(error) in (PermanentError, RetryLater):
+    if message and (name in UNSHOWN_NAMES if isinstance(error, StoredError) else type(error) in (PermanentError, RetryLater)):
         return message
-    return f"{type(error).__name__}: {message}" if message else type(error).__name__
+    return f"{name}: {message}" if message else name
+
+
+def is_final(error: BaseException) -> bool:
+    """Whether no retry can change this error. The stored failure of a step or a call would be the same in every delivery."""
+    if isinstance(members := getattr(error, "exceptions", None), tuple) and members:
+        return all(isinstance(member, BaseException) and is_final(member) for member in members)
+    return isinstance(error, PermanentError | StepError) or (isinstance(error, JobError) and error.child is not None)
 
 
 def only_error_of(error: BaseException) -> BaseException:

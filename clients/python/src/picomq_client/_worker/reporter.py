@@ -24,6 +24,7 @@ from .contexts import Contexts
 from .job import Job
 from .leases import Lease
 from .options import ErrorListener
+from .steps.attempts import StepAttempt, current_attempt
 
 #: If `on_error` is this many reports behind, the others are logged.
 WAITING_MAX = 20_000
@@ -56,6 +57,18 @@ class Reporter:
             self.log_failure(error, job, may_still_succeed=may_still_succeed)
         else:
             self._contexts.run(error_tracker.in_current_scope(functools.partial(self._call, error, job)))
+
+    def report_step_failure(self, error: BaseException, attempt: StepAttempt, job: Job) -> None:
+        """Like `report_failure`, for what a step's function has raised. That is never the job's final failure."""
+        if self._on_error is not None:
+            self._contexts.run(error_tracker.in_current_scope(functools.partial(self._call, error, job, attempt)))
+            return
+        text = "queue %s: attempt %d of the step %r of job %s failed"
+        subject = (job.queue, attempt.number, attempt.step, job.ref)
+        if isinstance(error, RetryLater) and not attempt.is_last:
+            log.warning(f"{text}, and asks for a retry in %g s: %s", *subject, error.delay, error)
+        else:
+            log.warning(f"{text} for good" if attempt.is_last else f"{text}, and the step will be retried", *subject, exc_info=error)
 
     def log_failure(self, error: BaseException, job: Job, *, is_removed: bool = False, may_still_succeed: bool = False) -> None:
         """A job that was cancelled or purged is neither retried nor a dead letter."""
@@ -123,8 +136,9 @@ class Reporter:
                 if not self._waiting:
                     return
 
-    def _call(self, error: BaseException, job: Job | None) -> None:
+    def _call(self, error: BaseException, job: Job | None, attempt: StepAttempt | None = None) -> None:
         assert self._on_error is not None
+        set_variable(current_attempt, attempt)
         set_variable(is_in_error_listener, True)
         try:
             returned = self._on_error(error, job)

@@ -38,7 +38,9 @@ class _MemberHandling(Handling):
 
     def __init__(self, deps: AttemptDeps, lease: Lease, output: Output | None, message: Document) -> None:
         super().__init__(deps, lease, output)
-        self.job: Job = _JobWithoutSteps(deps.routes.transport, lease, message, self._cancellation, output, _refuse_steps)
+        self.job: Job = _JobWithoutSteps(
+            deps.routes.transport, lease, message, self._cancellation, output, _refuse_steps, deps.reporter.report_step_failure
+        )
         self.of_batch: Handling | None = None
         self.ending: Ending[object] = Ending()
 

@@ -6,16 +6,21 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from ..._concurrency.loops import Ending
+from ..._concurrency.loops import Ending, in_thread
 from ..._concurrency.variables import set_variable
 from ..._durations import Seconds
-from ..._errors import JobError
+from ..._errors import Halted, JobError, PermanentError, StepError
 from ..children.new_children import NewChildren
+from ..outcomes import only_error_of
 from . import checks, task_cancels, warnings
+from .attempts import StepAttempt, StepOptions, current_attempt
 from .calls import Call, CallType, ChildCall, Reply, Result, current_caller
 from .delivery import Delivery
 from .guard import NO_GUARD, StepGuard, StepRefused
@@ -24,56 +29,130 @@ from .guard import NO_GUARD, StepGuard, StepRefused
 current_step: contextvars.ContextVar[Call | None] = contextvars.ContextVar("picomq_step", default=None)
 
 
-def step(
-    delivery: Delivery, guard: StepGuard, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
-) -> Any:
-    call = Call("step", name, None)
-    delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
+@dataclass(frozen=True)
+class StepContext:
+    delivery: Delivery
+    guard: StepGuard
+    options: StepOptions
+    #: Passes what a step's function has raised to `on_error`, and blocks until that has ended.
+    report_failure: Callable[[BaseException, StepAttempt], None]
+
+
+class _FunctionRun:
+    """Is entered around one attempt of a step. If the block raises, the call's next reply says what its caller gets."""
+
+    def __init__(self, context: StepContext, call: Call, attempt: StepAttempt) -> None:
+        self._context = context
+        self._call = call
+        self._attempt = attempt
+        self._outer = (current_step.get(), current_attempt.get())
+        #: What the function has raised, if that must be reported and stored.
+        self._error: BaseException | None = None
+
+    def __enter__(self) -> None:
+        set_variable(current_step, self._call)
+        set_variable(current_attempt, self._attempt)
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        outer_step, outer_attempt = self._outer
+        set_variable(current_step, outer_step)
+        set_variable(current_attempt, outer_attempt)
+        delivery = self._context.delivery
+        if isinstance(error, asyncio.CancelledError | GeneratorExit):
+            delivery.cancel(self._call)
+            return False
+        if isinstance(error, StepRefused):
+            delivery.refuse(self._call, error)
+        elif error is not None and (failed := delivery.note_failure(self._call, self._attempt, only_error_of(error))) is not None:
+            self._attempt = failed
+            self._error = only_error_of(error)
+        return True
+
+    def end(self) -> None:
+        if self._error is None:
+            return
+        # On this thread, `on_error` would share the handler's database connections.
+        reporting = threading.Thread(target=contextvars.copy_context().run, args=(self._report, self._error), daemon=True)
+        try:
+            reporting.start()
+            reporting.join()
+        finally:
+            self._store_failure()
+
+    async def end_async(self) -> None:
+        if self._error is not None:
+            try:
+                # A cancel must not abort the requests of `on_error`.
+                await asyncio.shield(in_thread(partial(self._report, self._error)))
+            except asyncio.CancelledError:
+                self._context.delivery.cancel(self._call)
+                raise
+            self._store_failure()
+
+    def _report(self, error: BaseException) -> None:
+        """The error of an inner step has been reported already."""
+        if not isinstance(error, StepError) and not self._call.options.is_stopped():
+            self._context.report_failure(error, self._attempt)
+
+    def _store_failure(self) -> None:
+        assert self._error is not None
+        self._context.delivery.store_failure(self._call, self._attempt, self._error)
+        self._error = None
+
+
+def step(context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
+    delivery = context.delivery
+    call = _admit_step(context, name, None, function)
     reply = _next_reply(delivery, call)
-    if reply == "run":
-        with _running_function(delivery, call):
-            with _guard_of(call, guard).around_step(name):
-                value = function(*args, **kwargs)
-            checks.check_not_awaitable(name, value)
-            delivery.store_value(call, value)
-        reply = _next_reply(delivery, call)
-    elif call.ancestors and isinstance(reply, Result):
+    if call.ancestors and _is_value(reply):
         with _halting_if_refused(delivery, call):
-            guard.check_inner_replay(name)
+            context.guard.check_inner_replay(name)
+    while isinstance(reply, StepAttempt):
+        run = _FunctionRun(context, call, reply)
+        with run:
+            with _guard_of(call, context.guard).around_step(name):
+                value = function(*args, **kwargs)
+            _store_unless_awaitable(delivery, call, value)
+        run.end()
+        reply = _next_reply(delivery, call)
     return _unwrap(reply)
 
 
 async def step_async(
-    delivery: Delivery, guard: StepGuard, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+    context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
 ) -> Any:
-    call = Call("step", name, asyncio.get_running_loop())
-    delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
+    delivery = context.delivery
+    call = _admit_step(context, name, asyncio.get_running_loop(), function)
     with _watching_cancels(delivery, call):
         reply = await _next_reply_async(delivery, call)
-        if reply == "run":
-            with _running_function(delivery, call):
-                async with _guard_of(call, guard).around_async_step(name):
+        if call.ancestors and _is_value(reply):
+            with _halting_if_refused(delivery, call):
+                await context.guard.check_inner_replay_async(name)
+        while isinstance(reply, StepAttempt):
+            run = _FunctionRun(context, call, reply)
+            with run:
+                async with _guard_of(call, context.guard).around_async_step(name):
                     if await _confirm_start(delivery, call):
                         value = _call_and_warn_if_slow(delivery, call, function, args, kwargs)
                         while inspect.isawaitable(value):
                             value = await value
                         delivery.store_value(call, value)
+            await run.end_async()
             reply = await _next_reply_async(delivery, call)
-        elif call.ancestors and isinstance(reply, Result):
-            with _halting_if_refused(delivery, call):
-                await guard.check_inner_replay_async(name)
     return _unwrap(reply)
 
 
-def wait(delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object) -> Any:
+def wait(delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object, parse: object = None) -> Any:
     call = Call(call_type, name, None, default)
-    _admit_wait(delivery, call, duration)
+    _admit_wait(delivery, call, duration, parse)
     return _unwrap(_next_reply(delivery, call))
 
 
-async def wait_async(delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object) -> Any:
+async def wait_async(
+    delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object, parse: object = None
+) -> Any:
     call = Call(call_type, name, asyncio.get_running_loop(), default)
-    _admit_wait(delivery, call, duration)
+    _admit_wait(delivery, call, duration, parse)
     return _unwrap(await _next_reply_async(delivery, call))
 
 
@@ -101,6 +180,27 @@ def only_result(ends: list[Any]) -> Any:
     raise end
 
 
+def _admit_step(context: StepContext, name: str, loop: asyncio.AbstractEventLoop | None, function: object) -> Call:
+    call = Call("step", name, loop)
+
+    def take_options() -> None:
+        checks.check_function(name, function)
+        context.options.check(name)
+        call.options = context.options
+
+    context.delivery.admit(call, current_step.get(), take_options)
+    return call
+
+
+def _store_unless_awaitable(delivery: Delivery, call: Call, value: object) -> None:
+    try:
+        checks.check_not_awaitable(call.name, value)
+    except PermanentError as mistake:
+        delivery.refuse(call, mistake)
+    else:
+        delivery.store_value(call, value)
+
+
 def _admit_children(delivery: Delivery, call: ChildCall, encode: Callable[[], NewChildren]) -> None:
     """The children are encoded in the caller's context, which has the trace, and outside the delivery's lock."""
     encoded = Ending.of(encode)
@@ -111,8 +211,9 @@ def _admit_children(delivery: Delivery, call: ChildCall, encode: Callable[[], Ne
     delivery.admit(call, current_step.get(), take_children)
 
 
-def _admit_wait(delivery: Delivery, call: Call, duration: Seconds | None) -> None:
+def _admit_wait(delivery: Delivery, call: Call, duration: Seconds | None, parse: object) -> None:
     def read_duration() -> None:
+        checks.check_parser(call.name, parse)
         call.milliseconds = checks.wait_milliseconds(call.name, duration)
 
     delivery.admit(call, current_step.get(), read_duration)
@@ -146,7 +247,7 @@ def _halting_if_refused(delivery: Delivery, call: Call) -> Iterator[None]:
         yield
     except StepRefused as refusal:
         delivery.refuse(call, refusal)
-        raise
+        raise Halted(refusal) from None
 
 
 def _call_and_warn_if_slow(
@@ -159,24 +260,6 @@ def _call_and_warn_if_slow(
         seconds = time.monotonic() - started_at
         if seconds >= warnings.BLOCKING_SECONDS and not inspect.iscoroutinefunction(function):
             delivery.note_blocked_loop(call, function, seconds)
-
-
-@contextlib.contextmanager
-def _running_function(delivery: Delivery, call: Call) -> Iterator[None]:
-    """If the block raises, the call's next reply says what its caller gets."""
-    outer = current_step.get()
-    set_variable(current_step, call)
-    try:
-        yield
-    except (asyncio.CancelledError, GeneratorExit):
-        delivery.cancel(call)
-        raise
-    except StepRefused as refusal:
-        delivery.refuse(call, refusal)
-    except BaseException as error:
-        delivery.fail(call, error)
-    finally:
-        set_variable(current_step, outer)
 
 
 def _next_reply(delivery: Delivery, call: Call) -> Reply:
@@ -197,14 +280,20 @@ async def _next_reply_async(delivery: Delivery, call: Call) -> Reply:
     except asyncio.CancelledError:
         delivery.cancel(call)
         raise
-    if reply is delivery.halt and isinstance(call.caller, asyncio.Task):
+    if isinstance(reply, BaseException) and isinstance(call.caller, asyncio.Task):
         # A halt ends all waiting tasks, and the handler may await only the first. asyncio would log the others as never retrieved.
         call.caller.add_done_callback(lambda task: task.cancelled() or task.exception())
     return reply
 
 
+def _is_value(reply: Reply) -> bool:
+    return isinstance(reply, Result) and reply.error is None
+
+
 def _unwrap(reply: Reply) -> Any:
     if isinstance(reply, BaseException):
-        raise reply
+        raise Halted(reply) if isinstance(reply, Exception) else reply
     assert isinstance(reply, Result)
+    if reply.error is not None:
+        raise reply.error
     return reply.value

@@ -10,11 +10,14 @@ from typing import Literal, get_args
 
 from ..._concurrency.frames import clear_callers_after
 from ..._concurrency.loops import schedule_unless_closed
-from ..._errors import Snooze
+from ..._errors import Snooze, StepError
 from ..._json import Document
 from ..children.new_children import NewChildren
+from .attempts import NO_OPTIONS, StepAttempt
+from .handler_task import is_handler_task
 
-#: A step goes through `reading`, `ready`, `running`, `storing` and `held`. A wait is `parked` between storing its start and its end.
+#: A step goes through `reading`, `ready`, `running`, `storing` and `held`. A wait is `parked` between storing its start and its end, and
+#: a step between two attempts.
 #: A call whose result an earlier delivery has stored goes straight to `held`, where it waits for its turn.
 #: A wait for children is `calling` while it sends them, or looks for redriven ones.
 Phase = Literal["reading", "ready", "running", "calling", "storing", "parked", "held"]
@@ -27,10 +30,21 @@ MAIN_THREAD_WAKE_SECONDS = 0.2
 @dataclass(frozen=True)
 class Result:
     value: object
+    #: A step's stored failure, in place of a value.
+    error: StepError | None = None
 
 
-#: `run` tells the caller of a step to call its function.
-Reply = Literal["run"] | Result | BaseException
+@dataclass(frozen=True)
+class Overtaking:
+    """The first wait, call or failure that has ended beside an open step. `retries.py` says what follows from it."""
+
+    place: int
+    #: The tasks and threads that had open calls at that moment.
+    branches: frozenset[object]
+
+
+#: An attempt tells the caller of a step to call its function. An exception ends the call without an outcome.
+Reply = StepAttempt | Result | BaseException
 
 
 def current_caller() -> object:
@@ -51,6 +65,9 @@ class Call:
         #: The result of a wait that ends without a signal.
         self.default = default
         self.caller = current_caller()
+        #: Whether the caller is the handler's own task or thread, and not a branch.
+        self.is_from_handler = is_handler_task(self.caller)
+        self.options = NO_OPTIONS
         #: None before it is admitted, and after it has ended.
         self.phase: Phase | None = None
         #: The steps within whose functions this call was made.
@@ -61,10 +78,17 @@ class Call:
         self.is_cut_short = False
         #: What `Order.seen` was when the call was made.
         self.seen = 0
-        #: The place of the latest result before this call. None if a slow branch may have made it after results that once followed it.
-        self.preceding_place: int | None = None
         #: It may have lost a race: the handler has got a wait's result since the call, or any result since its function ended.
         self.is_overtaken = False
+        self.overtaking: Overtaking | None = None
+        #: Whether another branch has got any result while this step was open.
+        self.has_rival = False
+        #: The number of the last attempt that the step's backoff and `retries.py` have allowed.
+        self.allowed_attempt = 0
+        #: Whether its function has run in this delivery.
+        self.has_run = False
+        #: Whether the record that it is storing is a `retry`.
+        self.is_storing_retry = False
         #: A step that began while this one ran, and not because of any result. It may be the fallback after a timer of the handler's own.
         self.fallback_name: str | None = None
         #: What the cancel of a step counts as. It is set when the cancel is requested, so the function may still be running.
@@ -73,9 +97,9 @@ class Call:
         self.yields_to_new_tasks = False
         #: How long a wait lasts.
         self.milliseconds = 0
-        #: While it is parked, when its wait is over by the server's clock.
+        #: While it is parked, when its wait or backoff is over by the server's clock.
         self.parked_until = 0.0
-        #: While it is held, its result, the place of that in the records, and the record of a step's value or a wait's start.
+        #: While it is held, its result, the place of that in the records, and the record of a step's outcome or a wait's start.
         self.result = Result(None)
         self.place = 0
         self.start: Document = {}
@@ -85,6 +109,9 @@ class Call:
     def is_abandoned(self) -> bool:
         """Whether the handler seems to have no use for the result anymore."""
         return self.is_overtaken or any(call.cancelled_as is not None for call in (self, *self.ancestors))
+
+    def may_have_lost_race(self) -> bool:
+        return self.has_rival or self.fallback_name is not None or self.cancelled_as is not None
 
     def cancel_task(self) -> None:
         """It does nothing for a thread."""
@@ -144,6 +171,9 @@ class OpenCalls:
     def that_are(self, *phases: Phase) -> list[Call]:
         return [call for phase in phases for call in self._by_phase[phase]]
 
+    def every(self) -> list[Call]:
+        return self.that_are(*self._by_phase)
+
     def move(self, call: Call, phase: Phase | None) -> None:
         if call.phase is not None:
             del self._by_phase[call.phase][call]
@@ -152,7 +182,7 @@ class OpenCalls:
             self._by_phase[phase][call] = None
 
     def are_all_blocked(self, undecided_place: float) -> bool:
-        """Whether nothing is left but parked waits, results after this place, and the steps that contain them."""
+        """Whether nothing is left but parked calls, results after this place, and the steps that contain them."""
         if self.count("parked") == 0 or self.count("reading", "ready", "calling", "storing") > 0:
             return False
         if any(call.place <= undecided_place for call in self._by_phase["held"]):

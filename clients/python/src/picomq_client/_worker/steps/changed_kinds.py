@@ -22,7 +22,7 @@ def mistake_if_was_call(name: str, records: Records) -> PermanentError | None:
 
 def mistake_if_was_step(call: ChildCall, records: Records) -> PermanentError | None:
     """Call it before any child is sent."""
-    if call.children.count == 0 or records.find("value", call.name) is None or records.children.has_begun(call.name):
+    if call.children.count == 0 or records.outcome_of(call.name) is None or records.children.has_begun(call.name):
         return None
     # That is a change of the list, which has another remedy.
     if call.children.is_list and may_have_been_empty_list(call.name, records):

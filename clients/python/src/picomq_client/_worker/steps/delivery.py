@@ -1,37 +1,39 @@
 """Runs the steps, sleeps and waits of one delivery of a job. A handler may call them from several threads or tasks.
 
-A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts*, and the job goes to sleep, once
-nothing is left but parked waits and the handler has been quiet for a moment. It also halts if its lease is lost, if a step cannot be
-stored, or if the handler goes on after a step has failed. During the pause before a sleep, a job with children listens for their ends.
+A wait or a step's backoff that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts*, and the job
+goes to sleep, once nothing is left but parked calls and the handler has been quiet for a moment. It also halts if its lease is lost, if a
+step cannot be stored, or if the handler makes a mistake. During the pause before a sleep, a job listens for signals and its children.
 
 One lock guards the state, and is never held during a request or a step's function. This file has the events. Each ends with
 `Scheduler.advance`, which has the rules.
 
 Invariants:
-- A handler gets only values that are stored, in the order of their records, and as parsed JSON even in the run that has made them.
+- A handler gets only values and failures that are stored, in the order of their records, and parsed even in the run that has made them.
 - A step's function runs only if the job has room for its value.
 - After a halt, no step starts. Those that are running are still stored.
 - The halt is the delivery's outcome, whatever the handler catches or returns.
-- No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
-  and would then ship the order that this one has refunded.
-- A step has failed from the moment at which it is cancelled, unless it has lost a race.
+- No step starts after another was cancelled, until that one is tried again. A cancel is not stored, so a later delivery might not see it,
+  and would then ship the order that this one has refunded. That holds from the moment of the cancel, unless the step has lost a race.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import math
 import time
-from collections import deque
 from collections.abc import Callable, Iterator
-from concurrent.futures import CancelledError
+from dataclasses import replace
 
-from ..._errors import PermanentError
+from ..._errors import Halted, PermanentError, PicoError, Snooze
+from ..._json import encode_json
+from ..outcomes import is_final, only_error_of
 from . import checks, phases, task_cancels
+from .attempts import StepAttempt
 from .calls import Call, ChildCall, current_caller
+from .failures import find_unawaited
 from .scheduler import Scheduler
 from .state import DeliveryDeps, DeliveryState
-
-RETRIED_ERRORS_MAX = 10
 
 
 class Delivery:
@@ -39,12 +41,8 @@ class Delivery:
         self._state = DeliveryState(deps, self._tick, self._end_request, self._end_calling)
         self._scheduler = Scheduler(self._state, self._tick)
         self._used_names: set[str] = set()
-        #: The state forgets the error of a step that is tried again, but its traceback still has the handler's frames.
-        self._retried_errors: deque[BaseException] = deque(maxlen=RETRIED_ERRORS_MAX)
         #: What the checks of signals have raised, by the names under which a failed attempt reports them.
         self._signal_errors: dict[str, BaseException] = {}
-        #: Whether the handler has reached a skipped call after work of its own.
-        self._had_late_call = False
         #: Whether the worker has told the handler to stop, at a timeout or through `cancel_coroutines`.
         self._is_interrupted = False
 
@@ -63,6 +61,7 @@ class Delivery:
         state = self._state
         with self._event():
             self._note_caller()
+            call.is_from_handler = call.is_from_handler or call.caller is state.deps.handler_thread
             state.quiet.note_activity()
             follows_own_work = outer is None and state.has_branches and not state.turns.is_under_way()
             state.turns.note_call(call)
@@ -75,17 +74,13 @@ class Delivery:
                 state.refuse(call, error)
                 return
             self._used_names.add(call.name)
-            if call.name in state.raised:
-                self._retried_errors.append(state.raised.pop(call.name))
             for ancestor in call.ancestors:
                 ancestor.inner_names.append(call.name)
             if follows_own_work and state.order.was_skipped(call.name):
-                self._had_late_call = True
                 state.warnings.late_call(call.name)
             if len(state.calls) > len(call.ancestors):
                 state.warnings.note_concurrent_calls()
             call.seen = state.order.seen
-            call.preceding_place = None if self._had_late_call else call.seen - 1
             # The threads of a pool reach their steps one after another, even if they have started together.
             if follows_own_work and (call.loop is not None or call.caller is state.deps.handler_thread):
                 state.warnings.note_possible_fallback(call, state.calls.that_are("running"))
@@ -102,12 +97,12 @@ class Delivery:
             return len(self._state.calls) > len(call.ancestors) + 1
 
     def confirm_start(self, call: Call) -> bool:
-        """Returns False, and refuses the call, if another step has failed through a cancel since this one was admitted."""
+        """Returns False, and refuses the call, if another step has been cancelled since this one was admitted."""
         state = self._state
         with state.changed:
-            if not state.has_cancelled_step():
+            if not state.cancelled_names:
                 return True
-            state.refuse(call, state.halt or state.explain_failure())
+            state.refuse(call, state.halt or state.explain_cancel())
             self._scheduler.advance()
             return False
 
@@ -120,12 +115,8 @@ class Delivery:
         except PermanentError as error:
             encoded = error
         with self._event():
-            self._forget_inner_failures(call)
-            # Other code has cancelled only a scope within the function.
-            if call.cancelled_as is not None and task_cancels.is_withdrawn(call.caller):
-                call.cancelled_as = None
-                state.failures.pop(call.name, None)
-            if state.records.find("value", call.name) is not None:
+            self._end_function(call)
+            if state.records.outcome_of(call.name) is not None:
                 phases.look_up(state, call)
             # A function that has seen the job cancelled may have returned early, and half a value would be replayed in every delivery.
             elif call.is_cut_short or state.deps.cancellation.was_seen:
@@ -134,24 +125,40 @@ class Delivery:
                 state.refuse(call, encoded)
             else:
                 state.warnings.note_value(call)
-                phases.store(state, call, "step", value=encoded)
+                phases.store(state, call, "step", value=encoded, used=encode_json(state.used_by(call)))
 
-    def fail(self, call: Call, error: BaseException) -> None:
-        """Call it if a step's function has raised."""
+    def note_failure(self, call: Call, attempt: StepAttempt, error: BaseException) -> StepAttempt | None:
+        """Call it if a step's function has raised. Returns the failed attempt if the caller must pass that to `store_failure`."""
         state = self._state
         with self._event():
-            if state.records.find("value", call.name) is not None:
-                self._forget_inner_failures(call)
+            self._end_function(call)
+            state.failures.note_raised(call.name, error)
+            if state.records.outcome_of(call.name) is not None:
                 phases.look_up(state, call)
-            elif call.is_cut_short:
-                state.refuse(call, state.halt or error)
-            else:
+            elif call.is_cut_short or state.deps.cancellation.was_seen or state.lease.loss is not None:
+                state.refuse(call, state.halt or state.lease_lost())
+            elif not isinstance(error, Exception):
+                state.refuse(call, error)
+            # The function has turned its cancel into another error.
+            elif call.cancelled_as is not None:
                 self._give_up(call)
-                is_stopped_loser = call.is_overtaken and isinstance(error, CancelledError)
-                if not is_stopped_loser and call.cancelled_as is None:
-                    state.failures[call.name] = error
-                state.raised.setdefault(call.name, error)
-                call.reply(error)
+                call.reply(asyncio.CancelledError())
+            elif state.is_succeeding and not state.is_left_to_worker(call):
+                self._warn_of_dropped_step(call)
+                self._give_up(call)
+                call.reply(checks.handler_ended())
+            else:
+                return replace(attempt, is_last=attempt.is_last or is_final(error) or call.options.is_stopped())
+            return None
+
+    def store_failure(self, call: Call, attempt: StepAttempt, error: BaseException) -> None:
+        with self._event():
+            # Its next attempt makes these calls again.
+            self._used_names.difference_update(call.inner_names)
+            if self._state.records.outcome_of(call.name) is None:
+                phases.store_failure(self._state, call, error, attempt.number, is_last=attempt.is_last)
+            else:
+                phases.look_up(self._state, call)
 
     def refuse(self, call: Call, reason: BaseException) -> None:
         """Call it if a step's function must not run, or its stored value must not be used."""
@@ -175,7 +182,7 @@ class Delivery:
                 call.cancelled_as = "loser"
             else:
                 call.cancelled_as = "failure"
-                state.failures.setdefault(call.name, checks.cancelled(call.name))
+                state.cancelled_names.append(call.name)
 
     def cancel(self, call: Call) -> None:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
@@ -219,13 +226,56 @@ class Delivery:
             unawaited = [call.name for call in state.undecided_calls if call.seen == state.order.seen and not call.ancestors]
             if unawaited and state.is_succeeding:
                 state.warnings.unawaited_call(min(unawaited))
+            for step in state.calls.every():
+                if step.type != "step" or step.ancestors or not state.is_succeeding:
+                    continue
+                if not step.may_have_lost_race():
+                    state.left_to_worker.add(step)
+                elif step.phase == "parked":
+                    self._warn_of_dropped_step(step)
+
+    def note_error(self, error: BaseException) -> None:
+        """Call it if the handler has raised."""
+        state = self._state
+        with state.changed:
+            # A mistake is reported with the frames of the handler that has made it.
+            carrier = only_error_of(error)
+            if isinstance(carrier, Halted) and state.halt is not None and carrier.args[0] is state.halt:
+                state.halt.__traceback__ = carrier.__traceback__
+            if (failure := state.failures.behind(error)) is not None:
+                state.used_count_max = failure.call.place
+            elif (name := state.children.call_that_gave(carrier)) is not None:
+                state.used_count_max = state.records.children.place_of(name) or 0
+
+    def raise_unawaited_failure(self) -> None:
+        """Call it after `drain`, if the handler has returned."""
+        with self._state.changed:
+            given = list(self._state.failures.given)
+        if (error := find_unawaited(given)) is not None:
+            raise error
+
+    def reopen_failures(self, error: BaseException) -> None:
+        """Call it if the job is about to die of this error. A redrive then runs those failed steps again on which nothing depends.
+
+        The server decides that from the records. A function that has run after a failure may be its compensation even without a record,
+        and so may whatever a halt has interrupted.
+        """
+        state = self._state
+        with state.changed:
+            names = [record["name"] for record in state.records.failures() if record["index"] >= state.seen_by_functions]
+            if error is state.halt or state.lease.loss is not None:
+                return
+        try:
+            state.log.reopen(names)
+        except PicoError as failure:
+            state.warnings.unopened_failures(failure)
 
     def end_if_only_losers_run(self) -> bool:
         """Call it when the handler has returned. If steps still run, and a wait has ended since each began, no other can start anymore."""
         state = self._state
         with state.changed:
             running = state.calls.that_are("running")
-            if state.handler_state != "running" or not running or not all(step.is_overtaken for step in running):
+            if state.handler_state != "running" or state.left_to_worker or not running or not all(step.is_overtaken for step in running):
                 return False
             state.handler_state = "draining"
             return True
@@ -239,7 +289,7 @@ class Delivery:
             state.warnings.note_handler_end()
             state.listener.note_sleep()
             self._scheduler.advance()
-            if was_halted or state.failures:
+            if was_halted or state.cancelled_names or state.used_count_max < math.inf:
                 self._wait_for_needed_values()
             # A handler that has given up on a step, for example after a timeout of its own, must not keep its job while that hangs.
             timeout = state.lease.milliseconds / 1000
@@ -247,7 +297,9 @@ class Delivery:
                 state.halt_with(checks.handler_ended())
             self.wait_for_sends()
             # A step that has had its effect and cannot be stored must not run again, whatever else has failed.
-            return state.halt if was_halted or isinstance(state.halt, PermanentError) else None
+            if was_halted or isinstance(state.halt, PermanentError):
+                return state.halt
+            return state.halt if state.left_to_worker and isinstance(state.halt, Snooze) else None
 
     def _wait_for_needed_values(self) -> None:
         """The next delivery needs the values of the steps that are running, unless they have lost a race or were cancelled."""
@@ -264,7 +316,7 @@ class Delivery:
             state.changed.wait_for(has_values)
 
     def prepare_snooze(self) -> None:
-        """Call it before any snooze. The end of a call that the handler has got must not cut that short."""
+        """Call it before any snooze. A signal or the end of a call that the handler has got must not cut that short."""
         self._state.listener.remove_wake()
 
     def position_of_signal(self, name: str) -> int | None:
@@ -286,18 +338,23 @@ class Delivery:
             for reported_name, raised in self._signal_errors.items():
                 if is_or_contains(error, raised):
                     return reported_name
-            unresolved = next(iter(state.failures), None)
-            return next((name for name, raised in state.raised.items() if raised is error), unresolved)
+            if (halting_name := next((name for name, raised in state.raised.items() if raised is error), None)) is not None:
+                return halting_name
+            if (failure := state.failures.behind(error)) is not None:
+                return failure.error._origin
+            # The handler has caught a failure, and raised without starting another step.
+            unhandled = (each.error._origin for each in reversed(state.failures.given) if each.call.place >= state.seen_by_functions)
+            return next(iter(state.cancelled_names), None) or next(unhandled, None)
 
     def take_errors(self) -> list[BaseException]:
         """Call it when the attempt is over. Returns what the handler's calls have raised, and forgets all but the halt."""
         state = self._state
         with state.changed:
-            errors = [*state.raised.values(), *state.failures.values(), *self._retried_errors, *self._signal_errors.values()]
+            errors = [*state.raised.values(), *state.failures.take_errors(), *self._signal_errors.values()]
             self._signal_errors.clear()
-            self._retried_errors.clear()
             state.raised.clear()
-            state.failures.clear()
+            if isinstance(state.halt, Snooze):
+                state.halt.__cause__ = None
             return errors
 
     # What the worker's timeout needs.
@@ -349,23 +406,33 @@ class Delivery:
         if state.handler_state == "draining" and not call.ancestors:
             raise checks.handler_ended()
         # A cancelled step can be tried again only once it has ended.
-        if any(name == call.name and name in self._used_names for name in state.failures):
-            raise state.explain_failure()
+        if call.name in state.cancelled_names and call.name in self._used_names:
+            raise state.explain_cancel()
         checks.check_name(call.name, self._used_names)
-        state.failures.pop(call.name, None)
-        if state.failures:
-            raise state.explain_failure()
+        self._forget_cancels([call.name])
+        if state.cancelled_names:
+            raise state.explain_cancel()
+
+    def _end_function(self, step: Call) -> None:
+        self._forget_cancels(step.inner_names)
+        # Other code has cancelled only a scope within the function.
+        if step.cancelled_as is not None and task_cancels.is_withdrawn(step.caller):
+            step.cancelled_as = None
+            self._forget_cancels([step.name])
 
     def _give_up(self, call: Call) -> None:
         """The handler may make the call again."""
-        self._forget_inner_failures(call)
+        self._forget_cancels(call.inner_names)
         self._used_names.difference_update([call.name, *call.inner_names])
         self._state.calls.move(call, None)
         self._state.quiet.note_activity()
 
-    def _forget_inner_failures(self, call: Call) -> None:
-        for name in call.inner_names:
-            self._state.failures.pop(name, None)
+    def _forget_cancels(self, names: list[str]) -> None:
+        self._state.cancelled_names = [name for name in self._state.cancelled_names if name not in names]
+
+    def _warn_of_dropped_step(self, step: Call) -> None:
+        if step.overtaking is None and step.cancelled_as is None and not step.options.is_stopped():
+            self._state.warnings.dropped_step(step.name, self._state.failures.last_raised_by(step.name))
 
     # What happens between calls.
 
@@ -398,7 +465,7 @@ class Delivery:
                 state.refuse(call, checks.permanent_if_rejected(call.name, error))
         else:
             state.replay.note_response()
-            signalled = [call for call in state.calls.that_are("parked") if state.has_end(call)]
+            signalled = [call for call in state.calls.that_are("parked") if state.has_news_for(call)]
             if signalled:
                 state.note_end_of_waiting()
             for call in [*written, *signalled, *state.calls.that_are("ready", "reading")]:

@@ -8,7 +8,7 @@ from ..._errors import PermanentError
 
 
 class StepRefused(PermanentError):
-    """Raised by a guard. It halts the delivery, so the job becomes a dead letter even if the handler catches it."""
+    """Raised by a guard. It halts the delivery, and the job becomes a dead letter."""
 
 
 class StepGuard:

@@ -1,9 +1,9 @@
-"""Lets a job hear of its children's ends while it pauses before a sleep, so that its handler goes on in the same delivery.
+"""Lets a job hear of its signals and its children's ends while it pauses before a sleep, so that its handler goes on in the same delivery.
 
 That is only a shortcut: after any failure the job goes to sleep, and is woken as usual. `docs/reference/calls.md` has the protocol.
 
-The end of a call also leaves a *wake* on the server, which cuts the job's next snooze short. A request that listens removes that wake if it
-names all of the job's records.
+A signal or the end of a call also leaves a *wake* on the server, which cuts the job's next snooze short. A request that listens removes
+that wake if it names all of the job's records.
 
 Invariants:
 - A request names only records that the worker has acted on. Otherwise the job could sleep for a call that has ended, and never be woken.
@@ -44,13 +44,13 @@ class Listener:
         #: The number of records with which the job has decided to sleep.
         self._count_at_sleep: int | None = None
 
-    def listen(self, seconds_left: float) -> None:
-        """Call it at each tick of a pause. One that has only sleeps listens too if a call has ended, because that removes the wake."""
+    def listen(self, seconds_left: float, *, waits_for_signal: bool) -> None:
+        """Call it at each tick of a pause. One that has only sleeps listens too after a wake, because that removes it."""
         log = self._log
         if seconds_left <= 0 or self._is_in_flight or log.count == self._answered_count or not self._is_wanted():
             return
-        has_had_open_call = log.count_at_call_end > 0 or log.records.children.has_open_call()
-        if has_had_open_call and self._routes.listen_slots.acquire(blocking=False):
+        may_be_woken = waits_for_signal or log.count_at_wake > 0 or log.records.children.has_open_call()
+        if may_be_woken and self._routes.listen_slots.acquire(blocking=False):
             known_count = log.count
             wait_ms = min(math.ceil(seconds_left * 1000), WAIT_MS_MAX)
             start_in_thread(lambda: self._wait_for_news(known_count, wait_ms))
@@ -65,7 +65,7 @@ class Listener:
         """Call it before a snooze, and without the lock, because it blocks. If it fails, the job only wakes too early once."""
         with self._lock:
             known_count = self._count_at_sleep or 0
-            has_wake = self._confirmed_count < self._log.count_at_call_end <= known_count
+            has_wake = self._confirmed_count < self._log.count_at_wake <= known_count
         if has_wake and self._lease.loss is None:
             self._request(known_count, 0)
 

@@ -5,11 +5,15 @@ A call with children is a step while it sends them, and then a wait that only th
 
 from __future__ import annotations
 
+import math
 import time
 
+from ..._durations import to_milliseconds
+from ..._errors import RetryLater
 from ..._json import Document, encode_json
-from . import checks
-from .calls import Call, ChildCall, Result
+from . import checks, stored_errors
+from .attempts import StepAttempt
+from .calls import Call, ChildCall, Overtaking, Result
 from .changed_kinds import mistake_if_was_call
 from .state import DeliveryState
 
@@ -25,7 +29,7 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
         _look_up_children(state, call, is_confirmed)
         return
     responded_at = state.log.responded_at
-    start = state.records.find("value" if call.type == "step" else "start", call.name)
+    start = state.records.outcome_of(call.name) if call.type == "step" else state.records.find("start", call.name)
     end = start if call.type == "step" else state.records.find("end", call.name)
     if start is not None and end is not None:
         _hold(state, call, start, end)
@@ -37,12 +41,30 @@ def look_up(state: DeliveryState, call: Call, is_confirmed: bool = False) -> Non
     elif start is not None:
         call.parked_until = (start["atMs"] + start["ms"]) / 1000
         state.calls.move(call, "parked")
+    elif call.type == "step" and _needs_backoff(state, call):
+        _park_step(state, call)
     elif end is not None and _stands_for_start(state, end):
         _hold(state, call, end, end)
     elif call.type == "step" and not is_confirmed and time.monotonic() - responded_at > CONFIRMED_SECONDS:
         _read_for(state, call)
     else:
         state.calls.move(call, "ready")
+
+
+def _needs_backoff(state: DeliveryState, step: Call) -> bool:
+    failed_count = state.records.failed_attempt_count(step.name)
+    return failed_count > 0 and step.allowed_attempt <= failed_count
+
+
+def _park_step(state: DeliveryState, step: Call) -> None:
+    step.parked_until = state.records.backoff_end_of(step.name)
+    state.calls.move(step, "parked")
+
+
+def end_backoff(state: DeliveryState, step: Call) -> None:
+    step.allowed_attempt = state.records.failed_attempt_count(step.name) + 1
+    step.overtaking = None
+    look_up(state, step)
 
 
 def _stands_for_start(state: DeliveryState, early_signal: Document) -> bool:
@@ -62,11 +84,12 @@ def _read_for(state: DeliveryState, call: Call) -> None:
 def begin(state: DeliveryState, call: Call) -> None:
     """A wait's start is stored even after its signal, because it shows when the handler could first have had that."""
     has_room = state.has_room()
-    if isinstance(call, ChildCall):
+    if (mistake := _mistake_if_in_step(state, call)) is not None:
+        state.refuse(call, mistake)
+    elif isinstance(call, ChildCall):
         _begin_children(state, call)
     elif has_room and call.type == "step":
-        state.calls.move(call, "running")
-        call.reply("run")
+        _begin_attempt(state, call)
     elif has_room:
         store(state, call, call.type, ms=encode_json(call.milliseconds))
     elif call.type != "step" and (signal := state.records.find("end", call.name)) is not None:
@@ -75,7 +98,44 @@ def begin(state: DeliveryState, call: Call) -> None:
         state.refuse(call, checks.no_room(call.name))
 
 
+def _mistake_if_in_step(state: DeliveryState, call: Call) -> Exception | None:
+    """Call it for a call that has no record. One that an earlier release has begun inside a step may go on."""
+    outer = next((ancestor for ancestor in reversed(call.ancestors) if ancestor.phase == "running"), None)
+    if outer is None or call.type == "step" or state.records.children.has_begun(call.name):
+        return None
+    return checks.wait_in_step(call.name, outer.name)
+
+
+def _begin_attempt(state: DeliveryState, step: Call) -> None:
+    failed_count = state.records.failed_attempt_count(step.name)
+    may_be_repeat = failed_count > 0 or not state.lease.is_first_delivery
+    if step.options.is_stopped():
+        store_failure(state, step, checks.stopped(), max(failed_count, 1), is_last=True)
+    elif step.overtaking is not None and step.options.stop is None and may_be_repeat:
+        _park_step(state, step)
+    else:
+        limit = step.options.attempts_max or state.lease.attempts_max or math.inf
+        state.seen_by_functions = max(state.seen_by_functions, step.seen)
+        step.has_run = True
+        state.calls.move(step, "running")
+        step.reply(StepAttempt(state.lease, step.name, failed_count + 1, is_last=failed_count + 1 >= limit))
+
+
+def store_failure(state: DeliveryState, step: Call, error: BaseException, attempt: int, *, is_last: bool) -> None:
+    used = state.used_by(step)
+    # A function that only passes another step's failure on has not acted on it.
+    if (passed := state.failures.behind(error)) is not None and passed.error is error:
+        used = min(used, max(step.seen, passed.call.place))
+    if is_last:
+        store(state, step, "failed", value=encode_json(stored_errors.failed_value(attempt, error)), used=encode_json(used))
+        return
+    value = stored_errors.retry_value(attempt, error, step.options.backoff_milliseconds())
+    delay = {"ms": encode_json(to_milliseconds(error.delay))} if isinstance(error, RetryLater) else {}
+    store(state, step, "retry", value=encode_json(value), used=encode_json(used), **delay)
+
+
 def store(state: DeliveryState, call: Call, record_type: str, **members: bytes) -> None:
+    call.is_storing_retry = record_type == "retry"
     state.calls.move(call, "storing")
     state.log.store(call, record_type, **members)
 
@@ -83,7 +143,10 @@ def store(state: DeliveryState, call: Call, record_type: str, **members: bytes) 
 def _hold(state: DeliveryState, call: Call, start: Document, end: Document) -> None:
     call.start = start
     call.place = max(start["index"], end["index"])
-    call.result = Result(call.default if end["type"] == "elapsed" else end.get("value"))
+    if end["type"] == "failed":
+        call.result = Result(None, stored_errors.to_step_error(end))
+    else:
+        call.result = Result(call.default if end["type"] == "elapsed" else end.get("value"))
     state.calls.move(call, "held")
 
 
@@ -91,12 +154,29 @@ def give(state: DeliveryState, call: Call) -> None:
     state.order.note_given(call.place)
     state.calls.move(call, None)
     state.quiet.note_activity()
+    if call.result.error is not None:
+        state.failures.note_given(call.result.error, call, is_after_return=call in state.left_to_worker)
     if not call.ancestors:
-        unfinished = [] if call.type == "step" else state.calls.that_are("reading", "ready", "running")
-        for other in [*unfinished, *state.calls.that_are("storing", "held")]:
-            other.is_overtaken = True
+        _note_winner(state, call)
     call.reply(call.result)
     state.turns.begin(call, len(state.calls))
+
+
+def _note_winner(state: DeliveryState, winner: Call) -> None:
+    """Any result may have ended a race with the calls that are still open."""
+    others = state.calls.every()
+    is_race_possible = not winner.is_from_handler and state.handler_state != "draining"
+    overtaking = None
+    if is_race_possible and (winner.type != "step" or winner.result.error is not None) and any(other.type == "step" for other in others):
+        overtaking = Overtaking(winner.place, frozenset(call.caller for call in (winner, *others)))
+    for other in others:
+        has_result = other.phase == "held" or (other.phase == "storing" and not other.is_storing_retry)
+        is_unfinished = other.type == "step" or other.phase in ("reading", "ready")
+        if has_result or (winner.type != "step" and is_unfinished):
+            other.is_overtaken = True
+        if other.type == "step":
+            other.has_rival = other.has_rival or is_race_possible
+            other.overtaking = other.overtaking or overtaking
 
 
 def _look_up_children(state: DeliveryState, call: ChildCall, is_confirmed: bool) -> None:
@@ -111,7 +191,7 @@ def _look_up_children(state: DeliveryState, call: ChildCall, is_confirmed: bool)
         _read_for(state, call)
     elif (mistake := state.children.mistake_in_list(call)) is not None:
         state.refuse(call, mistake)
-    elif start is not None and place is not None and (is_empty or state.has_end(call)):
+    elif start is not None and place is not None and (is_empty or state.has_news_for(call)):
         _hold_unless_redriven(state, call, start, place)
     # A call whose sends were cut short has no record, and is parked until the delivery halts.
     elif start is not None or not call.is_new:
@@ -125,8 +205,8 @@ def _look_up_children(state: DeliveryState, call: ChildCall, is_confirmed: bool)
 
 
 def _begin_children(state: DeliveryState, call: ChildCall) -> None:
-    if state.has_cancelled_step():
-        state.refuse(call, state.explain_failure())
+    if state.cancelled_names:
+        state.refuse(call, state.explain_cancel())
     elif not state.has_room():
         state.refuse(call, checks.no_room(call.name))
     elif call.children.count == 0:
@@ -142,8 +222,9 @@ def send_although_cancelled(state: DeliveryState, call: ChildCall) -> None:
     """A cancel only stops the wait. In a replay, a stored timeout wins its race before the sends have begun."""
     if call.phase not in ("reading", "ready") or state.log.responded_at is None or state.has_stored_call(call.name):
         return
-    may_start = state.halt is None and not state.failures and state.has_room() and call.name not in state.children.busy_names
-    if may_start and call.children.count > 0 and state.children.mistake_in_list(call) is None:
+    may_start = state.halt is None and not state.cancelled_names and state.has_room() and call.name not in state.children.busy_names
+    is_valid = _mistake_if_in_step(state, call) is None and call.children.count > 0
+    if may_start and is_valid and state.children.mistake_in_list(call) is None:
         state.children.start_sending(call)
 
 

@@ -17,7 +17,7 @@ KINDS: dict[str, Kind] = {"step": "value", "wait": "start", "sleep": "start", "s
 
 @dataclass(frozen=True)
 class RecordedCall:
-    """A call that some delivery has made, as a step's value or a wait's start shows."""
+    """A call that some delivery has made, as a step's record or a wait's start shows."""
 
     name: str
     #: The first place that the handler had not been given when it made the call. Without a mark, only the record's position tells.
@@ -31,22 +31,44 @@ class Records:
 
     def __init__(self) -> None:
         self.calls: list[RecordedCall] = []
-        #: The highest place of a result. A place is the index of a step's value, or of the later of a wait's start and end.
+        #: The highest place of a result. A place is the index of a step's outcome, or of the later of a wait's start and end.
         self.last_place = -1
         self.children = CallRecords()
-        #: The number of records that count against the job's limit, which the ends of children do not.
+        #: The number of records that count against the job's limit, which retries and the ends of children do not.
         self.limited_count = 0
         self._count = 0
-        self._last_used_place = -1
+        self._used_count = 0
         self._step_places: list[int] = []
         #: The first record of each kind and name, which is the one that counts.
         self._first: dict[tuple[Kind, str], Document] = {}
+        #: The last `retry` or `failed` record of each step, unless that has been reopened since.
+        self._failed_attempts: dict[str, Document] = {}
+        #: When the backoff of each step that has one ends, in seconds by the server's clock.
+        self._backoff_ends: dict[str, float] = {}
         self._last_unmarked_index = -1
         #: The number of signals that came before their waits.
         self.early_signal_count = 0
 
     def find(self, kind: Kind, name: str) -> Document | None:
         return self._first.get((kind, name))
+
+    def outcome_of(self, name: str) -> Document | None:
+        """Returns a step's final failure, or else its value. A worker that has lost its lease may store a value after the failure."""
+        last = self._failed_attempts.get(name)
+        return last if last is not None and last["type"] == "failed" else self.find("value", name)
+
+    def failures(self) -> list[Document]:
+        """Returns the `failed` records that count, latest first."""
+        failed = (record for record in self._failed_attempts.values() if record["type"] == "failed")
+        return sorted(failed, key=lambda record: -record["index"])
+
+    def failed_attempt_count(self, name: str) -> int:
+        last = self._failed_attempts.get(name)
+        return 0 if last is None else int(last["value"]["attempt"])
+
+    def backoff_end_of(self, name: str) -> float:
+        """Returns 0 if the step has no backoff, or a user has ended that."""
+        return self._backoff_ends.get(name, 0)
 
     def last_step_place(self) -> int:
         return self._step_places[-1] if self._step_places else -1
@@ -62,7 +84,13 @@ class Records:
             if self.children.place_of(name) == index:
                 self.last_place = index
             return
-        self.limited_count += 1
+        if record["type"] != "retry":
+            self.limited_count += 1
+        if record["type"] in ("retry", "failed", "reopened"):
+            self._add_failure({**record, "index": index})
+            return
+        if record["type"] == "elapsed" and self._backoff_ends.pop(name, None) is not None:
+            return
         if kind is None or (kind, name) in self._first:
             return
         if kind == "end" and self.find("start", name) is None:
@@ -72,7 +100,7 @@ class Records:
         # A round only continues a call, whose own record says what it depends on.
         is_round = parts is not None and parts["suffix"] == "redriven"
         if kind != "end" and not is_round:
-            self._last_used_place = max(self._last_used_place, record.get("seen", index + 1) - 1)
+            self._note_use(self._first[kind, name])
         if kind == "value":
             self._step_places.append(index)
         if kind == "call":
@@ -87,18 +115,36 @@ class Records:
         if kind == "value" or (("start", name) in self._first and ("end", name) in self._first):
             self.last_place = index
 
-    def may_depend_on(self, name: str, preceding_place: int | None) -> bool:
-        """Whether a record may depend on the result of this call of children.
+    def _add_failure(self, record: Document) -> None:
+        name = record["name"]
+        self._backoff_ends.pop(name, None)
+        if record["type"] == "reopened":
+            self._failed_attempts.pop(name, None)
+            return
+        self._note_use(record)
+        if name not in self._failed_attempts:
+            self.calls.append(RecordedCall(name, record.get("seen", record["index"] + 1), record.get("outer")))
+        self._failed_attempts[name] = record
+        if record["type"] == "retry":
+            self._backoff_ends[name] = (record["atMs"] + record["ms"]) / 1000
+        else:
+            self._step_places.append(record["index"])
+            self.last_place = record["index"]
 
-        That is so for any call that was made after the handler got the result, and for a later value of a step, whose function may have
-        awaited it. The exception is the step at `preceding_place`, whose value has led to this call, so a deployment has added it above.
-        That does not follow if the call was first made within a step.
-        """
+    def _note_use(self, record: Document) -> None:
+        """Without `used`, a step's function may have awaited any result that was stored before its own."""
+        if "used" in record:
+            count = record["used"]
+        elif "seen" in record and record["type"] != "step":
+            count = record["seen"]
+        else:
+            count = record["index"]
+        self._used_count = max(self._used_count, count)
+
+    def may_depend_on(self, name: str) -> bool:
+        """Whether a record may depend on the result of this call of children."""
         place = self.children.place_of(name)
-        if place is None:
-            return False
-        added_place = preceding_place if self._first["call", name].get("outer") is None else None
-        return self._last_used_place >= place or any(other > place and other != added_place for other in self._step_places)
+        return place is not None and self._used_count > place
 
     def wait_ended_after(self, place: int) -> str | None:
         """Returns the name of a sleep or a wait that has ended after this place."""

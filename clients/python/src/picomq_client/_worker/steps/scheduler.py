@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Callable
 
 from ..._concurrency.alarm import Alarm
 from ..._errors import Snooze
-from . import checks, phases
+from . import checks, phases, retries
 from .calls import Call
 from .quiet import TICK_SECONDS
 from .state import DeliveryState
 
 SLEEP_AFTER_SECONDS_DEFAULT = 0.25
-#: This many waits may end during the pause before a sleep. Then the job does sleep, or a loop of short sleeps would keep its slot.
+#: This many waits and backoffs may end during the pause before a sleep. Then the job does sleep, or a loop would keep its slot.
 #: For the same reason, a job stops listening for its children once its pauses have lasted as long as this many whole ones.
 SHORT_WAITS_MAX = 4
 
@@ -36,7 +37,8 @@ class Scheduler:
                 state.refuse(call, state.lease_lost())
         seconds = self._give_next_result()
         if state.halt is None:
-            seconds = min(seconds, self._begin_ready_calls(), self._watch_parked_waits(), self._sleep_if_blocked())
+            seconds = min(seconds, self._begin_ready_calls(), self._watch_parked_waits())
+            seconds = min(seconds, self._watch_parked_steps(), self._sleep_if_blocked())
         if state.halt is not None:
             behind_redrive = [call for call in state.calls.that_are("held") if call.place > state.undecided_place()]
             for call in [*state.calls.that_are("reading", "ready", "parked"), *behind_redrive]:
@@ -76,7 +78,7 @@ class Scheduler:
         """A delivery that had lost its lease may have stored a step that this one is still running, and cannot abandon."""
         state = self._state
         for step in state.calls.that_are("running"):
-            value = state.records.find("value", step.name)
+            value = state.records.outcome_of(step.name)
             is_earlier = value is not None and value["index"] < call.place
             # A function that is itself waiting could never end.
             if is_earlier and not any(step in each.ancestors for each in state.calls.that_are("held", "parked")):
@@ -105,7 +107,8 @@ class Scheduler:
     def _watch_parked_waits(self) -> float:
         state = self._state
         # If the job wakes after several deadlines, the earliest must still win a race.
-        for call in sorted(state.calls.that_are("parked"), key=lambda each: each.parked_until):
+        waits = (call for call in state.calls.that_are("parked") if call.type != "step")
+        for call in sorted(waits, key=lambda each: each.parked_until):
             seconds = max(call.parked_until - state.log.server_time(), state.turns.seconds_before(call))
             if seconds > 0:
                 return min(seconds, state.log.poll())
@@ -117,26 +120,75 @@ class Scheduler:
             phases.store(state, call, "elapsed")
         return math.inf
 
+    def _watch_parked_steps(self) -> float:
+        state = self._state
+        seconds = math.inf
+        if state.halt is not None:
+            return seconds
+        for step in self._steps_in_backoff():
+            if step.options.is_stopped():
+                phases.store_failure(state, step, checks.stopped(), state.records.failed_attempt_count(step.name), is_last=True)
+            elif (seconds_left := retries.seconds_before_attempt(state, step)) > 0:
+                # Nothing announces that a stop event is set.
+                seconds = min(seconds, seconds_left, state.log.poll(), math.inf if step.options.stop is None else TICK_SECONDS)
+            elif self._may_end_backoff(step):
+                state.note_end_of_waiting()
+                # Each attempt has the worker's whole timeout, even if other branches have run during its backoff.
+                state.waited_until = time.monotonic()
+                state.quiet.note_activity()
+                phases.end_backoff(state, step)
+                seconds = 0
+        return seconds
+
+    def _steps_in_backoff(self) -> list[Call]:
+        state = self._state
+        return [call for call in state.calls.that_are("parked") if call.type == "step" and not retries.is_held_back(state, call)]
+
+    def _may_end_backoff(self, step: Call) -> bool:
+        """A backoff that has passed during the job's sleep is no short wait, and so a delivery always gets further."""
+        if not step.has_run or not self._state.is_blocked():
+            return True
+        # A stopping worker leaves further attempts to the next delivery.
+        if self._short_wait_count >= SHORT_WAITS_MAX or self._state.deps.routes.retries.stopped_at is not None:
+            return False
+        self._short_wait_count += 1
+        return True
+
     def _sleep_if_blocked(self) -> float:
         state = self._state
         if state.halt is not None or not state.is_blocked():
             return math.inf
         parked = state.calls.that_are("parked")
-        if state.handler_state == "draining":
+        steps = self._steps_in_backoff()
+        # The next delivery would have to wait for the same quiet.
+        is_retry_due = any(step.parked_until <= state.log.server_time() and retries.seconds_before_attempt(state, step) for step in steps)
+        if state.handler_state == "draining" and not steps:
             state.halt_with(checks.handler_ended())
-        elif state.turns.seconds_before(parked[0]) > 0 or not state.quiet.has_lasted(self._sleep_after()):
+        elif is_retry_due or state.turns.seconds_before(parked[0]) > 0 or not state.quiet.has_lasted(self._sleep_after()):
             if state.paused_seconds < SHORT_WAITS_MAX * self._sleep_after():
-                state.listener.listen(state.quiet.seconds_until(self._sleep_after()))
+                waits_for_signal = any(call.type == "wait" for call in parked)
+                state.listener.listen(state.quiet.seconds_until(self._sleep_after()), waits_for_signal=waits_for_signal)
             return TICK_SECONDS
-        elif state.failures:
-            state.halt_with(state.explain_failure())
+        elif state.cancelled_names:
+            state.halt_with(state.explain_cancel())
         else:
-            state.note_end_of_waiting()
-            state.children.warn_of_held_waits(parked)
-            state.warnings.note_sleep(parked, state.has_branches)
-            state.listener.note_sleep()
-            state.halt_with(Snooze(min(call.parked_until for call in parked) - state.log.server_time()))
+            self._sleep(parked, steps)
         return math.inf
+
+    def _sleep(self, parked: list[Call], steps_in_backoff: list[Call]) -> None:
+        state = self._state
+        waits = [call for call in parked if call.type != "step" or call in steps_in_backoff]
+        state.note_end_of_waiting()
+        state.children.warn_of_held_waits(parked)
+        for call in parked:
+            if call.type == "step" and retries.seems_to_have_lost(call, parked):
+                state.warnings.held_back_retry(call.name)
+        state.warnings.note_sleep(parked, state.has_branches)
+        state.listener.note_sleep()
+        snooze = Snooze(min(call.parked_until for call in waits) - state.log.server_time())
+        # A hook can then add the step's error to its span.
+        snooze.__cause__ = next(filter(None, (state.failures.last_raised_by(step.name) for step in steps_in_backoff)), None)
+        state.halt_with(snooze)
 
     def _sleep_after(self) -> float:
         """A handler whose only thread waits is known to be blocked, and needs no pause."""

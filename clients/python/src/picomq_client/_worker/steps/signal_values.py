@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -10,12 +9,6 @@ from .checks import NAME_CHARACTERS_MAX
 from .delivery import Delivery
 
 SignalParser = Callable[[Any], object]
-
-
-def check_parser(name: str, parse: object) -> None:
-    """Raises before the job waits, and not days later when the signal comes."""
-    if parse is not None and (not callable(parse) or inspect.iscoroutinefunction(parse)):
-        raise TypeError(f"the parse of the wait {name!r} is {parse!r}; pass a plain function that takes the signal's value")
 
 
 def parse_signal(delivery: Delivery, name: str, value: object, parse: SignalParser | None) -> object:

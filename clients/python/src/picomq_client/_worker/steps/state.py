@@ -16,6 +16,7 @@ from ..routes import Routes
 from . import checks
 from .calls import Call, ChildCall, OpenCalls
 from .child_calls import ChildCalls
+from .failures import Failures
 from .listener import Listener
 from .log import StepLog
 from .order import Order
@@ -65,10 +66,17 @@ class DeliveryState:
         self.turns = Turns(tick)
         self.quiet = Quiet()
         self.warnings = Warnings(deps.lease)
-        #: What the functions of steps have raised, by their names.
-        self.failures: dict[str, BaseException] = {}
-        #: What any call has raised. The oldest is first, so a step comes before those that only pass its error on.
+        self.failures = Failures()
+        #: The steps that were cancelled without having lost a race, oldest first. They have no outcome, so no other may start.
+        self.cancelled_names: list[str] = []
+        #: The errors with which calls have halted the delivery. The oldest is first, so a step comes before those that enclose it.
         self.raised: dict[str, BaseException] = {}
+        #: The steps that the handler has left open at its return, although they were in no race. The job ends only after them.
+        self.left_to_worker: set[Call] = set()
+        #: The highest `seen` of the steps whose functions have run in this delivery.
+        self.seen_by_functions = 0
+        #: The most records that a step's function can have used. It is finite once the handler has raised because of a result.
+        self.used_count_max = math.inf
         #: Whether a task, or a thread other than the handler's own, has used the job.
         self.has_branches = False
         #: Whether the handler has returned before any halt.
@@ -84,10 +92,20 @@ class DeliveryState:
         with self.changed:
             return self.records.find("call", name) is not None
 
-    def has_cancelled_step(self) -> bool:
-        return any(isinstance(failure, checks.StepCancelled) for failure in self.failures.values())
+    def is_left_to_worker(self, call: Call) -> bool:
+        return (call.ancestors[0] if call.ancestors else call) in self.left_to_worker
 
-    def has_end(self, call: Call) -> bool:
+    def used_by(self, step: Call) -> int:
+        """Returns how many records a step's function can have used by now. It may have awaited any result that the handler has got.
+
+        The exception is a result that has made the handler raise, as in a `gather`. Its running siblings have not acted on that.
+        """
+        return int(max(step.seen, min(self.order.seen, self.used_count_max)))
+
+    def has_news_for(self, call: Call) -> bool:
+        """Whether the records have ended this parked call's wait or backoff."""
+        if call.type == "step":
+            return self.records.outcome_of(call.name) is not None or self.records.backoff_end_of(call.name) != call.parked_until
         return self.records.children.has_ended(call.name) if call.type == "call" else self.records.find("end", call.name) is not None
 
     def has_room(self, own_name: str | None = None) -> bool:
@@ -152,11 +170,10 @@ class DeliveryState:
     def lease_lost(self) -> BaseException:
         return self.halt if isinstance(self.halt, LeaseLost) else LeaseLost(f"job {self.lease.ref} was cancelled, or its lease has run out")
 
-    def explain_failure(self) -> BaseException:
-        """Call it if the handler goes on after a step has failed. Returns that step's error."""
-        name, failure = next(iter(self.failures.items()))
-        self.warnings.failed_step(name)
-        return failure
+    def explain_cancel(self) -> BaseException:
+        """Call it if the handler goes on after a step was cancelled."""
+        name = self.cancelled_names[0]
+        return self.raised.setdefault(name, checks.cancelled(name))
 
 
 def _rank_of(halt: BaseException) -> int:

@@ -37,9 +37,16 @@ class Warnings:
         #: For each skipped call that may have been a fallback, its step.
         self._steps_by_skipped_fallback: dict[str, str] = {}
 
-    def failed_step(self, name: str) -> None:
-        remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
-        self._warn(f"cannot go on in this attempt after its step {name!r} has failed; {remedy}")
+    def held_back_retry(self, name: str) -> None:
+        problem = f"does not retry its step {name!r} for now, because that seems to have lost a race"
+        self._warn(f"{problem}; cancel its task if it has, or else pass a stop event to job.with_options")
+
+    def dropped_step(self, name: str, error: BaseException | None) -> None:
+        text = f"job {self._lease.ref} has returned without waiting for its step {name!r}, which has failed and is not retried"
+        self._lease.warn(f"{text}; wait for each step, or cancel its task", cause=error)
+
+    def unopened_failures(self, error: BaseException) -> None:
+        self._warn(f"keeps its failed steps, so rerun it instead of redriving it: {error}")
 
     def lost_field(self, name: str, loss: str) -> None:
         self._warn(f"stores the value of its step {name!r} with a loss: {loss}")
@@ -98,7 +105,7 @@ class Warnings:
         if self._has_warned_of_fallback:
             return
         self._has_warned_of_fallback = True
-        remedy = "a timer outside a step does not stop it, so put a timeout inside the step's function, and return a value when it expires"
+        remedy = "a timer outside a step does not stop it, so put a timeout inside the step's function"
         self._warn(f"has run both {name!r} and {fallback_name!r}, although its handler has used only one of them; {remedy}")
 
     def note_sleep(self, waits: list[Call], has_branches: bool) -> None:

@@ -1,0 +1,54 @@
+"""Decides when a parked step runs again. The caller holds the delivery's lock.
+
+A step that has lost a race must not be retried, or an order would be shipped after its refund. A task that is cancelled ends its retries.
+But threads cannot be cancelled, and `gather` leaves the siblings of a failed step running. So a step is *overtaken* by each wait, call or
+failure that ends beside it. If code outside the branches of that moment then goes on, the handler seems to have stopped waiting for the
+step, which is *held back* while that code has open calls.
+"""
+
+from __future__ import annotations
+
+import math
+
+from .calls import Call
+from .quiet import TICK_SECONDS
+from .state import DeliveryState
+
+#: An overtaken step runs again only after this much quiet, which shows that the handler is still waiting for it.
+OVERTAKEN_QUIET_SECONDS = 0.25
+
+
+def is_held_back(state: DeliveryState, step: Call) -> bool:
+    """Whether the step waits for other calls or for the job's end, and not for a time."""
+    if state.handler_state == "draining" and not state.is_left_to_worker(step):
+        return True
+    open_calls = state.calls.every()
+    # Its next attempt would repeat a step that its last has left open.
+    if step.inner_names and any(step in other.ancestors for other in open_calls):
+        return True
+    return seems_to_have_lost(step, open_calls)
+
+
+def seems_to_have_lost(step: Call, open_calls: list[Call]) -> bool:
+    overtaking = step.overtaking
+    if overtaking is None or step.options.stop is not None:
+        return False
+    return any(other.seen > overtaking.place and not other.ancestors and other.caller not in overtaking.branches for other in open_calls)
+
+
+def seconds_before_attempt(state: DeliveryState, step: Call) -> float:
+    """Returns how long a step that is not held back must still wait. Infinity stands for the next event.
+
+    It goes after all stored results, and after the waits that are over. So a job that wakes after both a backoff and a timeout times out.
+    """
+    if (seconds := max(step.parked_until - state.log.server_time(), state.turns.seconds_before(step))) > 0:
+        return seconds
+    has_result_ahead = any(other.place <= state.undecided_place() for other in state.calls.that_are("held"))
+    if has_result_ahead or any(other.type != "step" for other in state.calls.that_are("reading", "ready", "storing")):
+        return math.inf
+    quiet_seconds = 0.0
+    if step.overtaking is not None and step.options.stop is None:
+        quiet_seconds = max(OVERTAKEN_QUIET_SECONDS, state.deps.sleep_after or 0)
+    if state.order.expects_call():
+        quiet_seconds = max(quiet_seconds, state.order.skip_quiet_seconds())
+    return 0 if quiet_seconds == 0 or state.quiet.has_lasted(quiet_seconds) else TICK_SECONDS
