@@ -25,12 +25,17 @@ export interface Stage {
 }
 
 export async function runBatch(stage: Stage, cases: Case[]): Promise<History[]> {
-  const groups = Map.groupBy(cases, ({ isBegunByRelease }) => isBegunByRelease === true);
-  const histories = await Promise.all([...groups].map(([isBegunByRelease, group]) => runInOneQueue(stage, group, isBegunByRelease)));
+  const groups = Map.groupBy(
+    cases,
+    ({ isBegunByRelease = false, isJoinedByRelease = false }) => `${isBegunByRelease} ${isJoinedByRelease}`,
+  );
+  const histories = await Promise.all(Array.from(groups.values(), (group) => runInOneQueue(stage, group)));
   return histories.flat();
 }
 
-async function runInOneQueue(stage: Stage, cases: Case[], isBegunByRelease: boolean): Promise<History[]> {
+/** The cases must ask for the same workers. */
+async function runInOneQueue(stage: Stage, cases: Case[]): Promise<History[]> {
+  const [{ isBegunByRelease, isJoinedByRelease }] = cases;
   using proxy = await startProxy(stage.nodeUrl, cases[0].seed);
   const queueName = `handlers-${crypto.randomUUID()}`;
   const client = new PicoClient({ url: stage.nodeUrl });
@@ -91,10 +96,10 @@ async function runInOneQueue(stage: Stage, cases: Case[], isBegunByRelease: bool
   const runs = killed.map((tested) => runAfter(KILL_AFTER_MS_MAX - tested.killAfterMs, tested));
   await Bun.sleep(KILL_AFTER_MS_MAX);
   await firstWorker.kill();
-  const secondWorker = await start();
+  const laterWorkers = await Promise.all([start(), ...(isJoinedByRelease ? [start({ isReleased: true })] : [])]);
   runs.push(...spared.map((tested, index) => runAfter(index * SEND_INTERVAL_MS, tested)));
   return await Promise.all(runs).finally(() => {
     over.abort();
-    return Promise.all([secondWorker.kill(), childWorker]);
+    return Promise.all([...laterWorkers.map((worker) => worker.kill()), childWorker]);
   });
 }

@@ -30,10 +30,19 @@ interface Place {
   readonly mayFail: boolean;
 }
 
-/** `callShare` is the probability that the program's grammar includes calls, and `rerunShare` that a suitable job is rerun. */
-export function generateCase(seed: number, callShare: number, rerunShare: number): Case {
-  const generator = new Generator(seed, callShare);
-  return generator.addReruns(generator.generate(), rerunShare);
+/** Each is a probability. */
+export interface Shares {
+  /** That the program's grammar includes calls. */
+  readonly calls: number;
+  /** That the program is built around a step that fails repeatedly or permanently. */
+  readonly failures: number;
+  /** That a suitable job is rerun. */
+  readonly reruns: number;
+}
+
+export function generateCase(seed: number, shares: Shares): Case {
+  const generator = new Generator(seed, shares.calls);
+  return generator.addReruns(generator.generate(shares.failures), shares.reruns);
 }
 
 class Generator {
@@ -53,11 +62,11 @@ class Generator {
     this.#mayCall = this.#chance(callShare);
   }
 
-  generate(): Case {
-    const program = this.#program();
+  generate(failureShare: number): Case {
+    const { program, ...fate } = this.#chance(failureShare) ? this.#order() : { program: this.#program() };
     const kill = this.#chance(0.4) && { killAfterMs: this.#between(50, KILL_AFTER_MS_MAX), isBegunByRelease: this.#chance(0.4) };
     const release = this.#chance(0.2) && { releaseAfterMs: this.#between(20, 1500) };
-    const tested = { seed: this.seed, program, ...kill, ...release };
+    const tested = { seed: this.seed, program, ...fate, ...kill, ...release };
     if (!flatten(program).some(isCall)) return tested;
     const cancel = this.#chance(0.25) && { cancelAfterMs: this.#random.pick([0, this.#between(0, 100), this.#between(100, 1500)]) };
     return { ...tested, ...cancel };
@@ -66,7 +75,7 @@ class Generator {
   /** A long step would take its time twice. */
   addReruns(tested: Case, share: number): Case {
     const isLong = flatten(tested.program).some((each) => each.op === "step" && each.ms === LONG_STEP_MS);
-    if (isLong || tested.cancelAfterMs !== undefined || !this.#chance(share)) return tested;
+    if (isLong || tested.mayDie || tested.cancelAfterMs !== undefined || !this.#chance(share)) return tested;
     const drawRerun = (): Rerun => ({
       diesAfterResults: this.#random.pick([this.#between(2, 8), RESULTS_MAX]),
       fromShare: Math.sqrt(this.#random.fraction()),
@@ -85,6 +94,70 @@ class Generator {
     return this.seed % 20 === 1 ? this.#stoppedStep() : this.#block({ depth: 0, mayFail: true });
   }
 
+  /** An order is charged, and its shipment fails. The sleep at the end causes a replay. */
+  #order(): Pick<Case, "program" | "mayDie" | "isJoinedByRelease"> {
+    const { block, mayDie } = this.#shipment();
+    const rest: Leaf = { op: "sleep", name: this.#name("sleep"), ms: 900 };
+    const program = [this.#plainStep("charge"), ...block, this.#plainStep("mail"), rest];
+    return { program, mayDie, isJoinedByRelease: this.#chance(0.3) };
+  }
+
+  #shipment(): { readonly block: Block; readonly mayDie: boolean } {
+    const kind = this.#random.pick(["caught", "caught", "caught", "uncaught", "late", "forgotten"]);
+    if (kind === "late") return { block: [this.#lateShipment()], mayDie: false };
+    const ship = this.#failingStep();
+    if (kind === "uncaught") return { block: this.#around(ship), mayDie: true };
+    if (kind === "forgotten") return { block: [{ ...ship, isForgotten: true }], mayDie: true };
+    const refund = this.#chance(0.8) ? this.#plainStep("refund") : undefined;
+    const pause: Leaf[] = refund !== undefined && this.#chance(0.3) ? [{ op: "sleep", name: this.#name("sleep"), ms: 600 }] : [];
+    const handler = refund === undefined ? [] : [refund, ...pause];
+    const rethrows = this.#chance(0.3);
+    const body = [...this.#waitsBeforeShipment(), ...this.#around({ ...ship, undoneBy: refund?.name })];
+    return { block: [{ op: "catch", name: this.#name("catch"), body, handler, rethrows }], mayDie: rethrows };
+  }
+
+  /** The job goes to sleep within the `try` block, which must not run the `catch`. */
+  #waitsBeforeShipment(): Leaf[] {
+    return this.#chance(0.5) ? [this.#leaf({ depth: GROUP_DEPTH_MAX, mayFail: false }, ["sleep", "wait"])] : [];
+  }
+
+  /** It fails permanently, uses up its attempts, or succeeds in its last. The longer backoff lets the job sleep. */
+  #failingStep(): Step {
+    const step = this.#plainStep("ship");
+    if (this.#chance(0.25)) return { ...step, failureCount: 1, isPermanent: true };
+    const attemptsMax = this.#between(1, 3);
+    const failureCount = attemptsMax > 1 && this.#chance(0.25) ? attemptsMax - 1 : attemptsMax;
+    return { ...step, failureCount, options: { attemptsMax, backoffMs: this.#random.pick([0, 100, 500]) } };
+  }
+
+  /** The step runs alone, inside another, beside another, or while the handler does something else. */
+  #around(ship: Step): Block {
+    switch (this.#random.pick(["alone", "alone", "inner", "all", "start"])) {
+      case "inner":
+        return [{ ...this.#plainStep("step"), inner: [this.#plainStep("step"), ship] }];
+      case "all":
+        return [{ op: "all", branches: [[ship], [this.#plainStep("step")]] }];
+      case "start":
+        return [{ op: "start", started: [ship], meanwhile: [this.#plainStep("step")] }];
+      default:
+        return [ship];
+    }
+  }
+
+  /** The step is retried while it races against a deadline, whose sequel refunds the order. */
+  #lateShipment(): Race {
+    const refund = this.#plainStep("refund");
+    const options = { backoffMs: this.#random.pick([50, 200, 500]) };
+    const ship: Step = { ...this.#plainStep("ship"), failureCount: this.#between(1, 4), options, undoneBy: refund.name };
+    const deadline: Leaf = { op: "sleep", name: this.#name("sleep"), ms: this.#between(200, 1200) };
+    const sequels = [[this.#plainStep("step")], [refund]];
+    return { op: "race", name: this.#name("race"), branches: [[ship], [deadline]], sequels, abortsLoser: this.#chance(0.5) };
+  }
+
+  #plainStep(kind: string): Step {
+    return { op: "step", name: this.#name(kind), ms: this.#chance(0.4) ? this.#between(20, 300) : 0 };
+  }
+
   /** The signal comes when no other request would bring it to the worker. Random programs seldom have that. */
   #stoppedStep(): Block {
     const work: Step = { op: "step", name: this.#name("step"), ms: LONG_STEP_MS, reports: this.#chance(0.5) };
@@ -95,7 +168,7 @@ class Generator {
 
   /** The handler gives up on a step, and goes on. Only a timeout has a sleep beside it, because a cancel would then end a lost race. */
   #abandonedStep(endedBy: "cancel" | "timeout"): Block {
-    const abandoned: Step = { op: "step", name: this.#name("step"), ms: this.#between(300, 600), failsOnce: true, endedBy };
+    const abandoned: Step = { op: "step", name: this.#name("step"), ms: this.#between(300, 600), failureCount: 1, endedBy };
     const fallback = this.#step({ depth: GROUP_DEPTH_MAX, mayFail: false });
     const block: Block = [{ op: "try", body: [abandoned], swallows: true, cleanup: [] }, fallback];
     return endedBy === "cancel" ? block : [{ op: "all", branches: [block, [{ op: "sleep", name: this.#name("sleep"), ms: 0 }]] }];
@@ -156,10 +229,9 @@ class Generator {
     const quickStep = (): Step => ({ op: "step", name: this.#name("step"), ms: 0 });
     const step = quickStep();
     if (this.#chance(0.08) && this.#longStepsLeft-- > 0) return { ...step, ms: LONG_STEP_MS, reports: this.#chance(0.5) };
-    if (this.#mayCall && this.#chance(0.15)) return { ...step, inner: [this.#call()] };
     if (this.#chance(0.1)) return { ...step, inner: [quickStep()] };
     const ms = this.#chance(0.35) ? this.#between(50, 500) : 0;
-    return place.mayFail && this.#chance(0.08) ? { ...step, ms, failsOnce: true } : { ...step, ms };
+    return place.mayFail && this.#chance(0.08) ? { ...step, ms, failureCount: 1 } : { ...step, ms };
   }
 
   #call(): Call {

@@ -26,6 +26,15 @@ export interface ChildHistory extends Child {
   endedAtMs?: number;
 }
 
+/** A death that the program has caused. */
+export interface Death {
+  readonly failedStep: string | undefined;
+  readonly attempts: number;
+  readonly hasExpired: boolean;
+  /** When the test saw it, just before its redrive. */
+  readonly atMs: number;
+}
+
 /** How a job has come to replace a dead one. */
 export interface RerunHistory {
   readonly of: History;
@@ -37,7 +46,7 @@ export interface RerunHistory {
 
 export class History {
   readonly case: Case;
-  /** The leaves and races, by their names. */
+  /** The leaves, races and catches, by their names. */
   readonly instructions: ReadonlyMap<string, Instruction>;
   readonly events: HandlerEvent[] = [];
   readonly signals = new Map<string, Signal>();
@@ -49,6 +58,7 @@ export class History {
   cancelledAtMs: number | null = null;
   /** The test has rejected the job, and has seen it dead. */
   hasDied = false;
+  readonly deaths: Death[] = [];
   /** The history of the job that has replaced this one. */
   replacement: History | null = null;
 
@@ -62,6 +72,10 @@ export class History {
     this.children = calls.flatMap(({ name, children }) =>
       children.map((child) => ({ ...child, call: name, refs: new Set(), mayEnd: false })),
     );
+  }
+
+  hasDiedBetween(earlier: HandlerEvent, later: HandlerEvent): boolean {
+    return this.deaths.some(({ atMs }) => earlier.atMs <= atMs && atMs <= later.atMs);
   }
 
   childrenOf(call: string): ChildHistory[] {
@@ -92,7 +106,8 @@ export class History {
 
   /** Returns the leaves that these events of one delivery leave unfinished, and that the job needs. */
   openLeavesThatMatter(events: readonly HandlerEvent[]): Instruction[] {
-    const settled = new Set([...this.lostNames(events), ...ofType(events, "result").map(({ name }) => name)]);
+    const outcomes = [...ofType(events, "result"), ...ofType(events, "failure")];
+    const settled = new Set([...this.lostNames(events), ...outcomes.map(({ name }) => name)]);
     return ofType(events, "call")
       .filter(({ name }) => !settled.has(name))
       .map(({ name }) => this.instructions.get(name));
@@ -148,9 +163,19 @@ export class History {
     });
     const ends = this.children.flatMap(({ name, fate, endedAtMs }) => (endedAtMs ? [{ atMs: endedAtMs, name, text: fate }] : []));
     const cancels = this.cancelledAtMs === null ? [] : [{ type: "cancel", atMs: this.cancelledAtMs }];
-    const events = [...this.events, ...signals, ...ends, ...cancels].sort((left, right) => left.atMs - right.atMs);
-    const lines = events.map(({ atMs, delivery, isReleased, type, name, value, text }) => {
-      const words = [`${atMs - events[0].atMs} ms`.padStart(10), delivery, isReleased ? "floor release" : null, type, name, value, text];
+    const deaths = this.deaths.map(({ atMs, failedStep, attempts }) => ({ type: "dead", atMs, name: failedStep, attempt: attempts }));
+    const events = [...this.events, ...signals, ...ends, ...cancels, ...deaths].sort((left, right) => left.atMs - right.atMs);
+    const lines = events.map(({ atMs, delivery, isReleased, type, name, attempt, value, text }) => {
+      const words = [
+        `${atMs - events[0].atMs} ms`.padStart(10),
+        delivery,
+        isReleased ? "floor release" : null,
+        type,
+        name,
+        attempt,
+        value,
+        text,
+      ];
       return words.filter((word) => word !== undefined && word !== null).join("  ");
     });
     const { rerun, replacement } = this;

@@ -4,6 +4,7 @@ Usage: interpreter.py threads|asyncio URL QUEUE
 """
 
 import asyncio
+import collections
 import concurrent.futures
 import contextlib
 import inspect
@@ -17,14 +18,19 @@ import time
 import traceback
 import zlib
 
-from picomq_client import Client, Job, JobError, NewJob, Snooze
+import picomq_client
+from picomq_client import Client, Job, JobError, NewJob, PermanentError, Snooze
 
 SLOW_REPORT = "a slow report"
 REPORT_INTERVAL_SECONDS = 0.1
 STALL_SECONDS = 0.1
 CLEANUP_SECONDS = 0.05
 
-failed_steps = set()
+# The floor release stores no failures.
+STORES_FAILURES = hasattr(picomq_client, "StepError")
+
+# By job and step.
+run_counts = collections.Counter()
 
 
 def print_event(event_type, **members):
@@ -62,8 +68,27 @@ class Delivery:
         except asyncio.CancelledError:
             raise
         except BaseException as error:
-            self.print("error", name=name, isSleep=isinstance(error, Snooze), text=str(error))
+            if is_step_error(error):
+                self.print("failure", name=name, value=describe_failure(error))
+            else:
+                self.print("error", name=name, isSleep=isinstance(error, Snooze), text=str(error))
             raise
+
+    def print_caught(self, name, error):
+        # A task group wraps the error of its task.
+        error = getattr(error, "exceptions", [error])[0]
+        if is_step_error(error):
+            self.print("caught", name=name, value=describe_failure(error), step=error.step, text=str(error))
+        else:
+            self.print("caught", name=name, value=None, text=str(error))
+
+    def steps_with(self, step):
+        """Returns what has the methods `step` and `step_async`, with this step's options."""
+        if "options" not in step or not STORES_FAILURES:
+            return self.job
+        options = step["options"]
+        limit = {"attempts_max": options["attemptsMax"]} if "attemptsMax" in options else {}
+        return self.job.with_options(backoff=options["backoffMs"] / 1000, **limit)
 
     def job_of(self, child):
         family = self.job.headers["family"]
@@ -72,9 +97,12 @@ class Delivery:
 
     def end_function(self, step):
         key = (self.job.ref, step["name"])
-        if step.get("failsOnce") and key not in failed_steps:
-            failed_steps.add(key)
-            raise ValueError(f"{step['name']} fails once")
+        run_counts[key] += 1
+        if run_counts[key] <= step.get("failureCount", 0):
+            # In the floor release, a `PermanentError` kills the job even if the handler catches it.
+            error_class = PermanentError if step.get("isPermanent") and STORES_FAILURES else ValueError
+            raise error_class(f"{step['name']} fails in run {run_counts[key]} of {self.receipt}")
+        self.print("effect", name=step["name"])
         return f"{step['name']} of {self.receipt}"
 
 
@@ -108,9 +136,25 @@ class ThreadDelivery(Delivery):
                         raise
                 finally:
                     self.run_block(instruction["cleanup"])
+            case "catch":
+                self.run_catch(instruction)
+            case "step" if instruction.get("isForgotten"):
+                pool = concurrent.futures.ThreadPoolExecutor()
+                pool.submit(self.call_leaf, instruction)
+                pool.shutdown(wait=False)
             case _:
                 with self.calling(instruction["name"]):
                     self.print("result", name=instruction["name"], value=self.call_leaf(instruction))
+
+    def run_catch(self, catch):
+        try:
+            self.run_block(catch["body"])
+            self.print("passed", name=catch["name"])
+        except Exception as error:
+            self.print_caught(catch["name"], error)
+            self.run_block(catch["handler"])
+            if catch["rethrows"]:
+                raise
 
     def run_race(self, race):
         # A `with` block would wait for the loser, because a thread cannot be cancelled.
@@ -126,7 +170,7 @@ class ThreadDelivery(Delivery):
     def call_leaf(self, leaf):
         match leaf["op"]:
             case "step":
-                return self.job.step(leaf["name"], self.run_function, leaf)
+                return self.steps_with(leaf).step(leaf["name"], self.run_function, leaf)
             case "sleep":
                 return self.job.sleep(leaf["name"], leaf["ms"] / 1000)
             case "wait":
@@ -149,7 +193,7 @@ class ThreadDelivery(Delivery):
             return describe_end(error)
 
     def run_function(self, step):
-        self.print("run", name=step["name"])
+        self.print("run", name=step["name"], attempt=self.job.attempt)
         self.run_block(step.get("inner", []))
         for seconds in pauses_of(step):
             time.sleep(seconds)
@@ -197,9 +241,23 @@ class AsyncDelivery(Delivery):
                         raise
                 finally:
                     await self.run_block(instruction["cleanup"])
+            case "catch":
+                await self.run_catch(instruction)
+            case "step" if instruction.get("isForgotten"):
+                self.forgotten_task = asyncio.create_task(self.call_leaf(instruction))
             case _:
                 with self.calling(instruction["name"]):
                     self.print("result", name=instruction["name"], value=await self.call_leaf(instruction))
+
+    async def run_catch(self, catch):
+        try:
+            await self.run_block(catch["body"])
+            self.print("passed", name=catch["name"])
+        except Exception as error:
+            self.print_caught(catch["name"], error)
+            await self.run_block(catch["handler"])
+            if catch["rethrows"]:
+                raise
 
     async def run_race(self, race):
         tasks = [asyncio.create_task(self.run_block(branch)) for branch in race["branches"]]
@@ -218,7 +276,7 @@ class AsyncDelivery(Delivery):
             case "step" if "endedBy" in leaf:
                 return self.abandon_if_hanging(leaf)
             case "step":
-                return self.job.step_async(leaf["name"], self.run_function, leaf)
+                return self.steps_with(leaf).step_async(leaf["name"], self.run_function, leaf)
             case "sleep":
                 return self.job.sleep_async(leaf["name"], leaf["ms"] / 1000)
             case "wait":
@@ -260,13 +318,21 @@ class AsyncDelivery(Delivery):
         raise TimeoutError(f"{step['name']} was cancelled")
 
     async def run_function(self, step):
-        self.print("run", name=step["name"])
+        self.print("run", name=step["name"], attempt=self.job.attempt)
         await self.run_block(step.get("inner", []))
         for seconds in pauses_of(step):
             await asyncio.sleep(seconds)
             if step.get("reports"):
                 await self.job.report_async(step["name"])
         return self.end_function(step)
+
+
+def is_step_error(error):
+    return STORES_FAILURES and isinstance(error, picomq_client.StepError)
+
+
+def describe_failure(error):
+    return f"{error.attempts} attempts, {error}"
 
 
 def describe_end(end):

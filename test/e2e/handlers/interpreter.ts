@@ -5,14 +5,16 @@
  */
 import { writeSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Block, type Call, HOUR_MS, type Instruction, type Leaf, SLOW_REPORT, type Step } from "./program.ts";
+import { type Block, type Call, type Catch, HOUR_MS, type Instruction, type Leaf, SLOW_REPORT, type Step } from "./program.ts";
 
 const REPORT_INTERVAL_MS = 100;
 
 const [clientModule, url, queueName] = process.argv.slice(2);
-const { JobError, PicoClient, SnoozeError } = await import(clientModule);
+/** The floor release has no `StepError`. */
+const { JobError, PermanentError, PicoClient, SnoozeError, StepError } = await import(clientModule);
 
-const failedSteps = new Set<string>();
+/** By job and step. */
+const runCounts = new Map<string, number>();
 const messagesByError = new WeakMap();
 
 function print(message, type: string, members = {}): void {
@@ -27,17 +29,22 @@ function print(message, type: string, members = {}): void {
   }
 }
 
-async function runBlock(message, block: Block): Promise<void> {
-  for (const instruction of block) await runInstruction(message, instruction);
+/** `signal` is for the block's own steps. */
+async function runBlock(message, block: Block, signal?: AbortSignal): Promise<void> {
+  for (const instruction of block) await runInstruction(message, instruction, signal);
 }
 
-async function runInstruction(message, instruction: Instruction): Promise<void> {
+async function runInstruction(message, instruction: Instruction, signal?: AbortSignal): Promise<void> {
   switch (instruction.op) {
     case "all":
       await Promise.all(instruction.branches.map((branch) => runBlock(message, branch)));
       return;
     case "race": {
-      const winner = await Promise.race(instruction.branches.map((branch, index) => runBlock(message, branch).then(() => index)));
+      const over = instruction.abortsLoser ? new AbortController() : undefined;
+      const winner = await Promise.race(
+        instruction.branches.map((branch, index) => runBlock(message, branch, over?.signal).then(() => index)),
+      );
+      over?.abort();
       print(message, "winner", { name: instruction.name, value: winner });
       return runBlock(message, instruction.sequels[winner]);
     }
@@ -55,27 +62,51 @@ async function runInstruction(message, instruction: Instruction): Promise<void> 
         await runBlock(message, instruction.cleanup);
       }
       return;
+    case "catch":
+      return runCatch(message, instruction);
     default:
-      return runLeaf(message, instruction);
+      return runLeaf(message, instruction, signal);
   }
 }
 
-async function runLeaf(message, leaf: Leaf): Promise<void> {
+async function runCatch(message, { name, body, handler, rethrows }: Catch): Promise<void> {
+  try {
+    await runBlock(message, body);
+    print(message, "passed", { name });
+  } catch (error) {
+    print(message, "caught", { name, value: describeFailure(error), step: error.step, text: error.message });
+    await runBlock(message, handler);
+    if (rethrows) throw error;
+  }
+}
+
+/** Returns null for anything but a `StepError`. */
+function describeFailure(error): string | null {
+  return StepError !== undefined && error instanceof StepError ? `${error.attempts} attempts, ${error.message}` : null;
+}
+
+async function runLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<void> {
   const { name } = leaf;
+  if (leaf.op === "step" && leaf.isForgotten) {
+    callLeaf(message, leaf);
+    return;
+  }
   print(message, "call", { name });
   try {
-    print(message, "result", { name, value: (await callLeaf(message, leaf)) ?? null });
+    print(message, "result", { name, value: (await callLeaf(message, leaf, signal)) ?? null });
   } catch (error) {
     messagesByError.set(error, message);
-    print(message, "error", { name, isSleep: error instanceof SnoozeError, text: error.message });
+    if (describeFailure(error) !== null) print(message, "failure", { name, value: describeFailure(error) });
+    else print(message, "error", { name, isSleep: error instanceof SnoozeError, text: error.message });
     throw error;
   }
 }
 
-function callLeaf(message, leaf: Leaf): Promise<unknown> {
+function callLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<unknown> {
   switch (leaf.op) {
     case "step":
-      return leaf.endedBy ? abandonIfHanging(message, leaf) : message.step(leaf.name, () => runFunction(message, leaf));
+      if (leaf.endedBy) return abandonIfHanging(message, leaf);
+      return message.step(leaf.name, () => runFunction(message, leaf), { ...leaf.options, signal });
     case "sleep":
       return message.sleep(leaf.name, leaf.ms);
     case "wait":
@@ -106,40 +137,60 @@ function describeJobError(error): string {
   return `${error.reason}: ${error.outcome ?? error.message}`;
 }
 
+/** The floor release knows no `signal`, so its handler gives up on the step by itself. */
 function abandonIfHanging(message, step: Step): Promise<unknown> {
   return new Promise((resolve, reject) => {
+    const hanging = new AbortController();
     const hang = () => {
       if (step.endedBy === "timeout") return pause(HOUR_MS, null, { signal: AbortSignal.timeout(1) });
-      const hanging = new AbortController();
       setTimeout(() => {
         hanging.abort();
-        reject(new Error(`${step.name} was cancelled`));
+        if (StepError === undefined) reject(new Error(`${step.name} was cancelled`));
       }, 1);
       return pause(HOUR_MS, null, { signal: hanging.signal });
     };
-    message.step(step.name, () => runFunction(message, step).catch(hang)).then(resolve, reject);
+    message.step(step.name, () => runFunction(message, step).catch(hang), { signal: hanging.signal }).then(resolve, reject);
   });
 }
 
-async function runFunction(message, { name, ms, reports, failsOnce, inner = [] }: Step): Promise<string> {
-  print(message, "run", { name });
+async function runFunction(message, { name, ms, reports, failureCount = 0, isPermanent, inner = [] }: Step): Promise<string> {
+  print(message, "run", { name, attempt: message.attempt });
   await runBlock(message, inner);
   const reporting = reports ? setInterval(() => message.report(name), REPORT_INTERVAL_MS) : undefined;
   if (ms > 0) await pause(ms);
   clearInterval(reporting);
   const key = `${message.ref} ${name}`;
-  if (!failsOnce || failedSteps.has(key)) return `${name} of ${message.receipt}`;
-  failedSteps.add(key);
-  throw new Error(`${name} fails once`);
+  const runCount = (runCounts.get(key) ?? 0) + 1;
+  runCounts.set(key, runCount);
+  if (runCount <= failureCount) {
+    // In the floor release, a `PermanentError` kills the job even if the handler catches it.
+    const ErrorClass = isPermanent && StepError !== undefined ? PermanentError : Error;
+    throw new ErrorClass(`${name} fails in run ${runCount} of ${message.receipt}`);
+  }
+  print(message, "effect", { name });
+  return `${name} of ${message.receipt}`;
 }
 
 async function handle(message): Promise<string> {
   print(message, "begin");
+  let hasEnded = false;
+  const end = () => {
+    if (!hasEnded) print(message, "end");
+    hasEnded = true;
+  };
+  // A handler that is left gets no error, and runs no `finally`. The floor release leaves none.
+  if (StepError !== undefined) {
+    message.defer(end);
+    message.signal.addEventListener("abort", () => {
+      const { reason } = message.signal;
+      if (!hasEnded) print(message, "error", { isSleep: reason instanceof SnoozeError, text: reason.message });
+    });
+  }
   try {
     await runBlock(message, message.json());
     return message.receipt;
   } finally {
-    print(message, "end");
+    end();
   }
 }
 

@@ -1,9 +1,10 @@
 /** Plays the outside world for one job: it signals and cancels it, takes its lease away, and watches it until it ends or is stuck. */
 import type { JobStatus, PicoJob, PicoQueue } from "../../../src/client/index.ts";
+import { LEASE_EXPIRED } from "../../../src/services/queues/state/entries/entries.ts";
 import type { Children } from "./children.ts";
 import type { HandlerEvent } from "./events.ts";
 import { beforeFirstError, type History, ofType } from "./history.ts";
-import { type Call, HOUR_MS, isCall, LAST_STEP, type Wait } from "./program.ts";
+import { type Call, flatten, HOUR_MS, isCall, LAST_STEP, type Wait } from "./program.ts";
 
 const LOOKUP_INTERVAL_MS = 400;
 /** A job is taken to be stuck only after this many lookups without an event, because its last events may still be in the worker's pipe. */
@@ -14,6 +15,8 @@ const SILENT_LOOKUPS_MAX = 150;
 const UPKEEP_LOOKUPS = 55;
 const LATE_LOOKUPS = 13;
 const DELIVERIES_MAX = 60;
+/** A step fails anew in a worker that has replaced a killed one, so its job may need a second redrive. */
+const REDRIVES_MAX = 2;
 const REJECTION = "rejected for a rerun";
 
 export class JobDriver {
@@ -45,6 +48,7 @@ export class JobDriver {
     if (event.type === "call" && typeof delayMs === "number") setTimeout(() => this.#signal(event.name), delayMs);
     for (const name of history.lostNames([event])) if (history.instructions.get(name)?.signal === "lost") this.#signal(name);
     this.children.onEvent(event);
+    if (event.type === "caught" && event.step !== undefined) this.#requests.push(this.#checkStored(event));
     const { cancelAfterMs } = history.case;
     if (cancelAfterMs !== undefined && isCall(history.instructions.get(event.name))) setTimeout(() => this.#cancel(), cancelAfterMs);
     const diesAfterResults = history.case.reruns?.[0]?.diesAfterResults;
@@ -78,7 +82,9 @@ export class JobDriver {
     const hasEnded = ofType(deliveries.at(-1) ?? [], "end").length > 0;
     if (!hasEnded && !this.#isRejected && this.#silentLookups < STUCK_LOOKUPS) return;
     const status = await this.#job.describe();
-    if (status.state === "dead" && status.error !== REJECTION) return this.#giveUp(9, `the job is dead: ${status.error}`);
+    if (status.state === "dead" && status.error !== REJECTION) {
+      return this.history.case.mayDie ? this.#redrive(status) : this.#giveUp(9, `the job is dead: ${status.error}`);
+    }
     if (status.state === "dead") {
       this.history.hasDied = true;
       this.#isOver = true;
@@ -86,6 +92,31 @@ export class JobDriver {
       if (status.outcome !== "cancelled" || this.history.cancelledAtMs === null) this.history.succeededIn = await this.#sent.result();
       this.#isOver = true;
     } else if (hasEnded && status.state === "delayed" && status.dueAtMs > Date.now() + HOUR_MS / 2) await this.#wake(status);
+  }
+
+  /**
+   * A job whose failure is final dies after each redrive. A refund makes it so, and so may any step that the handler runs while
+   * the failure is waiting to be awaited.
+   */
+  async #redrive({ failedStep, attempts, error }: JobStatus): Promise<void> {
+    const { history } = this;
+    history.deaths.push({ failedStep, attempts, hasExpired: error === LEASE_EXPIRED, atMs: Date.now() });
+    this.#silentLookups = 0;
+    if (history.deaths.length <= REDRIVES_MAX) {
+      await this.#job.retry();
+      return;
+    }
+    const mayHaveGoneOn = flatten(history.case.program).some((each) => each.undoneBy || each.isForgotten || each.op === "start");
+    if (mayHaveGoneOn) this.#isOver = true;
+    else this.#giveUp(22, `redrives have not repeated ${failedStep}`);
+  }
+
+  /** A job that has ended has no records left. */
+  async #checkStored({ name, step }: HandlerEvent): Promise<void> {
+    const records = await this.#job.steps();
+    const isStored = records.length === 0 || records.some((record) => record.type === "failed" && record.name === step);
+    // After a rerun, the reference leads to the new job's records.
+    if (!isStored && !this.#isRejected) this.history.violations.push({ law: 17, text: `${name} ran, but ${step} has no stored failure` });
   }
 
   /** Answers only a wait or a call that matters. Any other answer would rescue a job that sleeps for a wait that has lost. */

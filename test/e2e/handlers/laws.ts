@@ -1,5 +1,14 @@
 /** The laws that every handler can rely on. `job-driver.ts` checks those that need a lookup of the job or its children. */
 import type { HandlerEvent } from "./events.ts";
+import {
+  changedCatches,
+  deliveriesToRelease,
+  forgottenFailures,
+  undoneSteps,
+  wrongAttempts,
+  wrongCatches,
+  wrongDeadLetters,
+} from "./failure-laws.ts";
 import { beforeFirstError, type History, ofType, type Violation } from "./history.ts";
 import { type Child, isCall, isRecorded } from "./program.ts";
 import { changedKeptWinners, ignoredBody, repeatedKeptSteps, usedLaterValues } from "./reruns.ts";
@@ -9,7 +18,7 @@ export const LAWS = {
   2: "A stored step never runs again.",
   3: "A step, a wait or a call has one value in all deliveries. An accepted signal is that value.",
   4: "A race has one winner, and its two sequels never both have an effect.",
-  5: "No step or child starts that is called after a sleep, a failure, or a cancel outside a race.",
+  5: "No step or child starts that is called after its delivery has halted, as for a sleep.",
   6: "An accepted signal, or the end of a call's last child, is seen within 5 s, even while a step runs.",
   7: "The job never sleeps while a branch that matters is in a pause or a report.",
   8: "A wait that has lost is not shown instead of a later one that matters.",
@@ -21,6 +30,13 @@ export const LAWS = {
   14: "A rerun runs no kept step or child again, and gets their values.",
   15: "A rerun uses no later value: each other step runs, each other call has new children, and each other wait starts again.",
   16: "A rerun runs its new body.",
+  17: "A catch runs only for a stored failure.",
+  18: "A catch that has run also runs in every later delivery, for the same failure, unless a redrive has undone that.",
+  19: "No order is both shipped and refunded.",
+  20: "A step keeps to its attempts and its backoff.",
+  21: "A job does not succeed while a step that nothing awaits has not.",
+  22: "A dead letter names the innermost failed step, and has its attempts. A redrive repeats that step, unless it was compensated.",
+  23: "A worker of the floor release gets no job that has a failed attempt.",
 };
 
 const ANSWER_DELAY_MS_MAX = 5000;
@@ -37,6 +53,13 @@ export function judge(history: History): Violation[] {
     7: inEachDelivery(interruptedWork),
     9: inEachDelivery(successDespiteSleep),
     11: [...inEachDelivery(wrongEnds), ...repeatedChildren(history)],
+    17: wrongCatches(history),
+    18: changedCatches(history),
+    19: undoneSteps(history),
+    20: wrongAttempts(history),
+    21: forgottenFailures(history),
+    22: wrongDeadLetters(history),
+    23: deliveriesToRelease(history),
   };
   if (history.rerun !== null) {
     textsByLaw[4].push(...changedKeptWinners(history));

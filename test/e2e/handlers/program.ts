@@ -20,9 +20,16 @@ export interface Step {
   readonly ms: number;
   /** The function reports every 100 ms. */
   readonly reports?: boolean;
-  /** The function throws at the end of its first run in each process. */
-  readonly failsOnce?: boolean;
-  /** With `failsOnce`, that run hangs instead, until its caller cancels it without awaiting it, or times it out. A thread still throws. */
+  /** The function throws at the end of this many of its first runs in each process. So one that is wrongly repeated succeeds. */
+  readonly failureCount?: number;
+  /** What it throws is a `PermanentError`. */
+  readonly isPermanent?: boolean;
+  readonly options?: { readonly attemptsMax?: number; readonly backoffMs?: number };
+  /** The step that compensates this one's failure or delay, as a refund does for a shipment. */
+  readonly undoneBy?: string;
+  /** The handler starts it, and never awaits it. */
+  readonly isForgotten?: boolean;
+  /** A run that would throw hangs instead, until its caller cancels it, or times it out. A thread still throws. */
   readonly endedBy?: "cancel" | "timeout";
   readonly inner?: Block;
 }
@@ -66,10 +73,20 @@ export interface ChildBody {
 export type Group =
   | { readonly op: "all"; readonly branches: readonly Block[] }
   | Race
+  | Catch
   /** Starts one block without awaiting it, runs the other, and then awaits the first. */
   | { readonly op: "start"; readonly started: Block; readonly meanwhile: Block }
   /** `cleanup` is the `finally` block. */
   | { readonly op: "try"; readonly body: Block; readonly swallows: boolean; readonly cleanup: Block };
+
+/** Runs `handler` for whatever a plain `catch` or `except Exception` around `body` gets. */
+export interface Catch {
+  readonly op: "catch";
+  readonly name: string;
+  readonly body: Block;
+  readonly handler: Block;
+  readonly rethrows: boolean;
+}
 
 /** Runs the sequel of the branch that ends first. A branch ends with a recorded leaf, and a sequel begins with a step. */
 export interface Race {
@@ -77,6 +94,8 @@ export interface Race {
   readonly name: string;
   readonly branches: readonly Block[];
   readonly sequels: readonly Block[];
+  /** In TypeScript, the steps of the branches get a `signal`, which aborts when the race has ended. */
+  readonly abortsLoser?: boolean;
 }
 
 /** A program, and what happens to its job. The times count from the send. */
@@ -87,6 +106,10 @@ export interface Case {
   readonly killAfterMs?: number;
   /** The worker that is killed has the client of the floor release. */
   readonly isBegunByRelease?: boolean;
+  /** A worker of the floor release runs beside the one that takes its place. */
+  readonly isJoinedByRelease?: boolean;
+  /** The program's one failing step may make the job a dead letter, which is then redriven. */
+  readonly mayDie?: boolean;
   /** The lease is taken from the worker, so that two deliveries overlap. */
   readonly releaseAfterMs?: number;
   /** The job is cancelled. This time counts from when the handler first reaches a call. */
@@ -122,6 +145,8 @@ export function blocksOf(instruction: Instruction): readonly Block[] {
       return [instruction.started, instruction.meanwhile];
     case "try":
       return [instruction.body, instruction.cleanup];
+    case "catch":
+      return [instruction.body, instruction.handler];
     default:
       return [];
   }

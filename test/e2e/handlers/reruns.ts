@@ -49,7 +49,7 @@ function hasUnfinishedList(records): boolean {
 
 /** Whether the rerun has kept the result of this leaf. */
 function isKept({ rerun }: History, name: string): boolean {
-  return rerun.kept.some((record) => record.name === name && ["step", "call", "signal", "elapsed"].includes(record.type));
+  return rerun.kept.some((record) => record.name === name && ["step", "failed", "call", "signal", "elapsed"].includes(record.type));
 }
 
 export function repeatedKeptSteps(history: History): string[] {

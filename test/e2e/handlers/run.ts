@@ -2,11 +2,11 @@
  * Generates handlers, runs them in real workers against a real node, and checks the laws in `laws.ts`.
  *
  *   bun test/e2e/handlers/run.ts [--runtime NAME]... [--seeds 200] [--from 1] [--batch 200] [--shrink]
- *                                [--calls 0.35] [--reruns 0.3] [--client CHECKOUT]
+ *                                [--calls 0.35] [--failures 0.3] [--reruns 0.3] [--client CHECKOUT]
  *
  * `workers.ts` lists the runtimes. `--batch` is the number of programs that run at once in each. `--client` uses the
  * clients of another checkout. `--calls` is the share of the programs that may call child jobs,
- * and `--reruns` that of the suitable jobs that die and are rerun.
+ * `--failures` that of those which are built around a failing step, and `--reruns` that of the suitable jobs that die and are rerun.
  */
 import { parseArgs } from "node:util";
 import { ServeProcess } from "../../client/serve-process.ts";
@@ -35,13 +35,13 @@ const { values: flags } = parseArgs({
     from: { type: "string", default: "1" },
     batch: { type: "string", default: "200" },
     calls: { type: "string", default: "0.35" },
+    failures: { type: "string", default: "0.3" },
     reruns: { type: "string", default: "0.3" },
     shrink: { type: "boolean", default: false },
     client: { type: "string", default: THIS_CHECKOUT },
   },
 });
-const callShare = Number(flags.calls);
-const rerunShare = Number(flags.reruns);
+const shares = { calls: Number(flags.calls), failures: Number(flags.failures), reruns: Number(flags.reruns) };
 
 process.exit(await main());
 
@@ -50,7 +50,7 @@ async function main(): Promise<number> {
   if (unknown !== undefined) throw new Error(`unknown runtime ${unknown}; pass one of ${Object.keys(RUNTIMES).join(", ")}`);
   await using scratch = await makeTemporaryFolder();
   using release = await extractRelease(FLOOR_COMMIT);
-  const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index, callShare, rerunShare));
+  const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index, shares));
   const node = await ServeProcess.start(CURRENT_PROGRAM);
   const countFailures = async (runtime: string) => {
     const stage = {
@@ -105,7 +105,7 @@ async function printFailures(runtime: string, stage: Stage, failures: History[])
     console.log(`seeds: ${broken.map((history) => history.case.seed).join(" ")}`);
     console.log(`${violationOf(example).text}\n${example}`);
     console.log(
-      `to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --calls ${callShare} --reruns ${rerunShare} --shrink`,
+      `to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --calls ${shares.calls} --failures ${shares.failures} --reruns ${shares.reruns} --shrink`,
     );
   }
 }

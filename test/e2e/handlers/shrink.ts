@@ -19,6 +19,7 @@ function smallerCases(original: Case): Case[] {
     .filter(isInGrammar)
     .map((program) => ({ ...original, program }));
   if (original.killAfterMs !== undefined) cases.push({ ...original, killAfterMs: undefined, isBegunByRelease: undefined });
+  if (original.isJoinedByRelease) cases.push({ ...original, isJoinedByRelease: false });
   if (original.releaseAfterMs !== undefined) cases.push({ ...original, releaseAfterMs: undefined });
   if (original.cancelAfterMs !== undefined) cases.push({ ...original, cancelAfterMs: undefined });
   if (original.reruns?.length > 0) cases.push({ ...original, reruns: original.reruns.slice(0, -1) });

@@ -3,6 +3,7 @@
  * them. The model, the simulator and the generated handlers share these rules, which use no code of the server.
  */
 
+const OUTCOMES = ["step", "failed"];
 const STARTS = ["wait", "sleep"];
 const ENDS = ["signal", "elapsed"];
 /** A round for redriven children, and the record of a list that is sent in parts, belong to the call that they are named after. */
@@ -20,7 +21,7 @@ export function nameOf(record) {
 
 /** The names from which the job can be rerun, in the order of its records. */
 export function listedNames(records) {
-  return [...new Set(records.filter(({ type }) => ["step", "call", ...STARTS].includes(type)).map(nameOf))];
+  return [...new Set(records.filter(({ type }) => [...OUTCOMES, "call", ...STARTS].includes(type)).map(nameOf))];
 }
 
 function positionOf(records, types, name) {
@@ -55,9 +56,14 @@ function positionOfCut(records, from) {
   const isWithin = (record) => {
     if (nameOf(record) === from) return true;
     if (record.outer === undefined) return false;
-    return isWithin(records.find(({ type, name }) => type === "step" && name === record.outer) ?? { name: record.outer });
+    return isWithin(records.find(({ type, name }) => OUTCOMES.includes(type) && name === record.outer) ?? { name: record.outer });
   };
-  return records.findIndex((record) => record.type !== "signal" && isWithin(record));
+  return records.findIndex((record) => record.type !== "signal" && !isOfAttempts(records, record) && isWithin(record));
+}
+
+/** Whether the record only leads to another attempt of a step. A rerun keeps none of these. */
+function isOfAttempts(records, { type, name }) {
+  return type === "retry" || type === "reopened" || (type === "elapsed" && positionOf(records, STARTS, name) === -1);
 }
 
 /** Returns those of the records that a rerun keeps. Without `from` it starts at the top. */
@@ -66,6 +72,8 @@ export function keptRecords(records, from) {
   const earlierCalls = records.slice(0, cut).filter(isOfCall).map(nameOf);
   return records.filter((record, position) => {
     if (record.type === "step") return position < cut;
+    if (record.type === "failed") return position < cut && positionOf(records.slice(position), ["reopened"], record.name) === -1;
+    if (isOfAttempts(records, record)) return false;
     if (isOfCall(record)) return earlierCalls.includes(nameOf(record));
     const isReached = positionOf(records, STARTS, record.name) >= 0;
     return !isReached || positionOfWake(records, record.name) < cut;

@@ -1,0 +1,100 @@
+/**
+ * Checks what a handler sees of failed steps. The floor release has other rules, so its events count only where a law is about that release.
+ */
+import type { HandlerEvent } from "./events.ts";
+import { type History, ofType } from "./history.ts";
+import { flatten, type Step } from "./program.ts";
+
+/** `job-driver.ts` also looks for the record of each failure that is caught. */
+export function wrongCatches({ events }: History): string[] {
+  const wrong = ofType(currentOf(events), "caught").filter(({ value }) => value === null);
+  return wrong.map(({ name, text }) => `${name} ran for: ${text}`);
+}
+
+/** A death lets a failure be undone, unless the handler has stored something since. */
+export function changedCatches(history: History): string[] {
+  const events = currentOf(history.events);
+  return ofType(events, "caught").flatMap((caught) => {
+    const [compensation] = history.instructions.get(caught.name).handler;
+    const isCompensated = ofType(events, "result").some(({ name }) => name === compensation?.name);
+    const isUndone = (later: HandlerEvent) => !isCompensated && history.hasDiedBetween(caught, later);
+    const later = events.filter((event) => event.name === caught.name && isOfLaterDelivery(event, caught) && !isUndone(event));
+    const changed = later.filter(({ value }) => value !== caught.value);
+    return changed.map(({ type, value }) => `${caught.name} has caught "${caught.value}", and has later ${type} ${value ?? ""}`);
+  });
+}
+
+/**
+ * A function that is already running cannot be stopped, and an earlier delivery may still be running. So this looks at the starts of the step
+ * in the same delivery and in later ones, and at the value that a handler has got although it has refunded the step's failure.
+ */
+export function undoneSteps(history: History): string[] {
+  const { events, rerun } = history;
+  const undone = stepsOf(history).filter(({ undoneBy }) => undoneBy !== undefined);
+  return undone.flatMap(({ name, undoneBy }) => {
+    const refund = ofType(events, "run").find((event) => event.name === undoneBy);
+    const isKept = rerun?.kept.some((record) => record.type === "step" && record.name === undoneBy) === true;
+    if (refund === undefined && !isKept) return [];
+    const isAfterRefund = (event: HandlerEvent) =>
+      isKept || isOfLaterDelivery(event, refund) || (event.delivery === refund.delivery && events.indexOf(event) > events.indexOf(refund));
+    const own = currentOf(events).filter((event) => event.name === name);
+    if (ofType(own, "run").some(isAfterRefund)) return [`${name} started after ${undoneBy}`];
+    const isInCatch = [...history.instructions.values()].some(({ handler }) => handler?.[0]?.name === undoneBy);
+    return isInCatch && ofType(own, "result").length > 0 ? [`${name} returned a value, and ${undoneBy} ran`] : [];
+  });
+}
+
+/** Attempts that have stored nothing, as in a worker that is killed, are repeated under the same number. */
+export function wrongAttempts(history: History): string[] {
+  const events = currentOf(history.events);
+  return stepsOf(history).flatMap(({ name, options, isPermanent }) => {
+    const attemptsMax = isPermanent ? 1 : (options?.attemptsMax ?? Number.POSITIVE_INFINITY);
+    const runs = ofType(events, "run").filter((event) => event.name === name);
+    const excess = runs.filter(({ attempt }) => attempt > attemptsMax).map(({ attempt }) => `${name} had attempt ${attempt}`);
+    const early = runs.filter((run) => {
+      const previous = runs.findLast((other) => other.attempt === run.attempt - 1 && other.delivery === run.delivery);
+      return previous !== undefined && run.atMs - previous.atMs < (options?.backoffMs ?? 0) / 2;
+    });
+    return [...excess, ...early.map(({ attempt }) => `attempt ${attempt} of ${name} had no backoff`)];
+  });
+}
+
+export function forgottenFailures(history: History): string[] {
+  const { events, succeededIn } = history;
+  if (!currentOf(events).some(({ delivery }) => delivery === succeededIn)) return [];
+  const hasValue = (name: string) => [...ofType(events, "effect"), ...(history.rerun?.kept ?? [])].some((each) => each.name === name);
+  const forgotten = stepsOf(history).filter(({ name, isForgotten }) => isForgotten && !hasValue(name));
+  return forgotten.map(({ name }) => `the job succeeded although ${name} never did`);
+}
+
+export function wrongDeadLetters(history: History): string[] {
+  const failing = stepsOf(history).find(({ failureCount }) => failureCount !== undefined);
+  const attempts = failing?.isPermanent ? 1 : failing?.options?.attemptsMax;
+  // The worker may be killed, or lose its lease, just before it rejects the job.
+  const wrong = history.deaths.filter((death) => !death.hasExpired && (death.failedStep !== failing.name || death.attempts !== attempts));
+  return wrong.map(
+    (death) => `the dead letter has ${death.attempts} attempts of ${death.failedStep}, and not ${attempts} of ${failing.name}`,
+  );
+}
+
+export function deliveriesToRelease({ events, rerun }: History): string[] {
+  const failures = currentOf(events).filter(({ type, attempt }) => type === "failure" || (type === "run" && attempt > 1));
+  const hasKeptFailure = rerun?.kept.some(({ type }) => type === "failed") === true;
+  const released = ofType(events, "begin").filter(({ isReleased }) => isReleased);
+  const late = released.filter((begin) => hasKeptFailure || failures.some((failure) => isOfLaterDelivery(begin, failure)));
+  return late.map(({ delivery }) => `the floor release got the delivery ${delivery}`);
+}
+
+function currentOf(events: readonly HandlerEvent[]): HandlerEvent[] {
+  return events.filter(({ isReleased }) => !isReleased);
+}
+
+function stepsOf(history: History): Step[] {
+  return flatten(history.case.program).filter((instruction) => instruction.op === "step");
+}
+
+/** A receipt ends with its lease's id, which grows with each delivery. Two workers print their events in no common order. */
+function isOfLaterDelivery(event: HandlerEvent, other: HandlerEvent): boolean {
+  const leaseIdOf = ({ delivery }: HandlerEvent) => Number(delivery?.split("-").at(-1));
+  return leaseIdOf(event) > leaseIdOf(other);
+}
