@@ -27,7 +27,7 @@ const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job,
 const COLUMNS =
   "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body. If the queue remembers how a " +
   "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate, or that has replaced it. A job that sleeps or " +
-  'waits has dashes in those, and three more: "sleep", "wait" or "call", the name of that step, and when it ends at the latest. ' +
+  'waits has dashes in those, and three more: "sleep", "wait", "retry" or "call", the name of that step, and when it ends at the latest. ' +
   "A priority other than 0 is the 13th column, after dashes for any that are missing.";
 const RETRY_TEXT = "This also ends a delayed job's sleeps, but not its waits for signals. Any other job stays as it is.";
 const STATES = [...LISTED_STATES, "done"] as const;

@@ -88,7 +88,7 @@ export class FailedAttempts {
     const owner = owners.ofEntry(entry);
     if (owner === null) return;
     const count = (await streams.summaryOf(streams.nameOf(owner.first))).attemptsOfFailedSteps.get(failedStep);
-    if (count !== undefined && isLeased(entry, leaseId)) this.context.state.entries.raiseAttempts(entry, count);
+    if (count !== undefined && isLeased(entry, leaseId)) this.context.state.entries.takeAttemptsOfStep(entry, count);
   }
 }
 
