@@ -40,6 +40,8 @@ import { PermanentError, PicoClient } from "./client.mjs";
 export const emails = new PicoClient({ url: "${url}" }).queue("emails");
 
 export async function sendEmail(job) {
+  if (job.json() === "step") await job.step("send", function sendEmailInStep() { throw new Error("step " + job.attempt + " has failed"); });
+  if (job.json() === "caught") return job.step("send", () => Promise.reject(new Error("caught"))).catch(() => {});
   if (job.json() === "rejected") throw new PermanentError("no such user");
   if (job.json() === "broken" || job.attempt === 1) throw new Error("attempt " + job.attempt + " has failed");
 }
@@ -86,14 +88,16 @@ test("each dead letter has one event with its stack, and an attempt that is retr
   await queue.create({ attemptsMax: 2, backoffMs: 0, leaseMs: 3_600_000 });
   const broken = await queue.send("broken");
   const rejected = await queue.send("rejected");
+  const step = await queue.send("step");
   await queue.send("flaky");
+  await queue.send("caught");
   await writeProject(folder.path, node.pico);
 
   const env = { PATH: process.env.PATH, SENTRY_DSN: `http://key@127.0.0.1:${sentry.port}/1` };
   await using worker = Bun.spawn(["node", "reported-worker.mjs"], { cwd: folder.path, env, stdio: ["ignore", "ignore", "ignore"] });
   await eventually("all jobs have ended", async () => {
     const { dead, succeeded } = await queue.describe();
-    return dead === 2 && succeeded === 1;
+    return dead === 3 && succeeded === 2;
   });
   worker.kill("SIGTERM");
   expect(await worker.exited).toBe(0);
@@ -102,6 +106,7 @@ test("each dead letter has one event with its stack, and an attempt that is retr
   expect(reports.toSorted()).toEqual([
     ["attempt 2 has failed", "emails", broken],
     ["no such user", "emails", rejected],
+    ["step 2 has failed", "emails", step],
   ]);
   for (const { exception } of events) expect(JSON.stringify(exception.values[0]?.stacktrace)).toContain("sendEmail");
 });

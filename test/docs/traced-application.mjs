@@ -25,7 +25,7 @@ function deliver(handler, options = {}) {
 }
 
 async function chargeAndSleep(message) {
-  await message.step("charge", () => inSpan("charge"));
+  await message.step("charge", () => (message.attempt === 1 ? Promise.reject(new Error("declined")) : inSpan("charge")));
   await message.sleep("rest", 3_600_000);
   await inSpan("query");
 }
@@ -45,6 +45,7 @@ await deliver(() => Promise.reject(new Error("the provider is down")));
 await deliver(() => new Promise(() => {}), { timeoutMs: 10 });
 // The first call redrives the dead letter, and the second ends the sleep.
 await job.retry();
+await deliver(chargeAndSleep);
 await deliver(chargeAndSleep);
 await job.retry();
 await deliver(chargeAndSleep);

@@ -24,6 +24,7 @@ const TEST_MS_MAX = 480_000;
 const EXPECTED_TRACES = `request
   process jobs, attempt 1, Error: the provider is down
   process jobs, attempt 2, Error: the handler timed out after 10 ms
+  process jobs, attempt 1, Error: declined
   process jobs, attempt 1
     charge
   process jobs, attempt 1

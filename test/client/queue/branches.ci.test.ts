@@ -1,6 +1,7 @@
 /** Handlers with concurrent branches. These are the cases that `test/e2e/handlers` does not generate, or meets only by chance. */
 import { describe, expect, test } from "bun:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { eventually } from "../../support/eventually.ts";
 import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
 /** Ships an order unless it is cancelled before it is packed. */
@@ -160,28 +161,6 @@ describe("a race is won", () => {
 });
 
 describe("a step that has lost a race against a signal", () => {
-  class APIUserAbortError extends Error {}
-  const untilAborted = (signal) => pause(DAY_MS, null, { signal });
-
-  test.each([
-    ["an AbortError", untilAborted],
-    ["the program's own reason", (signal) => untilAborted(signal).catch(() => signal.throwIfAborted())],
-    [
-      "a library's error, a moment later",
-      (signal) => untilAborted(signal).catch(() => pause(1).then(() => Promise.reject(new APIUserAbortError()))),
-    ],
-  ])("can be aborted with %s, and later steps still run", async (_error, write) => {
-    await using scene = await Scene.withJob();
-    await scene.job.signal("stop");
-    const handler = async (message) => {
-      const writing = new AbortController();
-      await Promise.race([message.step("write", () => write(writing.signal)), message.waitFor("stop", DAY_MS)]);
-      writing.abort(new Error("the user has stopped it"));
-      for (const name of ["save", "notify"]) await message.step(name, scene.does(name));
-    };
-    expect([await scene.deliver(handler), scene.ran, scene.errors]).toEqual(["succeeded", ["save", "notify"], []]);
-  });
-
   test("delays the acknowledgement, but not the result", async () => {
     await using scene = await Scene.withJob({}, { output: true });
     await scene.job.signal("stop", "stopped");
@@ -201,43 +180,6 @@ describe("a step that has lost a race against a signal", () => {
   });
 });
 
-test("a step that is aborted without a race has failed", async () => {
-  await using scene = await Scene.withJob();
-  const ship = () => AbortSignal.abort().throwIfAborted();
-  const handler = (message) => message.step("ship", ship).catch(() => message.step("refund", scene.does("refund")));
-  expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
-});
-
-describe("no step starts after another", () => {
-  test("is aborted because a plain timer has won against it", async () => {
-    await using scene = await Scene.withJob();
-    const handler = async (message) => {
-      const shipping = new AbortController();
-      const timer = Promise.withResolvers();
-      const ship = () => {
-        setTimeout(timer.resolve, 1);
-        return pause(DAY_MS, null, { signal: shipping.signal });
-      };
-      await Promise.race([message.step("ship", ship), timer.promise]);
-      shipping.abort();
-      await message.step("refund", scene.does("refund"));
-    };
-    expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
-    expect(scene.errors[0]).toContain("catch the error inside the step's function");
-  });
-
-  test("has timed out, even if an unrelated wait has ended meanwhile", async () => {
-    await using scene = await Scene.withJob();
-    await scene.job.signal("address");
-    const handler = async (message) => {
-      const address = message.waitFor("address", DAY_MS);
-      const ship = () => address.then(() => pause(DAY_MS, null, { signal: AbortSignal.timeout(1) }));
-      await message.step("ship", ship).catch(() => message.step("refund", scene.does("refund")));
-    };
-    expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
-  });
-});
-
 describe("marks", () => {
   test("spare a replay the wait for the steps within a stored step", async () => {
     await using scene = await Scene.withJob();
@@ -251,7 +193,7 @@ describe("a job with an open wait", () => {
   /** Returns once the wait is parked, so that a slow machine does not shorten the time that the handler's own work overlaps it. */
   async function openWait(message) {
     const approval = message.waitFor("approval", DAY_MS);
-    await message.step("begin", () => {});
+    await Promise.race([approval, message.step("begin", () => {})]);
     return { approval };
   }
   const untilAsleep = ({ signal }) => new Promise((resolve) => signal.addEventListener("abort", () => setTimeout(resolve, 1)));
@@ -280,43 +222,48 @@ describe("a job with an open wait", () => {
   });
 
   test.each([
-    [
-      "awaits the wait only later",
-      (message, approval, untilWarned) =>
-        untilAsleep(message)
-          .then(() => untilWarned())
-          .then(() => approval),
-    ],
     ["calls a step later", (message, approval) => Promise.any([approval, untilAsleep(message).then(() => message.step("ask", fail))])],
     ["returns later", (message, approval) => Promise.any([approval, untilAsleep(message)])],
     ["is aborted", (message, approval) => Promise.all([approval, pause(DAY_MS, null, { signal: message.signal })])],
     [
       "keeps reporting",
-      (message, approval) =>
-        approval.finally(
-          clearInterval.bind(
-            null,
-            setInterval(() => message.report(1), 20),
-          ),
-        ),
+      (message, approval) => {
+        const reporting = setInterval(() => message.report(1), 20);
+        message.defer(() => clearInterval(reporting));
+        return approval;
+      },
     ],
   ])(
     "sleeps with a warning that names the wait, if the handler %s",
     async (_what, work) => {
       await using scene = await Scene.withJob();
-      const untilWarned = async () => {
-        while (scene.errors.length === 0) await pause(20);
-      };
-      const handler = async (message) => work(message, (await openWait(message)).approval, untilWarned);
+      const handler = async (message) => work(message, (await openWait(message)).approval);
       const warning = expect.stringContaining('went to sleep for "approval" while its handler was still working');
-      expect([await scene.deliver(handler), scene.errors]).toEqual(["delayed", [warning]]);
+      expect(await scene.deliver(handler)).toBe("delayed");
+      await eventually(() => scene.errors.length > 0);
+      expect(scene.errors).toEqual([warning]);
     },
     180_000,
   );
 
+  test("stays awake until its handler has awaited the wait", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const approval = message.waitFor("approval", DAY_MS);
+      await message.step("begin", () => {});
+      await pause(400);
+      await message.step("ask", scene.does("ask"));
+      await approval;
+    };
+    expect([await scene.deliver(handler, { sleepAfterMs: 0 }), scene.ran, scene.errors]).toEqual(["delayed", ["ask"], []]);
+  });
+
   test("sleeps without a warning if the handler only cleans up", async () => {
     await using scene = await Scene.withJob();
-    const handler = (message) => message.waitFor("approval", DAY_MS).finally(() => pause(200).then(() => message.report("paused")));
+    const handler = (message) => {
+      message.defer(() => pause(300).then(() => message.report("paused")));
+      return message.waitFor("approval", DAY_MS);
+    };
     expect([await scene.deliver(handler), scene.errors]).toEqual(["delayed", []]);
   });
 

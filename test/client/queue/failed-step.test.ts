@@ -11,11 +11,13 @@ test.each([
   ["a permanent error", "a", (job) => job.step("a", refuse)],
   ["a step within a step", "inner", (job) => job.step("outer", () => job.step("inner", fail))],
   ["an error that the handler replaces", "a", (job) => job.step("a", fail).catch(refuse)],
-  ["a step after a failed one", "a", (job) => job.step("a", fail).catch(() => job.step("b", ignore))],
+  ["a step within two steps", "c", (job) => job.step("a", () => job.step("b", () => job.step("c", fail)))],
+  ["an error that an outer step replaces", "outer", (job) => job.step("outer", () => job.step("inner", fail).catch(refuse))],
+  ["a failure that is thrown again after a refund", "a", (job) => job.step("a", fail).catch((error) => job.step("b", ignore).then(() => Promise.reject(error)))],
   ["a failure beside a wait", "a", (job) => Promise.all([job.waitFor("go", DAY_MS), job.step("a", fail)])],
   ["a name that is used twice", "a", (job) => job.step("a", ignore).then(() => job.step("a", ignore))],
   ["an invalid name", undefined, (job) => job.step("", ignore)],
-  ["an error after a step's second try", undefined, (job) => job.step("a", fail).catch(() => job.step("a", ignore).then(fail))],
+  ["an error after a failure was handled", undefined, (job) => job.step("a", fail).catch(() => job.step("b", ignore).then(fail))],
 ])("after %s, the failed step is %p", async (_case, expected, handler) => {
   await using scene = await Scene.withJob({ attemptsMax: 1 });
   expect(await scene.deliver(handler)).toBe("dead");

@@ -99,6 +99,22 @@ test("the log names the job's own queue, its reference and its fate, with only t
   ]);
 });
 
+test("the log names a failed step, and says what becomes of it and of the job", async () => {
+  using warn = spyOn(console, "warn").mockReturnValue();
+  await using scene = await Scene.withJob({ attemptsMax: 2 });
+  function ship(): never {
+    throw new Error("no carrier");
+  }
+  await scene.queue.work((job: QueueMessage) => job.step("ship", ship), { untilEmpty: true });
+  const { ref } = await scene.job.describe();
+  const frame = expect.stringMatching(/^ +at ship .*last-attempt\.test\.ts:\d+/);
+  expect(warn.mock.calls.map(([text]) => text.split("\n").slice(0, 2))).toEqual([
+    [`queue jobs: attempt 1 of step "ship" in job ${ref} failed, and the step will be retried: no carrier`, frame],
+    [`queue jobs: attempt 2 of step "ship" in job ${ref} failed, and the step is not tried again: no carrier`, frame],
+    [`queue jobs: job ${ref} did not catch the failure of step "ship", and becomes a dead letter: no carrier`, frame],
+  ]);
+});
+
 test("the log of a child's error has only the program's frames, and none that is cut off", async () => {
   using warn = spyOn(console, "warn").mockReturnValue();
   const ownFrame = "    at charge (/app/payments.js:3:9)";
@@ -109,7 +125,7 @@ test("the log of a child's error has only the program's frames, and none that is
   await server.deliver("0.1");
   await server.stop();
   expect(warn.mock.calls[0]?.[0].split("\n").filter((line: string) => !line.includes(import.meta.file))).toEqual([
-    `queue q: attempt 1 of job ${refOf(0)} failed, and the job will be retried: JobError: child p in queue payments: declined`,
+    `queue q: attempt 1 of job ${refOf(0)} failed, and the job becomes a dead letter: JobError: child p in queue payments: declined`,
     "by the bank",
     ownFrame,
   ]);

@@ -1,4 +1,4 @@
-/** During the pause before its sleep, a parent listens for the ends of its children. The pauses here are so long that none ends by itself. */
+/** During the pause before its sleep, a job listens for signals and children. The pauses here are so long that none ends by itself. */
 import { expect, test } from "bun:test";
 import { SnoozeError } from "../../../src/client/index.ts";
 import { StepListener } from "../../../src/client/queue/steps/step-listener.ts";
@@ -70,12 +70,29 @@ test("results that are too large for a batch are read in the same delivery", asy
   expect(run.deliveryCount).toBe(1);
 });
 
+test("a signal during the pause comes from the request that listens, and causes no second delivery", async () => {
+  await using scene = await CallScene.withParent();
+  const heard = [];
+  const answerListen = async (send) => {
+    const responding = send();
+    await scene.job.signal("approval", 7);
+    const response = await responding;
+    const { responses } = await response.clone().json();
+    heard.push(...responses.flatMap(({ steps = [] }) => steps.map(({ name }) => name)));
+    return response;
+  };
+  await using run = work(scene, (message) => message.waitFor("approval", DAY_MS), { answerListen });
+  expect(await scene.job.result()).toBe(7);
+  await eventually(() => heard.length > 0);
+  expect([heard, run.deliveryCount]).toEqual([["approval"], 1]);
+});
+
 test("a step does not wait behind the request that listens", async () => {
   await using scene = await CallScene.withParent();
   const stored = Promise.withResolvers();
   const handler = async (message) => {
     const calling = message.call("work", scene.children, 7);
-    await eventually(() => run.listens.length > 0);
+    await Promise.race([calling, eventually(() => run.listens.length > 0)]);
     await message.step("meanwhile", () => 1);
     stored.resolve();
     return calling;

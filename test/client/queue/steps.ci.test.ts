@@ -1,6 +1,7 @@
 /** A handler's steps, sleeps and waits, against a node in memory. Each worker runs one delivery. */
 import { describe, expect, test } from "bun:test";
-import { PermanentError, SnoozeError } from "../../../src/client/index.ts";
+import { SnoozeError } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
 import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
 describe("a step", () => {
@@ -29,46 +30,18 @@ describe("a step", () => {
     expect(scene.ran).toEqual(["a", "b", "c", "new"]);
   });
 
-  test("that is stored restarts the count of attempts, so steps that each fail once do not kill the job", async () => {
+  test("that is stored restarts the count of attempts, so a job that fails once after each step does not die", async () => {
     await using scene = await Scene.withJob({ attemptsMax: 2 });
     const attempts = [];
     const handler = async (message) => {
       attempts.push(message.attempt);
-      for (let step = 0; step < 4; step++) await message.step(`s${step}`, () => (step + 1 === attempts.length ? fail() : step));
+      for (let step = 0; step < 4; step++) {
+ await message.step(`s${step}`, () => step);
+ if (step + 1 === attempts.length) await fail();
+}
     };
     for (let delivery = 0; delivery < 4; delivery++) expect(await scene.deliver(handler)).toBe("ready");
     expect([await scene.deliver(handler), attempts]).toEqual(["succeeded", [1, 2, 2, 2, 2]]);
-  });
-
-  test("that always fails still uses up the attempts", async () => {
-    await using scene = await Scene.withJob({ attemptsMax: 2 });
-    const handler = (message) => message.step("a", () => 1).then(() => message.step("b", fail));
-    expect([await scene.deliver(handler), await scene.deliver(handler), await scene.records()]).toEqual(["ready", "dead", ["step a"]]);
-  });
-
-  test("whose function has failed can be tried again within the delivery", async () => {
-    await using scene = await Scene.withJob();
-    expect(await scene.deliver((message) => message.step("a", fail).catch(() => message.step("a", () => 1)))).toBe("succeeded");
-  });
-
-  test("that has failed keeps later steps from starting, so that no delivery undoes what a later one then does", async () => {
-    await using scene = await Scene.withJob();
-    const handler = async (message) => {
-      const ship = message.attempt === 1 ? fail : scene.does("ship");
-      await message.step("ship", ship).catch(() => message.step("refund", scene.does("refund")).catch(() => {}));
-    };
-    expect([await scene.deliver(handler), await scene.deliver(handler), scene.ran]).toEqual(["ready", "succeeded", ["ship"]]);
-    expect(scene.errors).toEqual([expect.stringContaining("catch the error inside the step's function"), "no luck"]);
-  });
-
-  test("may catch the failure of one within it, and may be tried again with the steps within it", async () => {
-    await using scene = await Scene.withJob();
-    const handler = async (message) => {
-      const outer = (last) => message.step("outer", () => message.step("inner", scene.does("inner")).then(last));
-      await outer(fail).catch(() => outer(() => message.step("bad", fail).catch(() => "caught")));
-      await message.step("next", scene.does("next"));
-    };
-    expect([await scene.deliver(handler), scene.ran]).toEqual(["succeeded", ["inner", "next"]]);
   });
 
   test("that has won a race wins it in every delivery", async () => {
@@ -101,11 +74,11 @@ describe("a step", () => {
   });
 
   test("that still runs when another fails is stored before the attempt ends", async () => {
-    await using scene = await Scene.withJob();
-    const slow = () => Bun.sleep(30).then(() => "slow");
+    await using scene = await Scene.withJob({ attemptsMax: 1 });
+    const slow = () => eventually(async () => (await scene.records()).length > 0).then(() => Bun.sleep(30));
     const chain = (message) => message.step("slow", slow).then(() => message.step("later", scene.does("later")));
-    expect(await scene.deliver((message) => Promise.all([chain(message), message.step("bad", fail)]))).toBe("ready");
-    expect([scene.ran, await scene.records(), scene.errors]).toEqual([[], ["step slow"], ["no luck"]]);
+    expect(await scene.deliver((message) => Promise.all([chain(message), message.step("bad", fail)]))).toBe("dead");
+    expect([scene.ran, await scene.records()]).toEqual([[], ["failed bad", "step slow", "reopened bad"]]);
   });
 
   test("comes back whole from more than one page", async () => {
@@ -152,14 +125,21 @@ describe("a step", () => {
     ["a promise in place of a function", (message) => message.step("a", Promise.resolve(1)), "in place of a function"],
     ["a duration in words", (message) => message.sleep("a", "1h"), "pass a number of milliseconds"],
     ["a wait without a timeout", (message) => message.waitFor("a"), "pass a number of milliseconds"],
-  ])("with %s kills the job, even if the handler catches the error", async (_what, use, text) => {
+    ["an unknown option", (message) => message.step("a", fail, { retries: 3 }), 'no option "retries"; use attemptsMax, backoffMs, signal'],
+    ["a number in place of options", (message) => message.step("a", fail, 3), "pass an object"],
+    ["no attempts", (message) => message.step("a", fail, { attemptsMax: 0 }), "has 0 as attemptsMax"],
+    ["a backoff in words", (message) => message.step("a", fail, { backoffMs: "1s" }), "as backoffMs; pass whole milliseconds"],
+    ["a controller as its signal", (message) => message.step("a", fail, { signal: new AbortController() }), "pass an AbortSignal"],
+    ["a sleep inside it", (message) => message.step("a", () => message.sleep("b", 1)), '"b" would put the job to sleep inside the step "a"'],
+    ["a call inside it", (message) => message.step("a", () => message.callEach("b", null, [])), "sleep, wait and call between steps"],
+  ])("with %s kills the job, and no catch runs", async (_what, use, text) => {
     await using scene = await Scene.withJob();
     let caught = null;
     const handler = async (message) => {
       caught = await use(message).catch((error) => error);
       await message.step("next", scene.does("next")).catch(() => {});
     };
-    expect([await scene.deliver(handler), caught instanceof PermanentError, scene.ran]).toEqual(["dead", true, []]);
+    expect([await scene.deliver(handler), caught, scene.ran]).toEqual(["dead", null, []]);
     expect((await scene.job.describe()).error).toContain(text);
   });
 });
@@ -213,15 +193,15 @@ describe("no step starts", () => {
 });
 
 describe("a wait", () => {
-  test("sleeps without using an attempt even if it is caught, and aborts the message's signal", async () => {
+  test("sleeps without using an attempt, reaches no catch, and aborts the message's signal", async () => {
     await using scene = await Scene.withJob({ attemptsMax: 1 });
     const seen = [];
     const handler = async (message) => {
-      for (let tries = 0; tries < 2; tries++) await message.sleep("rest", DAY_MS).catch((error) => seen.push(error instanceof SnoozeError));
-      await message.step("next", scene.does("next")).catch(() => {});
-      seen.push(message.signal.aborted);
+      message.signal.addEventListener("abort", () => seen.push(message.signal.reason instanceof SnoozeError));
+      await message.sleep("rest", DAY_MS).catch(() => seen.push("caught"));
+      await message.step("next", scene.does("next"));
     };
-    expect([await scene.deliver(handler), seen, scene.ran, scene.errors]).toEqual(["delayed", [true, true, true], [], []]);
+    expect([await scene.deliver(handler), seen, scene.ran, scene.errors]).toEqual(["delayed", [true], [], []]);
     const [{ atMs }] = await scene.job.steps();
     expect(await scene.job.describe()).toMatchObject({
       attempts: 0,
@@ -334,15 +314,6 @@ describe("a wait", () => {
     ]);
   });
 
-  test.each([
-    ["wraps its error", () => Promise.reject(new Error("wrapped")), ["wrapped"]],
-    ["catches its error", () => {}, [expect.stringContaining("catch the error inside"), "no luck"]],
-  ])("does not hide a step that fails next to it, if the handler %s", async (_how, onError, errors) => {
-    await using scene = await Scene.withJob();
-    const handler = (message) => Promise.all([message.step("a", fail).catch(onError), message.waitFor("approval", DAY_MS)]);
-    expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", errors]);
-  });
-
   test("that the handler has left behind does not keep the job from succeeding", async () => {
     await using scene = await Scene.withJob();
     const handler = (message) => Promise.race([message.sleep("timeout", DAY_MS), message.step("work", () => 1)]);
@@ -355,14 +326,17 @@ describe("a wait", () => {
     expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", ["no luck"]]);
   });
 
-  test("that is swallowed inside a step keeps that step's partial value from being stored", async () => {
+  test("that an earlier release has begun inside a step may finish there", async () => {
     await using scene = await Scene.withJob();
-    const turn = (message) => message.waitFor("tool", DAY_MS).catch(() => `half, aborted: ${message.signal.aborted}`);
+    const [{ ref, receipt }] = await scene.queue.receive();
+    const body = JSON.stringify({ receipt, from: 0, step: { type: "wait", name: "tool", ms: DAY_MS, seen: 0, outer: "turn" } });
+    await fetch(`${scene.node.url}/_sys/queues/jobs/messages/${ref}/steps`, { method: "POST", body });
+    await scene.queue.settle({ release: [receipt] });
     const values = [];
-    const handler = async (message) => values.push(await message.step("turn", () => turn(message).then((value) => scene.does(value)())));
+    const handler = async (message) => values.push(await message.step("turn", () => message.waitFor("tool", DAY_MS).catch(() => "half")));
     expect([await scene.deliver(handler), await scene.records()]).toEqual(["delayed", ["wait tool"]]);
     await scene.job.signal("tool", "whole");
-    expect([await scene.deliver(handler), values, scene.ran]).toEqual(["succeeded", ["whole"], ["half, aborted: true", "whole"]]);
+    expect([await scene.deliver(handler), values]).toEqual(["succeeded", ["whole"]]);
   });
 });
 

@@ -54,19 +54,24 @@ describe.each([
     expect(ended).toEqual({ exitCode, stdout, stderr: expect.stringContaining("mistake") });
   });
 
-  test("a step that fails while nothing awaits it fails the attempt, and not the process", async () => {
+  test.each([
+    ["never awaits fails the job, and not the process", "", { state: "dead", failedStep: "notify", error: expect.stringContaining("no luck") }],
+    ["catches only later lets the job succeed", "await notifying.catch(() => {})", { outcome: "succeeded" }],
+  ])("a failed step in a function that the handler %s", async (_what, lastStatement, status) => {
     await using scene = await Scene.withJob({ attemptsMax: 1 });
     const code = `
       const { PicoClient } = await import("./client.mjs");
       const stop = new AbortController();
       const handler = async (message) => {
         stop.abort();
-        message.step("notify", () => Promise.reject(new Error("no luck"))).then(() => {});
-        await message.step("ship", () => new Promise((resolve) => setTimeout(resolve, 50)));
+        const failing = message.step("notify", () => Promise.reject(new Error("no luck")));
+        const notifying = (async () => await failing)();
+        await message.step("ship", () => failing.catch(() => new Promise((resolve) => setTimeout(resolve, 50))));
+        ${lastStatement};
       };
       await new PicoClient({ url: "${scene.node.url}" }).queue("jobs").work(handler, { signal: stop.signal })`;
     expect(await run([runtime], code)).toMatchObject({ exitCode: 0, stdout: "alive\n" });
-    expect(await scene.job.describe()).toMatchObject({ state: "dead", error: expect.stringContaining("no luck") });
+    expect(await scene.job.describe()).toMatchObject(status);
   });
 
   test("a listener that the program has added with once still decides", async () => {

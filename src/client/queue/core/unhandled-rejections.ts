@@ -10,7 +10,7 @@
  * - `QueueMessage.runForHandler` has those that the handler may catch, such as a schema's. If one goes unhandled, it fails the attempt
  *   (`JobSteps.noteUnawaitedError`).
  * - A `StepError` and a child's `JobError` are stored results (`failed-step.ts`, `child-calls.ts`). They have no effect until the handler
- *   awaits them, perhaps in a later delivery.
+ *   awaits them, perhaps in a later delivery. But a `StepError` that is still unhandled when the handler returns fails the job.
  */
 import { printWarning } from "../../core/environment.ts";
 import { errorReport } from "./error-text.ts";
@@ -23,14 +23,17 @@ const ALLOWED_ERRORS = Symbol.for("picomq.excusedRejections");
 /** How many levels of `cause` are searched. The bound also stops the recursion if the causes form a cycle. */
 const CAUSE_DEPTH_MAX = 8;
 
+/** It gets the promise that has rejected, except in a browser. */
+type OnUnhandled = (promise?: object) => void;
 /** Maps each error that may go unhandled to the function that is called if it does. */
-type AllowedErrors = WeakMap<object, () => void>;
+type AllowedErrors = WeakMap<object, OnUnhandled>;
 
 interface NodeProcess {
   readonly execArgv?: readonly string[];
   readonly env?: Readonly<Record<string, string | undefined>>;
   exitCode?: unknown;
-  prependListener(event: "unhandledRejection" | "rejectionHandled", listener: (reason: unknown) => void): unknown;
+  prependListener(event: "unhandledRejection", listener: (reason: unknown, promise: object) => void): unknown;
+  prependListener(event: "rejectionHandled", listener: (promise: object) => void): unknown;
   listenerCount?(event: "unhandledRejection"): number;
 }
 
@@ -41,11 +44,30 @@ interface Runtime {
 }
 
 /** Allows promises to reject unhandled with this error, or with one that it has caused. That calls `onUnhandled` instead of crashing. */
-export function allowUnhandledRejection(error: unknown, onUnhandled: () => void = () => {}): void {
+export function allowUnhandledRejection(error: unknown, onUnhandled: OnUnhandled = () => {}): void {
   if (typeof error !== "object" || error === null) return;
   const runtime = globalThis as unknown as Runtime;
   runtime[ALLOWED_ERRORS] ??= listen(runtime);
   runtime[ALLOWED_ERRORS].set(error, onUnhandled);
+}
+
+/** The promises that were awaited after they had counted as unhandled. It is null until `watchUnhandledRejection` first needs it. */
+let handledLate: WeakSet<object> | null = null;
+
+/**
+ * Like `allowUnhandledRejection`. The returned function says whether a promise has rejected with this error, and nothing has awaited it so
+ * far. The runtime tells that only at the end of a turn of the event loop. In a browser, it is always false.
+ */
+export function watchUnhandledRejection(error: unknown): () => boolean {
+  const rejected: object[] = [];
+  allowUnhandledRejection(error, (promise) => {
+    if (promise === undefined) return;
+    rejected.push(promise);
+    if (handledLate !== null) return;
+    handledLate = new WeakSet();
+    (globalThis as unknown as Runtime).process?.prependListener("rejectionHandled", (handled) => handledLate?.add(handled));
+  });
+  return () => rejected.some((promise) => !handledLate?.has(promise));
 }
 
 /**
@@ -59,18 +81,17 @@ export function isJobInterruption(error: unknown): boolean {
 }
 
 function listen(runtime: Runtime): AllowedErrors {
-  const allowed = new WeakMap<object, () => void>();
+  const allowed = new WeakMap<object, OnUnhandled>();
   const nodeProcess = runtime.process;
   if (nodeProcess?.listenerCount !== undefined) {
     // This listener must run first to count the program's listeners, since one that was added with `once` is removed when it runs.
-    nodeProcess.prependListener("unhandledRejection", (reason) => {
+    nodeProcess.prependListener("unhandledRejection", (reason, promise) => {
       const isOnlyListener = nodeProcess.listenerCount?.("unhandledRejection") === 1;
       const onUnhandled = findCallback(reason, allowed);
-      if (onUnhandled !== undefined) onUnhandled();
+      if (onUnhandled !== undefined) onUnhandled(promise);
       else if (isOnlyListener) actAsWithoutListener(nodeProcess, reason);
     });
-    // The handler may still await such a rejected promise later. Without this listener, Node would print a warning about that at every
-    // sleep.
+    // The handler may still await such a rejected promise later. Without this listener, Node would print a warning about that.
     nodeProcess.prependListener("rejectionHandled", () => {});
   } else {
     runtime.addEventListener?.("unhandledrejection", (event) => {
@@ -84,7 +105,7 @@ function listen(runtime: Runtime): AllowedErrors {
 }
 
 /** Returns the `onUnhandled` of this error or of one of its causes, or undefined if none of them is allowed to go unhandled. */
-function findCallback(error: unknown, allowed: AllowedErrors, depth = 0): (() => void) | undefined {
+function findCallback(error: unknown, allowed: AllowedErrors, depth = 0): OnUnhandled | undefined {
   if (typeof error !== "object" || error === null || depth > CAUSE_DEPTH_MAX) return undefined;
   // `Promise.any` rejects with a list of its branches' errors.
   const { cause, errors } = error as { readonly cause?: unknown; readonly errors?: unknown };

@@ -59,6 +59,11 @@ export class StepScheduler {
   readonly #pendingWaits: PendingWaits;
   readonly #inactivity: InactivityTimer;
   #hasGoneToSleep = false;
+  /**
+   * Whether this delivery has waited for a signal or for children. It then listens even before a plain sleep, because that also tells the
+   * server that the job need not be woken for what the handler has already got.
+   */
+  #hasReasonToListen = false;
   #shortWaitCount = 0;
   /** The total time of the finished periods of `#isWaiting`, and the monotonic time at which the latest period began. */
   #totalWaitingMs = 0;
@@ -90,6 +95,7 @@ export class StepScheduler {
   async waitUntilOver(operation: Operation, untilMs: number): Promise<void> {
     this.steps.store.requireRunning();
     this.noteActivity();
+    this.#hasReasonToListen ||= operation.kind === "wait" || operation.kind === "call";
     await this.#pendingWaits.add(operation, untilMs);
     if (this.#isWaiting && operation.kind !== "call") this.#shortWaitCount += 1;
     this.#noteEndOfWaiting();
@@ -179,7 +185,7 @@ export class StepScheduler {
   #sleepAfterInactivity(): void {
     if (this.#shortWaitCount >= SHORT_WAITS_MAX) this.#pendingWaits.ignoreDeadlines();
     this.#afterInactivity(this.deps.sleepAfterMs, ({ isReporting }) => this.#sleep(isReporting));
-    if (this.#pendingWaits.operations.some(({ kind }) => kind === "wait" || kind === "call")) this.steps.log.listen(() => this.#listenMs);
+    if (this.#hasReasonToListen) this.steps.log.listen(() => this.#listenMs);
   }
 
   /** How much longer the job may listen. A stopping worker does not listen, because it would then have to wait for the rest of the handler. */

@@ -17,7 +17,7 @@ export class HandlerRun {
   /** Created on first use, because most handlers have no steps. */
   #steps: JobSteps | null = null;
   readonly #cleanups: (() => unknown)[] = [];
-  #hasCleanedUp = false;
+  #cleanupState: "due" | "running" | "done" = "due";
   #operationCount = 0;
   /** Stops waiting for the handler. */
   #leave: () => void = () => {};
@@ -41,6 +41,7 @@ export class HandlerRun {
         this.#endGap();
       },
       noteNoneOpen: () => this.#beginGap(),
+      isCleaningUp: () => this.#cleanupState === "running",
     });
     return this.#steps;
   }
@@ -73,8 +74,12 @@ export class HandlerRun {
     delivery.moveTo("draining");
     const steps = this.#steps;
     if (wasLeft) this.deps.leftHandlers.noteLeft();
-    else if (failure === null && delivery.abortReason === null && steps?.haveRunningStepsLostRaces) onEarlyResult(result);
-    if (steps !== null) await steps.drain(wasLeft ? "left" : failure === null ? "returned" : "threw");
+    if (steps !== null) {
+      const draining = steps.drain(wasLeft ? "left" : failure === null ? "returned" : "threw");
+      if (!wasLeft && failure === null && steps.hasThrownStepError) failure = await steps.findUnhandledFailure();
+      if (!wasLeft && failure === null && delivery.abortReason === null && steps.haveRunningStepsLostRaces) onEarlyResult(result);
+      await draining;
+    }
 
     // A halt with `PermanentError` counts even after the handler's end. It can mean that a step has run but its value cannot be stored, and
     // a retry would repeat that step's effect.
@@ -82,8 +87,9 @@ export class HandlerRun {
     const ending = halt ?? failure;
     if (steps !== null && ending?.reason instanceof SnoozeError) await steps.prepareSnooze();
     if (wasLeft) delivery.abort(halt?.reason as Error);
+    this.#cleanupState = "running";
     if (this.#cleanups.length > 0) await this.#cleanUp();
-    this.#hasCleanedUp = true;
+    this.#cleanupState = "done";
     if (steps !== null && halt === null && failure !== null && this.#diesOf(failure.reason)) await steps.reopenFailures();
     if (ending !== null) throw ending.reason;
     return result;
@@ -120,7 +126,7 @@ export class HandlerRun {
   /** A handler that was left behind while it was busy may still acquire something. That is released at once. */
   #defer(cleanup: () => unknown): void {
     this.#cleanups.push(cleanup);
-    if (this.#hasCleanedUp) void this.#cleanUp();
+    if (this.#cleanupState === "done") void this.#cleanUp();
   }
 
   /** It never rejects. */

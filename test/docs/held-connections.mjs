@@ -1,0 +1,44 @@
+/** The application of `held-connections.ci.test.ts`. It prints, for each way to use a connection, the job's outcome or the warning. */
+import { drizzle } from "drizzle-orm/node-postgres";
+import pg from "pg";
+import { JobWarning, PicoClient } from "./client.mjs";
+import { withDefer } from "./example.mjs";
+
+const client = new PicoClient({ url: process.env.PICO_ENDPOINT });
+
+async function withFinally({ job, pool, ship }) {
+  const connection = await pool.connect();
+  try {
+    await job.step("ship", () => ship(connection));
+  } finally {
+    connection.release();
+  }
+}
+
+const transactionAroundStep = ({ job, pool, ship }) => drizzle(pool).transaction(() => job.step("ship", ship));
+const transactionInStep = ({ job, pool, ship }) => job.step("ship", () => drizzle(pool).transaction(ship));
+
+async function outcomeOf(handle) {
+  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 1 });
+  // A slow first connection would make the worker take the handler's start for a slow place.
+  await pool.query("select 1");
+  const queue = client.queue(handle.name);
+  await queue.create({ backoffMs: 2000 });
+  await queue.send("order");
+  let hasFailed = false;
+  async function ship() {
+    if (hasFailed) return;
+    hasFailed = true;
+    throw new Error("the carrier is down");
+  }
+  return new Promise((resolve) => {
+    const onError = (error) => error instanceof JobWarning && resolve(error.message);
+    void queue.work((job) => handle({ job, pool, ship }), { untilEmpty: true, onError }).then(() => resolve("succeeded"));
+  });
+}
+
+const handlers = [withDefer, withFinally, transactionAroundStep, transactionInStep];
+const outcomes = await Promise.all(handlers.map(async (handle) => [handle.name, await outcomeOf(handle)]));
+console.log(JSON.stringify(Object.fromEntries(outcomes)));
+// The blocked workers never end.
+process.exit(0);
