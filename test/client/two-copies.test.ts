@@ -15,6 +15,7 @@ const ERRORS = {
   PermanentError: (copy: Client) => new copy.PermanentError("invalid"),
   RetryLaterError: (copy: Client) => new copy.RetryLaterError("busy", 7000),
   SnoozeError: (copy: Client) => new copy.SnoozeError(5000),
+  StepError: (copy: Client) => new copy.StepError("ship", { attempt: 1, error: { name: "Error", message: "failed" } }),
   StreamError: (copy: Client) => new copy.StreamError("closed", "the stream is closed"),
 };
 const NAMES = Object.keys(ERRORS) as (keyof typeof ERRORS)[];

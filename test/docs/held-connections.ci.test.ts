@@ -18,7 +18,9 @@ describeOnPostgres("a worker whose handlers hold connections", (server) => {
     async () => {
       await using folder = await makeTemporaryFolder();
       await using node = await MemoryNode.start();
-      const packages = await installOnce(`pools-${Bun.hash(PACKAGES.join()).toString(36)}`, (staging) => installNpmPackages(staging, PACKAGES));
+      const packages = await installOnce(`pools-${Bun.hash(PACKAGES.join()).toString(36)}`, (staging) =>
+        installNpmPackages(staging, PACKAGES),
+      );
       symlinkSync(join(packages, "node_modules"), join(folder.path, "node_modules"));
       await Bun.build({ entrypoints: [join(ROOT, "src/client/index.ts")], outdir: folder.path, naming: "client.mjs", target: "node" });
       const page = readFileSync(join(ROOT, "docs/reference/workflows.md"), "utf8");

@@ -161,6 +161,21 @@ describe("a race is won", () => {
 });
 
 describe("a step that has lost a race against a signal", () => {
+  test("can be aborted without the option signal, and is then not retried while later steps run", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const writing = new AbortController();
+      const write = () => {
+        scene.ran.push("write");
+        return scene.job.signal("stop").then(() => pause(DAY_MS, null, { signal: writing.signal }));
+      };
+      await Promise.race([message.step("write", write), message.waitFor("stop", DAY_MS)]);
+      writing.abort();
+      for (const name of ["save", "notify"]) await message.step(name, () => pause(300).then(scene.does(name)));
+    };
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["succeeded", ["write", "save", "notify"]]);
+  });
+
   test("delays the acknowledgement, but not the result", async () => {
     await using scene = await Scene.withJob({}, { output: true });
     await scene.job.signal("stop", "stopped");
@@ -174,9 +189,9 @@ describe("a step that has lost a race against a signal", () => {
     await scene.job.signal("stop");
     const handler = async (message) => {
       await Promise.race([message.step("write", () => new Promise(() => {})), message.waitFor("stop", DAY_MS)]);
-      await message.step("save", fail);
+      await message.step("save", fail, { attemptsMax: 1 });
     };
-    expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", ["no luck"]]);
+    expect([await scene.deliver(handler), scene.errors]).toEqual(["dead", ["no luck", "no luck"]]);
   });
 });
 

@@ -42,14 +42,13 @@ describe("results", () => {
     expect(scene.errors).toEqual([]);
   });
 
-  test("an uncaught JobError uses up the attempts, and redriving the child and then the parent goes on", async () => {
+  test("an uncaught JobError kills the job at once, and redriving the child and then the parent goes on", async () => {
     await using scene = await CallScene.withParent({ attemptsMax: 2 });
     const name = "語".repeat(240);
     const handler = (message) => message.call(name, scene.children, 7);
     await scene.deliver(handler);
     for (let round = 1; round <= 2; round++) {
       await scene.runChildren(fail);
-      await scene.deliver(handler);
       expect(await scene.deliver(handler)).toBe("dead");
       expect(await scene.job.describe()).toMatchObject({ failedStep: name, error: expect.stringMatching(/^JobError: child .*: no luck/) });
       await scene.children.job((await Array.fromAsync(scene.children.deadLetters()))[0].ref).retry();
@@ -95,7 +94,7 @@ describe("results", () => {
       const order = { number: 1 };
       const first = message.call("first", scene.children, order);
       order.number = 2;
-      return [await message.step("outer", () => message.call("second", scene.children, order)), await first];
+      return [await message.call("second", scene.children, order), await first];
     };
     await scene.deliver(handler);
     await scene.runChildren();

@@ -13,7 +13,11 @@ test.each([
   ["an error that the handler replaces", "a", (job) => job.step("a", fail).catch(refuse)],
   ["a step within two steps", "c", (job) => job.step("a", () => job.step("b", () => job.step("c", fail)))],
   ["an error that an outer step replaces", "outer", (job) => job.step("outer", () => job.step("inner", fail).catch(refuse))],
-  ["a failure that is thrown again after a refund", "a", (job) => job.step("a", fail).catch((error) => job.step("b", ignore).then(() => Promise.reject(error)))],
+  [
+    "a failure that is thrown again after a refund",
+    "a",
+    (job) => job.step("a", fail).catch((error) => job.step("b", ignore).then(() => Promise.reject(error))),
+  ],
   ["a failure beside a wait", "a", (job) => Promise.all([job.waitFor("go", DAY_MS), job.step("a", fail)])],
   ["a name that is used twice", "a", (job) => job.step("a", ignore).then(() => job.step("a", ignore))],
   ["an invalid name", undefined, (job) => job.step("", ignore)],

@@ -105,7 +105,7 @@ test("the log names a failed step, and says what becomes of it and of the job", 
   function ship(): never {
     throw new Error("no carrier");
   }
-  await scene.queue.work((job: QueueMessage) => job.step("ship", ship), { untilEmpty: true });
+  await scene.workToEnd((job: QueueMessage) => job.step("ship", ship));
   const { ref } = await scene.job.describe();
   const frame = expect.stringMatching(/^ +at ship .*last-attempt\.test\.ts:\d+/);
   expect(warn.mock.calls.map(([text]) => text.split("\n").slice(0, 2))).toEqual([

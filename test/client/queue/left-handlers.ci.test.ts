@@ -27,9 +27,9 @@ describe("defer", () => {
       job.defer(scene.does("released"));
       const started = Promise.withResolvers();
       const slow = () => {
-started.resolve();
-return Bun.sleep(50).then(scene.does("slow"));
-};
+        started.resolve();
+        return Bun.sleep(50).then(scene.does("slow"));
+      };
       await Promise.all([job.step("slow", slow), started.promise.then(() => job.step("", fail))]);
     };
     expect([await scene.deliver(handler), scene.ran, await scene.records()]).toEqual(["dead", ["slow", "released"], ["step slow"]]);
@@ -47,10 +47,10 @@ return Bun.sleep(50).then(scene.does("slow"));
 
   test("runs at once after the delivery has ended, and refuses what is not a function", async () => {
     await using scene = await Scene.withJob();
-    let ended;
+    let ended = null;
     await scene.deliver((job) => {
-ended = job;
-});
+      ended = job;
+    });
     ended.defer(scene.does("late"));
     expect(scene.ran).toEqual(["late"]);
     expect(() => ended.defer(Promise.resolve())).toThrow("pass a function");
@@ -101,7 +101,12 @@ describe("the warning of blocked handlers", () => {
         run?.();
       }
     };
-    return { warnings, passSeconds, handlers: new LeftHandlers(clock), delivery: { job: { queue: "jobs" }, warn: (text) => warnings.push(text) } };
+    return {
+      warnings,
+      passSeconds,
+      handlers: new LeftHandlers(clock),
+      delivery: { job: { queue: "jobs" }, warn: (text) => warnings.push(text) },
+    };
   }
 
   test.each([

@@ -71,7 +71,7 @@ test("readers and the command skip the repeats by default", async () => {
   expect(await printed(false)).toBe("5 25 60 100");
 });
 
-test("a retry and a redrive mark no report within a step, or after the last stored one", async () => {
+test("a retry and a redrive mark the reports on the way to the failed step, and none within it", async () => {
   await using scene = await withOutput();
   const handler = (ship) => async (job) => {
     await job.report("start");
@@ -84,7 +84,7 @@ test("a retry and a redrive mark no report within a step, or after the last stor
   expect(await scene.deliver(handler(refuse))).toBe("dead");
   await scene.queue.redrive();
   expect(await scene.deliver(handler(() => {}))).toBe("succeeded");
-  expect(await reportsOf(scene)).toBe("start charging charged shipping (start) charged shipping (start) charged shipping");
+  expect(await reportsOf(scene)).toBe("start charging charged shipping (start) (charged) shipping (start) (charged) shipping");
 });
 
 test("a report is not marked if the earlier delivery ended between its step and that report", async () => {

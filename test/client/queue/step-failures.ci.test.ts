@@ -46,7 +46,7 @@ describe("a catch around a step", () => {
 
   test("gets an inner step's cause, and the outer step is not retried", async () => {
     await using scene = await Scene.withJob();
-    let caught;
+    let caught = null;
     const handler = (job) => job.step("outer", () => job.step("inner", refuse)).catch((error) => (caught = error));
     expect([await scene.deliver(handler), scene.errors]).toEqual(["succeeded", ["refused"]]);
     expect([caught.step, caught.attempts, caught.cause.name]).toEqual(["outer", 1, "PermanentError"]);
@@ -76,7 +76,7 @@ describe("a step's attempts", () => {
     const seen = [];
     const note = (place, job) => seen.push(`${place} ${job.attempt} ${job.isLastAttempt}`);
     const handler = (job) => job.step("a", () => note("step", job) && fail(), { attemptsMax: 2 });
-    await scene.queue.work(handler, { untilEmpty: true, onError: (error, job) => note(error.name, job) });
+    await scene.workToEnd(handler, { onError: (error, job) => note(error.name, job) });
     expect(seen).toEqual(["step 1 false", "Error 1 false", "step 2 true", "Error 2 false", "StepError 1 true"]);
     expect(await scene.job.describe()).toMatchObject({ state: "dead", attempts: 2, failedStep: "a" });
   });
@@ -96,8 +96,7 @@ describe("a step's attempts", () => {
   test("do not repeat the steps inside it", async () => {
     await using scene = await Scene.withJob();
     const last = failsOnce(scene, "outer");
-    await scene.queue.work((job) => job.step("outer", () => job.step("inner", scene.does("inner")).then(last)), {
-      untilEmpty: true,
+    await scene.workToEnd((job) => job.step("outer", () => job.step("inner", scene.does("inner")).then(last)), {
       onError() {},
     });
     expect([(await scene.job.describe()).outcome, scene.ran]).toEqual(["succeeded", ["inner", "outer"]]);
@@ -142,7 +141,7 @@ describe("a step in its backoff", () => {
     expect(await scene.deliver(handler)).toBe(state);
     if (state === "delayed") {
       expect(scene.errors.at(-1)).toContain('"ship" may have lost a race, so it does not run again while the job waits for "survey"');
-      await scene.cluster.clock.advance(DAY_MS);
+      await scene.job.retry();
       expect(await scene.deliver(handler)).toBe("succeeded");
     }
     expect(scene.ran).toEqual(["refund"]);
@@ -161,7 +160,7 @@ describe("a step in its backoff", () => {
           scene.ran.push("refund");
         });
       });
-    await scene.queue.work(handler, { untilEmpty: true, onError() {} });
+    await scene.workToEnd(handler, { onError() {} });
     expect(scene.ran).toEqual(["refund"]);
   });
 

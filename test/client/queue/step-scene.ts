@@ -1,6 +1,7 @@
 /** One job on a node in memory, and workers that each run one delivery of it. */
 import { PicoClient } from "../../../src/client/index.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 
 export const DAY_MS = 86_400_000;
 
@@ -59,6 +60,17 @@ export class Scene {
     await this.queue.work(once, { concurrency: 1, signal: stop.signal, onError: (error) => this.errors.push(error.message), ...options });
     const { state, outcome } = await this.job.describe();
     return outcome ?? state;
+  }
+
+  /** Runs a worker until the job has succeeded or died. Unlike that of `deliver`, it also makes the retries that have no backoff. */
+  async workToEnd(handler, options = {}) {
+    const stop = new AbortController();
+    const working = this.queue.work(handler, { concurrency: 1, signal: stop.signal, ...options });
+    await eventually(async () => {
+      const { state, outcome } = await this.job.describe();
+      return outcome === "succeeded" || state === "dead";
+    }).finally(() => stop.abort());
+    await working;
   }
 
   async records() {

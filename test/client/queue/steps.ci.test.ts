@@ -36,9 +36,9 @@ describe("a step", () => {
     const handler = async (message) => {
       attempts.push(message.attempt);
       for (let step = 0; step < 4; step++) {
- await message.step(`s${step}`, () => step);
- if (step + 1 === attempts.length) await fail();
-}
+        await message.step(`s${step}`, () => step);
+        if (step + 1 === attempts.length) await fail();
+      }
     };
     for (let delivery = 0; delivery < 4; delivery++) expect(await scene.deliver(handler)).toBe("ready");
     expect([await scene.deliver(handler), attempts]).toEqual(["succeeded", [1, 2, 2, 2, 2]]);
@@ -130,7 +130,11 @@ describe("a step", () => {
     ["no attempts", (message) => message.step("a", fail, { attemptsMax: 0 }), "has 0 as attemptsMax"],
     ["a backoff in words", (message) => message.step("a", fail, { backoffMs: "1s" }), "as backoffMs; pass whole milliseconds"],
     ["a controller as its signal", (message) => message.step("a", fail, { signal: new AbortController() }), "pass an AbortSignal"],
-    ["a sleep inside it", (message) => message.step("a", () => message.sleep("b", 1)), '"b" would put the job to sleep inside the step "a"'],
+    [
+      "a sleep inside it",
+      (message) => message.step("a", () => message.sleep("b", 1)),
+      '"b" would put the job to sleep inside the step "a"',
+    ],
     ["a call inside it", (message) => message.step("a", () => message.callEach("b", null, [])), "sleep, wait and call between steps"],
   ])("with %s kills the job, and no catch runs", async (_what, use, text) => {
     await using scene = await Scene.withJob();

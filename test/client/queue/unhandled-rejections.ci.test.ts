@@ -55,7 +55,11 @@ describe.each([
   });
 
   test.each([
-    ["never awaits fails the job, and not the process", "", { state: "dead", failedStep: "notify", error: expect.stringContaining("no luck") }],
+    [
+      "never awaits fails the job, and not the process",
+      "",
+      { state: "dead", failedStep: "notify", error: expect.stringContaining("no luck") },
+    ],
     ["catches only later lets the job succeed", "await notifying.catch(() => {})", { outcome: "succeeded" }],
   ])("a failed step in a function that the handler %s", async (_what, lastStatement, status) => {
     await using scene = await Scene.withJob({ attemptsMax: 1 });
