@@ -128,8 +128,35 @@ export async function redriveJob(name, job) {
   const now = await findJob(name, job.ref);
   const unchanged = { redriven: 0, skipped: [], previousState: now.state };
   if (now.state !== "dead" || now.deadAt !== job.deadAt) return unchanged;
-  // A browser repeats a request whose connection breaks. By then the job may have died again, and the tag no longer matches.
-  return { ...unchanged, ...(await sendJson("POST", `${jobPath(name, job.ref)}/redrive${encodeQuery({ tag: now.retryTag })}`, {})) };
+  const progress = { request: { ref: job.ref, tag: now.retryTag }, redriven: 0, skipped: [] };
+  await redriveFamily(name, progress);
+  return { ...unchanged, redriven: progress.redriven, skipped: progress.skipped };
+}
+
+/**
+ * Redrives a family part by part. `progress` has the next `request`, which is null at the end, and the `redriven` and `skipped` so far. So
+ * after a failure, a further call goes on. An empty first request stands for the descendants of all dead letters.
+ */
+export async function redriveFamily(name, progress, onPart = () => {}) {
+  while (progress.request !== null) {
+    const part = await waitingOutLimits(() => sendJson("POST", `${queuePath(name)}/family-redrive`, progress.request));
+    // A browser repeats a request whose connection breaks, and the repeat finds the jobs changed.
+    progress.redriven += part.redriven + part.unchanged;
+    progress.skipped = [...progress.skipped, ...part.skipped];
+    progress.request = part.next === undefined ? null : { cursor: part.next };
+    onPart();
+  }
+}
+
+/** Returns the set of those letters' references that a bulk redrive must skip, because their parents have gone on without them. */
+export async function findAbandoned(name, letters) {
+  const abandoned = new Set();
+  const children = letters.filter(({ parent, isBrief }) => parent !== undefined || isBrief);
+  for (let at = 0; at < children.length; at += WITHHELD_PER_REQUEST_MAX) {
+    const refs = children.slice(at, at + WITHHELD_PER_REQUEST_MAX).map(({ ref }) => ref);
+    for (const ref of (await waitingOutLimits(() => sendJson("POST", `${queuePath(name)}/abandoned`, { refs }))).refs) abandoned.add(ref);
+  }
+  return abandoned;
 }
 
 /** Returns `{ kept, repeated }`, two lists of `{ name, kind }`. Without `from`, no step is kept. */
@@ -203,9 +230,9 @@ function jobPath(name, ref) {
   return `${queuePath(name)}/messages/${ref}`;
 }
 
-/** Returns the number of letters that all requests with this `id` have redriven. */
+/** Returns `{ redriven, skipped }`: the letters that all requests with this `id` have redriven, and the children that stay dead. */
 export async function redriveQueue(name, id) {
-  return (await sendJson("POST", `${queuePath(name)}/redrive${encodeQuery({ id })}`, {})).redriven;
+  return { skipped: 0, ...(await sendJson("POST", `${queuePath(name)}/redrive${encodeQuery({ id })}`, {})) };
 }
 
 /** Returns `{ purged, readers }`: the number of jobs or dead letters, and the groups and subscriptions that lose unread records. */

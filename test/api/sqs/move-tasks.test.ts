@@ -3,8 +3,11 @@ import { listMessageMoveTasks, startMessageMoveTask } from "../../../src/api/sqs
 import { Call } from "../../../src/api/sqs/call.ts";
 import { Input } from "../../../src/api/sqs/wire/input.ts";
 import { NO_AUDITOR } from "../../../src/services/audit/acts.ts";
+import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
 import { QueueRequests } from "../../services/queues/queue-requests.ts";
+import { deadJob, kill, step } from "../../services/queues/recovery/dead-jobs.ts";
+import { Family } from "../../services/queues/workflows/children/family.ts";
 import { eventually } from "../../support/eventually.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import type { Json } from "./support/raw-client.ts";
@@ -57,4 +60,37 @@ test("a move task goes on after the client that started it has gone", async () =
   await eventually("the task has ended", async () => (await latest()).Status !== "RUNNING");
   expect(await latest()).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 1 });
   expect(await destination.describe()).toMatchObject({ ready: 1 });
+});
+
+test("a move task skips a child whose parent has gone on without it, and says so", async () => {
+  await using family = await Family.create();
+  const { cluster, children } = family;
+  const failed = new QueueRequests(cluster, children.node, "failed");
+  await failed.call("PUT", "");
+  await children.call("PATCH", "", { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } });
+  const parent = await family.calling();
+  await kill(children, await children.receiveOne());
+  await family.untilOpen(parent, 0);
+  await family.store(parent, step("refund"));
+  await deadJob(children);
+  const { queues, holds } = children.node.core;
+  const { signal } = new AbortController();
+  const context: Json = {
+    clock: cluster.clock,
+    log: silentLog,
+    auditor: NO_AUDITOR,
+    queues,
+    holds,
+    recentSettings: new Map(),
+    stopping: signal,
+  };
+  const exchange: Json = { grant: null, forwarded: null, headers: {}, request: { signal } };
+  const call = new Call(context, exchange, new Input({ SourceArn: "arn:aws:sqs:us-east-1:000000000000:failed" }), "task");
+  await startMessageMoveTask(call);
+  const latest = async () => ((await listMessageMoveTasks(call)) as Json).Results[0];
+  await eventually("the task has ended", async () => (await latest()).Status !== "RUNNING");
+  const reason = expect.stringContaining("gone on without them: 1.");
+  expect(await latest()).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 1, FailureReason: reason });
+  expect(await failed.describe()).toMatchObject({ ready: 1, leased: 0 });
+  expect(await children.fates(...parent.refs)).toEqual(["dead"]);
 });

@@ -40,11 +40,26 @@ test.each(["a reference", "a filter", "all letters"])("--children with %s sugges
   await using scene = await withDeadParent();
   const words = { "a reference": [scene.ref], "a filter": ["--text", "order"], "all letters": [] }[selection];
   const { exitCode, stdout, stderr } = await scene.run("redrive", [...words, "--children"]);
-  expect([exitCode, stdout]).toEqual([0, selection === "a reference" ? "" : `${scene.ref}\n`]);
+  expect([exitCode, stdout]).toEqual([0, selection === "a filter" ? `${scene.ref}\n` : ""]);
   expect(stderr).toContain("redriven=2\n");
   expect(stderr).toContain(`pico queue rerun jobs ${scene.ref} --from '${NAME}' --endpoint ${scene.node.url}\n`);
   expect(await scene.children.describe()).toMatchObject({ ready: 1, dead: 1 });
   expect((await scene.run("redrive", [...words, "--children"])).stderr).toStartWith("redriven=0\n");
+});
+
+test.each([[[]], [["--text", "no luck"]]])("a redrive with %j skips a child whose parent has gone on, and says so", async (filter) => {
+  await using scene = await withDeadParent();
+  const self = new FakeProcess({ environment: { PICO_ENDPOINT: scene.node.url } });
+  expect(await runProgram(["queue", "redrive", scene.children.name, ...filter], self)).toBe(0);
+  expect(self.errorText).toMatch(/^redriven=1\npico: the redrive has skipped 1 dead child, /);
+  expect(await scene.children.describe()).toMatchObject({ ready: 1, dead: 1 });
+});
+
+test("a new body without --from is refused before the question", async () => {
+  await using scene = await withDeadParent();
+  const { exitCode, stderr } = await scene.run("rerun", [scene.ref, "--body", "7"], { ...TERMINAL, input: "y\n" });
+  expect([exitCode > 0, stderr]).toEqual([true, expect.stringContaining("the job has stored steps")]);
+  expect(stderr).not.toContain("Rerun the job?");
 });
 
 test("a plain redrive leaves the children dead, and mentions --children", async () => {
@@ -96,7 +111,7 @@ test("an empty or unknown step, an empty body and a malformed reference change n
   expect((await scene.job.describe()).state).toBe("dead");
 });
 
-test("--children leaves a child to its parent, if both are dead in the same queue", async () => {
+test.each([[[]], [["--text", "e"]]])("--children %j leaves a child dead whose parent in the same queue has gone on", async (filter) => {
   await using scene = await withCommands(await CallScene.withParent({ attemptsMax: 1 }));
   const handler = async (message) => {
     if (message.json() !== "order") return fail();
@@ -106,13 +121,14 @@ test("--children leaves a child to its parent, if both are dead in the same queu
   // The parent has three deliveries, and each child one.
   for (let delivery = 1; delivery <= 5; delivery++) await scene.deliver(handler);
   expect((await scene.queue.describe()).dead).toBe(3);
-  const { stdout, stderr } = await scene.run("redrive", ["--children"]);
+  const { stdout, stderr } = await scene.run("redrive", [...filter, "--children"]);
   expect((await Array.fromAsync(scene.queue.deadLetters())).map((letter) => letter.json())).toEqual([1]);
-  expect(stdout).toBe(`${scene.ref}\n`);
-  expect(stderr).toMatch(/^pico: the call "pay" keeps 1 dead child.*\nredriven=2\n$/);
+  expect(stdout).toBe(filter.length === 0 ? "" : `${scene.ref}\n`);
+  expect(stderr).toContain("redriven=2\n");
+  expect(stderr).toContain(filter.length === 0 ? "has skipped 1 dead child" : 'the call "pay" keeps 1 dead child');
 });
 
-test.each(["a reference", "all letters"])("--children with %s reports no count after a lost response", async (selection) => {
+test.each(["a reference", "all letters"])("--children with %s keeps its count after a lost response", async (selection) => {
   await using scene = await withDeadParent();
   let isLost = false;
   await using proxy = Bun.serve({
@@ -120,15 +136,16 @@ test.each(["a reference", "all letters"])("--children with %s reports no count a
     port: 0,
     async fetch(request) {
       const { pathname, search } = new URL(request.url);
-      const response = await fetch(scene.node.url + pathname + search, { method: request.method });
-      if (isLost || !pathname.endsWith("/redrive")) return response;
+      const body = await request.text();
+      const response = await fetch(scene.node.url + pathname + search, { method: request.method, body: body || null });
+      if (isLost || !body.includes("cursor")) return response;
       isLost = true;
       return new Response("the node has not responded", { status: 504 });
     },
   });
   const words = selection === "a reference" ? [scene.ref] : [];
   const { exitCode, stderr } = await scene.run("redrive", [...words, "--children", "--endpoint", proxy.url.origin]);
-  expect([exitCode, stderr]).toEqual([0, expect.stringContaining("redriven=unknown\npico: a response was lost")]);
+  expect([exitCode, stderr]).toEqual([0, expect.stringContaining("redriven=2\n")]);
   expect(await scene.children.describe()).toMatchObject({ ready: 1, dead: 1 });
 });
 

@@ -15,13 +15,12 @@ async function withoutMembers(response: Response, names: string[]): Promise<Resp
   return Response.json(Object.fromEntries(Object.entries(await response.json()).filter(([name]) => !names.includes(name))));
 }
 
-/** The first request whose path ends like this reaches the server. `meanwhile` runs before the client hears that the response is lost. */
-function loseResponse(scene: CallScene, suffix: string, meanwhile: () => Promise<unknown>): void {
-  let isLost = false;
+/** Of the requests whose path ends like this, the one after the first `after` reaches the server. `meanwhile` runs before the client hears that the response is lost. */
+function loseResponse(scene: CallScene, suffix: string, meanwhile: () => Promise<unknown>, { after = 0 } = {}): void {
+  let count = 0;
   scene.intercept = async (url, _body, send) => {
     const response = await send();
-    if (isLost || !isRoute(url, suffix)) return response;
-    isLost = true;
+    if (!isRoute(url, suffix) || count++ !== after) return response;
     // Two deaths are told apart by their times.
     await scene.cluster.clock.advance(10);
     await meanwhile();
@@ -58,17 +57,17 @@ test("a redrive takes the dead child along, and names a call that the parent has
   expect(await scene.job.redrive()).toEqual({ redriven: 0, skipped: [] });
 });
 
-test("a redrive whose response is lost leaves a job that has died again", async () => {
+test("a redrive whose response is lost leaves a job that has died again, and counts it", async () => {
   await using scene = await withDeadImport();
-  loseResponse(scene, "/redrive", () => scene.deliver(fail));
-  expect(await scene.job.redrive()).toEqual({ redriven: null, skipped: null });
+  loseResponse(scene, "/family-redrive", () => scene.deliver(fail), { after: 1 });
+  expect(await scene.job.redrive()).toEqual({ redriven: 1, skipped: [] });
   expect((await scene.job.describe()).state).toBe("dead");
 });
 
 test("a redrive leaves a job that has died again since its lookup", async () => {
   await using scene = await withDeadImport();
   scene.intercept = async (url, _body, send) => {
-    if (!isRoute(url, "/redrive")) return send();
+    if (!isRoute(url, "/family-redrive")) return send();
     await scene.job.retry();
     await scene.cluster.clock.advance(10);
     await scene.deliver(fail);
@@ -80,13 +79,13 @@ test("a redrive leaves a job that has died again since its lookup", async () => 
 
 test("a redrive waits until the dead letter has a tag", async () => {
   await using scene = await withDeadImport();
-  const urls = [];
-  scene.intercept = async (url, _body, send) => {
+  const bodies = [];
+  scene.intercept = async (_url, body, send) => {
     const response = await send();
-    return urls.push(url) === 1 ? withoutMembers(response, ["deadAt", "retryTag"]) : response;
+    return bodies.push(body) === 1 ? withoutMembers(response, ["deadAt", "retryTag"]) : response;
   };
   expect((await scene.job.redrive()).redriven).toBe(1);
-  expect(urls.at(-1)).toContain("/redrive?tag=dead-");
+  expect(JSON.stringify(bodies.at(-2))).toContain("dead-");
 });
 
 test("the old handle redrives a moved replacement only once", async () => {
@@ -102,7 +101,7 @@ test("the old handle redrives a moved replacement only once", async () => {
   await replacement.retry();
   await scene.deliver(fail);
   expect((await replacement.describe()).movedTo).toBeString();
-  loseResponse(scene, "/redrive", () => scene.deliver(fail));
+  loseResponse(scene, "/family-redrive", () => scene.deliver(fail), { after: 1 });
   await scene.job.redrive();
   expect((await scene.queue.describe()).ready).toBe(0);
 });
@@ -171,6 +170,38 @@ test("a rerun whose response is lost returns its job, even if that has died mean
   expect((await scene.queue.describe()).ready).toBe(0);
 });
 
+test("a new body without a step to start from is refused, with a list of the stored steps", async () => {
+  await using scene = await withDeadImport();
+  const message = expect.stringContaining(`stored steps, which would run again with the new body: "fetch", ${JSON.stringify(NAME)};`);
+  await expect(scene.job.rerun({ value: "edited" })).rejects.toMatchObject({ code: "bad_request", message });
+  await scene.job.rerun({ from: "fetch", value: "edited" });
+  await scene.deliver((message) => runSteps(scene, message));
+  expect(await scene.job.result()).toEqual(["edited", "edited"]);
+});
+
+test("the redrive of a queue takes children along, and reports those that stay dead", async () => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const handler = async (message) => {
+    await message.callEach(NAME, scene.children, [{ value: 1 }, { value: 2 }]);
+    return message.call("bill", scene.children, 7);
+  };
+  for (let round = 1; round <= 2; round++) {
+    await scene.deliver(handler);
+    await scene.runChildren(fail);
+  }
+  expect(await scene.deliver(handler)).toBe("dead");
+  const { ref } = await scene.job.describe();
+  const reports = [];
+  const onSkipped = (skipped) => reports.push(skipped);
+  expect(await scene.queue.redrive({ children: true, onSkipped })).toBe(2);
+  expect(await scene.children.redrive({ onSkipped })).toBe(0);
+  expect(reports).toEqual([
+    { count: 2, calls: [{ queue: "jobs", ref, call: NAME, dead: 2 }] },
+    { count: 2, calls: [] },
+  ]);
+  await expect(scene.queue.redrive({ children: "yes" })).rejects.toThrow("pass true or false");
+});
+
 test("an invalid rerun leaves the job dead", async () => {
   await using scene = await withDeadImport();
   const typed = defineQueue(scene.client, "jobs", { body: z.string() }).job((await scene.job.describe()).ref);
@@ -179,7 +210,7 @@ test("an invalid rerun leaves the job dead", async () => {
   await expect(scene.job.rerun({ from: null })).rejects.toThrow("pass the name of a step");
   for (const from of ["", "parse"]) await expect(scene.job.rerun({ from })).rejects.toMatchObject({ code: "bad_request" });
   expect((await scene.job.describe()).state).toBe("dead");
-  expect((await scene.queue.job(await typed.rerun({ value: "valid" })).describe()).message?.json()).toBe("valid");
+  expect((await scene.queue.job(await typed.rerun({ from: NAME, value: "valid" })).describe()).message?.json()).toBe("valid");
 });
 
 test.each(["redrive", "rerun"])("%s reports a missing queue", async (method) => {

@@ -351,11 +351,16 @@ export const QUEUE_ACTIONS: Actions = {
     prepare: createDeadJob,
     ways: { HTTP: request("GET", "/messages/{ref}/rerun") },
   },
+  "find the children that a redrive skips": {
+    prepare: createDeadJob,
+    ways: { HTTP: request("POST", "/abandoned", { refs: [] }) },
+  },
   "redrive dead letters": {
     prepare: createDeadJob,
     ways: {
       HTTP: request("POST", "/redrive"),
       "HTTP, to withhold them first": request("POST", "/withheld", { id: "a", refs: [], redrive: true }),
+      "HTTP, with descendants": request("POST", "/messages/{ref}/redrive"),
       client: (caller, scene) => queueOf(caller, scene).redrive(),
       "client, with descendants": (caller, scene) => jobOf(caller, scene).redrive(),
       pico: command("redrive"),

@@ -17,7 +17,7 @@ cancelled.
 
 from ._client import Client
 from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze, StepError, StoredError
-from ._job_handle import CallStep, ChildCounts, JobHandle, JobStatus, RedriveResult, SkippedCall, Step, Wait
+from ._job_handle import CallStep, ChildCounts, JobHandle, JobStatus, Step, Wait
 from ._listing import Listing
 from ._new_jobs import NewJob
 from ._outbox import OutboxStatement
@@ -33,6 +33,7 @@ from ._queue.settings import QueueSettings, QueueSettingsInput
 from ._queue.status import PausedKey, QueueReader, QueueStatus
 from ._reader import Reader
 from ._records import Record
+from ._redrive import RedriveResult, SkippedCall, SkippedChildren
 from ._stream import Stream
 from ._worker.batches.job_batch import JobBatch
 from ._worker.cancellation import Cancellation
@@ -76,6 +77,7 @@ __all__ = [
     "RetryLater",
     "ScheduleRun",
     "SkippedCall",
+    "SkippedChildren",
     "SkippedJobs",
     "Snooze",
     "Step",

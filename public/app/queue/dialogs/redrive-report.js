@@ -15,6 +15,12 @@ export function showRedriveReport({ redriven, skipped }) {
   else showSkippedCalls(`${summary}.`, skipped);
 }
 
+export function describeSkippedChildren(count) {
+  return count === 1
+    ? "1 child whose parent has gone on without it"
+    : `${formatCount(count)} children whose parents have gone on without them`;
+}
+
 /** Skipped calls get a dialog, because a toast would be gone before the user has read them. `summary` ends with a full stop. */
 export function showSkippedCalls(summary, skipped) {
   const items = skipped.slice(0, SHOWN_CALLS_MAX).map(itemOf);

@@ -31,9 +31,9 @@ export async function openRerunDialog(name, listed, { from, onReplaced, signal }
 export async function openEditDialog(name, listed, onReplaced, signal) {
   const { letter, preview, parentNote } = await prepare(name, listed, undefined, signal);
   if (letter.payload !== undefined) throw new Error(PAYLOAD_TEXT);
-  if (isUnwanted(signal)) return;
   const editor = makeBodyEditor(letter);
-  const start = makeStartChoice(name, letter, preview);
+  const start = await makeStartChoice(name, letter, preview);
+  if (isUnwanted(signal)) return;
   const content = [
     element("p", { class: "job-error" }, errorLineOf(letter)),
     element("fieldset", { class: "body-editor" }, editor.nodes),
@@ -74,15 +74,15 @@ async function replace(name, letter, request, onReplaced) {
 }
 
 /**
- * Lets the user choose the step from which an edited job runs. `ofStart` is the preview that keeps no step.
- * Returns `{ nodes, read() }`. `read` returns that step's name or undefined, and throws unless its preview is shown.
+ * Lets the user choose the step from which an edited job runs, which is the failed step if there is one. `ofStart` is the preview that keeps
+ * no step. Returns `{ nodes, read() }`. `read` returns that step's name, and throws unless its preview is shown.
  */
-function makeStartChoice(name, letter, ofStart) {
+async function makeStartChoice(name, letter, ofStart) {
   if (ofStart.repeated.length === 0) return { nodes: [], read: () => undefined };
   const steps = ofStart.repeated;
-  const box = element("div", { class: "rerun-preview", "aria-live": "polite" }, previewNodes(ofStart));
+  const box = element("div", { class: "rerun-preview", "aria-live": "polite" });
   const chosen = () => steps[choice.selectedIndex - 1]?.name;
-  let isShown = true;
+  let isShown = false;
   const showChosen = async () => {
     const from = chosen();
     isShown = false;
@@ -92,8 +92,11 @@ function makeStartChoice(name, letter, ofStart) {
     box.replaceChildren(...(isShown ? previewNodes(preview) : [element("p", { class: "job-error" }, errorMessage(reason))]));
   };
   const options = steps.map((step) => element("option", {}, `${step.kind} ${step.name}`));
-  const choice = element("select", { onchange: showChosen }, element("option", {}, "the start"), options);
+  const choice = element("select", { onchange: showChosen }, element("option", { disabled: true }, "Choose a step"), options);
+  choice.selectedIndex = steps.findIndex((step) => step.name === letter.failedStep) + 1;
+  if (chosen() !== undefined) await showChosen();
   const read = () => {
+    if (chosen() === undefined) throw new Error("Choose the step from which the job runs again.");
     if (!isShown) throw new Error("The steps that would run again are not listed yet. Wait for them, or choose another step.");
     return chosen();
   };

@@ -5,12 +5,14 @@ import { confirmByName, openDialog, showToast } from "../../dialogs.js";
 import { checkboxRow, element, setText } from "../../dom.js";
 import { formatCount, formatNumberOf } from "../../format.js";
 import { errorMessage } from "../../requests.js";
-import { changeJob, listAllJobs, redriveQueue, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
+import { changeJob, findAbandoned, listAllJobs, retryJobs, whileLettersWithheld, whileWithheld } from "../api.js";
+import { describeSkippedChildren } from "../dialogs/redrive-report.js";
 import { PROTECTED_TEXT, purgeAndNameReaders } from "../dialogs/removal.js";
 import { countLines } from "../errors/groups.js";
 import { waitsForOthers } from "../job/job-wait.js";
 import { SEND_AGAIN_TEXT } from "../sending.js";
 import { makeRun } from "./bulk-run.js";
+import { makeRedriveOfAll } from "./redrive-all.js";
 import { redriveWithChildren } from "./redrive-with-children.js";
 import { describeSuccesses, resend, selectForResend } from "./resend.js";
 
@@ -21,10 +23,10 @@ const changing = (change) => async (name, job) => (await changeJob(name, job, ch
 
 /**
  * `apply` returns whether it has changed the job. An action with `select` leaves the other jobs, for the reason in `left`. One with
- * `applyToAll` needs only one request if there is no filter. One with `keepsOrder` takes the jobs of a key one after another.
+ * `makeRunForAll` needs no list if there is no filter. One with `keepsOrder` takes the jobs of a key one after another.
  * One with `withholding` runs inside that function, so that changing one job does not start the next. One with `applyToBatch` takes
  * many jobs with each request, for as long as that gets any done. `withChildren` returns the variant that a checkbox chooses.
- * `narrow` drops the jobs that the action reaches through others.
+ * `narrow` drops the jobs that the action reaches through others, and `findSkipped` finds the children that it must leave.
  * `describeOthers` adds to the final report, and `showReport` shows that in place of a toast.
  */
 const RUN = {
@@ -51,12 +53,11 @@ const REDRIVE = {
   verb: "Redrive",
   request: REQUESTS.redriveJob,
   done: "Redrove",
-  text:
-    "Each is delivered again, with fresh attempts. Fix the cause of the errors first. A child runs even if its parent has gone on without it. " +
-    "If a parent has failed because of dead children, redrive those too.",
+  text: "Each is delivered again, with fresh attempts. Fix the cause of the errors first. A child stays dead if its parent has gone on without it.",
   apply: changing("retry"),
   applyToBatch: retryJobs,
-  applyToAll: redriveQueue,
+  makeRunForAll: makeRedriveOfAll,
+  findSkipped: findAbandoned,
   withholding: whileLettersWithheld,
   withChildren: redriveWithChildren,
   keepsOrder: true,
@@ -69,7 +70,8 @@ const DISCARD = {
   text: "They are removed permanently, with their unfinished children, and can then no longer be redriven.",
   isDanger: true,
   apply: changing("cancel"),
-  applyToAll: (name) => purgeAndNameReaders(name, { dead: true }),
+  makeRunForAll: (name) => async () =>
+    showToast(`Discarded ${formatNumberOf(await purgeAndNameReaders(name, { dead: true }), "dead letter")}`),
   withholding: whileWithheld,
 };
 const RESEND = {
@@ -101,7 +103,7 @@ export function makeBulkActions(name, onChanged, visibility) {
     // The server refuses a purge, but cannot tell that a cancel of every job amounts to one.
     if (action.isDanger && isProtected) return showToast(PROTECTED_TEXT);
     if (matches !== undefined) return confirmEach(request, matches);
-    if (action.applyToAll !== undefined) return confirmAll(request, count);
+    if (action.makeRunForAll !== undefined) return confirmAll(request, count);
     if (isListing) return;
     isListing = true;
     const { signal } = visibility;
@@ -145,9 +147,9 @@ function confirm({ name, action: { verb, submitLabel, text, isDanger } }, title,
 }
 
 /** Returns the checkbox of an action that can take children along, and otherwise null. */
-function offerChildren({ withChildren }) {
+function offerChildren({ withChildren }, { isChecked }) {
   if (withChildren === undefined) return null;
-  const input = element("input", { type: "checkbox" });
+  const input = element("input", { type: "checkbox", checked: isChecked });
   return { input, node: checkboxRow(input, "Also redrive their dead children") };
 }
 
@@ -158,32 +160,14 @@ function takesChildren(offer) {
   return offer.input.checked;
 }
 
-/** A failure has changed no letter, so the choice is open again. */
-async function listLettersFor(offer, { name, state }) {
-  try {
-    return await listAllJobs(name, state, { alternative: "use pico queue redrive --children" });
-  } catch (error) {
-    offer.input.disabled = false;
-    throw error;
-  }
-}
-
 function confirmAll(request, count) {
   const { name, action, noun, onChanged } = request;
   const note = element("p", {}, `The queue has ${formatNumberOf(count, noun)}. Any job that dies before you confirm is included.`);
-  const offer = offerChildren(action);
-  const progress = element("p", { class: "list-status", hidden: true }, JOB_BY_JOB_TEXT);
-  // After a timeout or a failure, the dialog's button goes on with the same redrive.
-  const id = String(Math.random());
-  let run = null;
-  const dialog = confirm(request, `${action.verb} all ${noun}s`, [note, offer?.node, progress], async () => {
-    const isJobByJob = takesChildren(offer);
-    progress.hidden = !isJobByJob;
-    if (isJobByJob) {
-      run ??= makeRun({ ...request, action: action.withChildren(action) }, await listLettersFor(offer, request), { dialog, progress });
-      return run();
-    }
-    showToast(`${action.done} ${formatNumberOf(await action.applyToAll(name, id), noun)}`);
+  const offer = offerChildren(action, { isChecked: true });
+  const progress = element("p", { class: "list-status" });
+  const run = action.makeRunForAll(name, progress);
+  confirm(request, `${action.verb} all ${noun}s`, [note, offer?.node, progress], async () => {
+    await run({ withChildren: offer?.input.checked === true });
     await onChanged([]);
   });
 }
@@ -202,16 +186,27 @@ function confirmEach(request, candidates) {
   const jobs = acceptedBy(action, candidates);
   const leftCount = candidates.length - jobs.length;
   const left = leftCount > 0 && `${formatNumberOf(leftCount, "job")} ${action.left}`;
-  const offer = offerChildren(action);
+  // Taking children along goes letter by letter, so it is preset only if a letter has died in a step or a call.
+  const offer = offerChildren(action, { isChecked: jobs.some(({ failedStep }) => failedStep !== undefined) });
   const progress = element("p", { class: "list-status" }, JOB_BY_JOB_TEXT);
   const notes = [left && element("p", {}, `This leaves ${left}.`), offer?.node, progress];
   if (request.isPartial) notes.unshift(element("p", {}, `Not every ${noun} has been looked at. Any matches among the others are left.`));
   if (request.state === "dead") notes.unshift(listErrors(jobs));
   const warning = (action.keepsOrder && request.orderWarning?.()) || action.warningFor?.(jobs);
   if (warning) notes.unshift(element("p", { class: "warning" }, warning));
+  const startRun = async () => {
+    const skipped = (await action.findSkipped?.(request.name, jobs)) ?? new Set();
+    const chosen = jobs.filter(({ ref }) => !skipped.has(ref));
+    const variant = takesChildren(offer) ? action.withChildren(action) : action;
+    return makeRun({ ...request, action: variant }, chosen, {
+      dialog,
+      progress,
+      left: skipped.size > 0 ? describeSkippedChildren(skipped.size) : left,
+    });
+  };
   let run = null;
-  const dialog = confirm(request, `${action.verb} ${formatNumberOf(jobs.length, noun)}`, notes, () => {
-    run ??= makeRun({ ...request, action: takesChildren(offer) ? action.withChildren(action) : action }, jobs, { dialog, progress, left });
+  const dialog = confirm(request, `${action.verb} ${formatNumberOf(jobs.length, noun)}`, notes, async () => {
+    run ??= await startRun();
     return run();
   });
 }

@@ -2,6 +2,9 @@
  * Message move tasks, which bring dead letters back to their queues. The node that gets the request does the work as a client would: it
  * receives, sends and then deletes, so an interruption loses nothing. It reports its progress in a label of the source queue, where any
  * node can read it.
+ *
+ * Like any bulk redrive, it skips a child job whose parent has gone on without it. It keeps such messages leased until it ends, so that it
+ * reaches those behind them.
  */
 
 import type { NewRecord } from "../../../engine/records/record.ts";
@@ -10,8 +13,14 @@ import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { LeasedJob } from "../../../services/queues/definitions/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/definitions/receipt.ts";
-import { copyIdHeader, movedHeadersOf } from "../../../services/queues/definitions/record-headers.ts";
-import { STEPS_VERSION } from "../../../wire/jobs.ts";
+import {
+  copyIdHeader,
+  fromDeadLetter,
+  movedHeadersOf,
+  parentOf,
+  originOf as sentOriginOf,
+} from "../../../services/queues/definitions/record-headers.ts";
+import { formatRef, refPrefixOf, STEPS_VERSION } from "../../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { nameInArn } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
@@ -38,6 +47,8 @@ interface Task {
   readonly destination: string | null;
   readonly rate: number | null;
   readonly moved: number;
+  /** The child jobs that stay, because their parents have gone on without them. */
+  readonly skipped?: number;
   /** The messages that were ready at the start. Moving no more than that ends the task even if they keep coming back. */
   readonly total: number;
   readonly startedAtMs: number;
@@ -89,7 +100,7 @@ export const listMessageMoveTasks: Action = async (call) => {
       MaxNumberOfMessagesPerSecond: task.rate ?? undefined,
       ApproximateNumberOfMessagesMoved: task.moved,
       ApproximateNumberOfMessagesToMove: task.total,
-      FailureReason: task.failure,
+      FailureReason: task.failure ?? describeSkipped(task),
       StartedTimestamp: task.startedAtMs,
     })),
   };
@@ -133,6 +144,13 @@ function handleOf({ name }: Queue, { id }: Task): string {
   return `${name}:${id}`;
 }
 
+/** SQS has no other field for a remark. */
+function describeSkipped({ skipped = 0 }: Task): string | undefined {
+  return skipped === 0
+    ? undefined
+    : `Skipped child jobs, whose parents have gone on without them: ${skipped}. Run one with pico queue retry.`;
+}
+
 function isActive({ status }: Task): boolean {
   return status === "RUNNING" || status === "CANCELLING";
 }
@@ -152,29 +170,47 @@ async function run(call: Call, source: Queue, started: Task): Promise<void> {
   const { context } = call;
   const { clock, stopping } = context;
   let task = started;
+  const skippedReceipts = new Map<string, string>();
   while (task.status === "RUNNING" && !stopping.aborted) {
     const stepStartedMs = clock.monotonicMs();
-    const max = Math.min(MESSAGES_PER_STEP_MAX, task.rate ?? RATE_MAX, task.total - task.moved);
+    const max = Math.min(MESSAGES_PER_STEP_MAX, task.rate ?? RATE_MAX, task.total - task.moved - skippedReceipts.size);
     let count = 0;
     try {
       // Also ends the task if the queue was deleted and created again, because the new one has no label of it.
       const { labels } = (await rideOutOutage(context, () => context.queues.info(source.storedName))).settings;
       if (labels[TASK_LABEL_PREFIX + task.id] === undefined) return;
       const isCancelled = labels[CANCEL_LABEL] === task.id;
-      count = isCancelled || max === 0 ? 0 : await moveSome(call, source, task.destination, max);
-      task = { ...task, moved: task.moved + count };
-      if (count === 0 || task.moved === task.total) task = { ...task, status: isCancelled ? "CANCELLED" : "COMPLETED" };
+      const { moved, skipped } = isCancelled || max === 0 ? { moved: 0, skipped: [] } : await moveSome(call, source, task.destination, max);
+      count = moved;
+      // A message whose lease has ended comes again.
+      for (const message of skipped) skippedReceipts.set(placeIdOf(message), message.receipt);
+      task = { ...task, moved: task.moved + moved, ...(skippedReceipts.size > 0 && { skipped: skippedReceipts.size }) };
+      const isDone = moved + skipped.length === 0 || task.moved + skippedReceipts.size === task.total;
+      if (isDone) task = { ...task, status: isCancelled ? "CANCELLED" : "COMPLETED" };
     } catch (error) {
       task = { ...task, status: "FAILED", failure: stopping.aborted ? INTERRUPTED : toSqsError(error).message };
     }
+    if (task.status !== "RUNNING") await release(call, source, [...skippedReceipts.values()]);
     const labels = { [TASK_LABEL_PREFIX + task.id]: JSON.stringify({ ...task, reportedAtMs: clock.nowMs() }) };
     await rideOutOutage(context, () => context.queues.update(source.storedName, { labels }));
     if (task.rate !== null) await sleep(clock, stepStartedMs + (count * 1000) / task.rate - clock.monotonicMs(), stopping);
   }
 }
 
-/** Returns the number of messages moved. */
-async function moveSome(call: Call, source: Queue, destination: string | null, max: number): Promise<number> {
+async function release({ context, detachedQueues }: Call, source: Queue, receipts: readonly string[]): Promise<void> {
+  for (let at = 0; at < receipts.length; at += MESSAGES_PER_STEP_MAX) {
+    const settlement = { release: receipts.slice(at, at + MESSAGES_PER_STEP_MAX) };
+    await rideOutOutage(context, () => detachedQueues.settle(source.storedName, settlement));
+  }
+}
+
+/** Returns the number of messages moved, and those that it has skipped, which are still leased. */
+async function moveSome(
+  call: Call,
+  source: Queue,
+  destination: string | null,
+  max: number,
+): Promise<{ moved: number; skipped: LeasedJob[] }> {
   const { context, detachedQueues: queues, grant } = call;
   grant?.checkValid();
   // A move runs no handler, so it may take a job with any steps.
@@ -182,17 +218,36 @@ async function moveSome(call: Call, source: Queue, destination: string | null, m
   const { messages } = await rideOutOutage(context, () => queues.receive(source.storedName, request, context.stopping));
   // A receive that the stop has ended returns nothing, which does not mean that the queue is empty.
   if (messages.length === 0) context.stopping.throwIfAborted();
+  const skipped: LeasedJob[] = [];
   try {
-    for (const [name, group] of Map.groupBy(messages, (message) => destination ?? originOf(call, message))) {
+    for (const [name, ofQueue] of Map.groupBy(messages, (message) => destination ?? originOf(call, message))) {
+      skipped.push(...(await findAbandoned(call, call.storedName(name), ofQueue)));
+      const group = ofQueue.filter((message) => !skipped.includes(message));
+      if (group.length === 0) continue;
       await rideOutOutage(context, () => call.sendCopies(call.storedName(name), group.map(toNewRecord)));
       const ack = group.map(({ receipt }) => receipt);
       await rideOutOutage(context, () => queues.settle(source.storedName, { ack, acceptsOldReceipts: true }));
     }
   } catch (error) {
-    await rideOutOutage(context, () => queues.settle(source.storedName, { release: messages.map(({ receipt }) => receipt) }));
+    await release(
+      call,
+      source,
+      messages.map(({ receipt }) => receipt),
+    );
     throw error;
   }
-  return messages.length;
+  return { moved: messages.length - skipped.length, skipped };
+}
+
+/** Only a move back into the queue in which a child has died runs it again. The token need not be allowed to view that queue. */
+async function findAbandoned({ context }: Call, destination: string, messages: readonly LeasedJob[]): Promise<LeasedJob[]> {
+  const children = messages.filter(
+    ({ record }) => parentOf(record) !== null && headerText(record, DEAD_LETTER_HEADERS.queue) === destination,
+  );
+  if (children.length === 0) return [];
+  const refOf = ({ record }: LeasedJob): string => formatRef(refPrefixOf(destination), sentOriginOf(fromDeadLetter(record)));
+  const abandoned = await rideOutOutage(context, () => context.queues.jobs(destination).findAbandoned(children.map(refOf)));
+  return children.filter((child) => abandoned.includes(refOf(child)));
 }
 
 function originOf(call: Call, { record }: LeasedJob): string {

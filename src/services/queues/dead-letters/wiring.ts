@@ -10,12 +10,12 @@ import type { CallKinds, QueueRequests } from "../core/calls.ts";
 import type { OtherQueues, QueueContext, StreamOffsets } from "../core/context.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { NEVER, type QueueTask, REVISIT_MS, withoutTimer } from "../core/task.ts";
-import type { DeadLetterOrder } from "../definitions/queue-service.ts";
+import type { DeadLetterOrder, Redriven } from "../definitions/queue-service.ts";
 import { DeadLetterAppender } from "./appender.ts";
 import { statusesOf, withdrawJobs } from "./dead-letter-queue.ts";
 import { DeadLetterMover } from "./mover.ts";
 import { DeadLetterReader } from "./reader.ts";
-import { DeadLetterActions } from "./redrive-and-purge.ts";
+import { DeadLetterActions, type FindSkipped } from "./redrive-and-purge.ts";
 import { DeadLetterStreamOptions } from "./stream-options.ts";
 
 interface DeadLettersDeps {
@@ -65,7 +65,28 @@ export const moveLetters: QueueTask<DeadLetters> = {
   dueWhileUnloaded: ({ mover }) => (mover.hasUnfinishedBatch ? REVISIT_MS : NEVER),
 };
 
-export function defineDeadLetterCalls({ defineUrgent, defineChange, defineRead }: CallKinds<{ readonly deadLetters: DeadLetters }>) {
+interface Features {
+  readonly deadLetters: DeadLetters;
+  readonly workflows: { readonly abandonedChildren: { readonly check: FindSkipped } };
+}
+
+async function redrive(queue: QueueRequests & Features, [id]: [string | null]): Promise<Redriven> {
+  const findSkipped: FindSkipped = (letters) => queue.workflows.abandonedChildren.check(letters);
+  let skipped = 0;
+  const redriven = await queue.changeMany(
+    async (effects) => {
+      const counts = await queue.deadLetters.actions.redriveAll(id, findSkipped, effects);
+      skipped = counts.skipped;
+      return counts.redriven;
+    },
+    // Afterwards, read the redriven jobs. If a trim removes one, the queue must free its id and end its output, and it learns of both
+    // only by reading the job's record.
+    () => queue.deadLetters.intake.lookAhead(),
+  );
+  return { redriven, skipped };
+}
+
+export function defineDeadLetterCalls({ defineUrgent, defineChange, defineRead }: CallKinds<Features>) {
   return {
     list: defineRead("deadLetters", (queue, page: [cursor: string | null, limit: number, order?: DeadLetterOrder]) =>
       queue.withLookAhead("show", async () => {
@@ -73,13 +94,11 @@ export function defineDeadLetterCalls({ defineUrgent, defineChange, defineRead }
         return queue.deadLetters.reader.list(...page);
       }),
     ),
-    redrive: defineChange("redrive", (queue, [id]: [string | null]) =>
-      queue.changeMany(
-        (effects) => queue.deadLetters.actions.applyToAll("redrive", effects, id),
-        // Afterwards, read the redriven jobs. If a trim removes one, the queue must free its id and end its output, and it learns of both
-        // only by reading the job's record.
-        () => queue.deadLetters.intake.lookAhead(),
-      ),
+    redrive: defineChange("redriveAndSkip", redrive),
+    /** The redrive of a cluster that has a node of 0.10.0, which knows only this name and result. */
+    redriveAll: defineChange("redrive", async (queue, values: [string | null]) => (await redrive(queue, values)).redriven),
+    withholdAll: defineChange("withholdAllLetters", (queue, [requestId]: [string]) =>
+      queue.withLookAhead("change", () => queue.deadLetters.actions.withholdAllLetters(requestId)),
     ),
     /**
      * Returns the lowest offsets that this queue still needs of its dead letters, for a queue that reads that stream and wants to trim it.

@@ -23,7 +23,7 @@ import { endJobs } from "../core/endings/endings.ts";
 import type { Intake } from "../core/intake/intake.ts";
 import { isListed } from "../dead-letters/reader.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
-import type { RerunPreview, RerunRequest } from "../definitions/queue-service.ts";
+import type { PreviewOptions, RerunPreview, RerunRequest } from "../definitions/queue-service.ts";
 import { firstOriginOf, originOf, parentOf } from "../definitions/record-headers.ts";
 import { newRerunMark, type RerunMark } from "../definitions/rerun-mark.ts";
 import { throwIfLost } from "../jobs/job-survival.ts";
@@ -33,7 +33,7 @@ import { SETTLED_RERUNS_MAX } from "../state/deduplication/rerun-links.ts";
 import type { RerunRow } from "../state/format/record.ts";
 import type { StepStreams } from "../workflows/steps/step-streams.ts";
 import { cannotRerun } from "./cannot-rerun.ts";
-import { chooseKeptSteps, type KeptSteps } from "./kept-steps.ts";
+import { chooseKeptSteps, type KeptSteps, requireNoStoredSteps } from "./kept-steps.ts";
 import { toReplacement } from "./replacement-record.ts";
 import { StepCopier } from "./step-copier.ts";
 
@@ -76,10 +76,13 @@ export class Reruns {
     for (const row of state.reruns.all()) if (row.isInDeadLetterQueue) inBackground(this.#withdrawLetter(row));
   }
 
-  async preview(origin: JobOrigin, from: string | null): Promise<RerunPreview> {
+  async preview(origin: JobOrigin, from: string | null, { hasEdit = false }: PreviewOptions = {}): Promise<RerunPreview> {
     const dead = await this.#findDead(origin);
     const { streams } = this.deps;
-    return streams.withLock(streams.nameOf(dead.first), async () => (await this.#chooseSteps(await this.#findDead(origin), from)).preview);
+    return streams.withLock(
+      streams.nameOf(dead.first),
+      async () => (await this.#chooseSteps(await this.#findDead(origin), { from, hasEdit })).preview,
+    );
   }
 
   /** Returns the replacement. A repeat returns the same one. */
@@ -106,7 +109,7 @@ export class Reruns {
     await streams.withLock(stream, async () => {
       // The job may have changed during the wait for the lock.
       const dead = await this.#findDead(origin);
-      const { offsets } = await this.#chooseSteps(dead, request.from);
+      const { offsets } = await this.#chooseSteps(dead, { from: request.from, hasEdit: request.edit !== null });
       const serial = Math.floor(random.fraction() * Number.MAX_SAFE_INTEGER);
       const mark = newRerunMark({ source: state.config.settings.source, queue, queueId, atMs: nowMs() }, serial);
       const { id } = mark;
@@ -163,10 +166,11 @@ export class Reruns {
     return cannotRerun(`the job has already been rerun, and goes on as ${latest}; rerun that job if it dies`);
   }
 
-  async #chooseSteps({ first, job }: DeadJob, from: string | null): Promise<KeptSteps> {
+  async #chooseSteps({ first, job }: DeadJob, { from, hasEdit }: { from: string | null; hasEdit: boolean }): Promise<KeptSteps> {
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
     const outlines = await new StepCopier(this.context, streams).readOutlines(stream);
+    if (hasEdit && from === null) requireNoStoredSteps(outlines, job.failedStep);
     return chooseKeptSteps({ outlines, summary: await streams.summaryOf(stream), failedStep: job.failedStep }, from);
   }
 

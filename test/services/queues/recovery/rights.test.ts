@@ -64,7 +64,7 @@ test("a rerun needs the rights to redrive and to cancel in its own queue, and it
 
 test.each([
   ["keeps its sender's subject", {}, ["ann"]],
-  ["with a new body loses it", { body: "fixed" }, []],
+  ["with a new body loses it", { from: "work", body: "fixed" }, []],
 ])("a rerun %s", async (_, body, subjects) => {
   await using node = await MemoryNode.start({ auth: AUTH });
   const sender = await sign(node, ROOT, { subject: "ann", ops: ["append"], streams: [{ prefix: "/acme/" }] });

@@ -38,7 +38,7 @@ const STALE_AFTER_MS = 250;
  */
 const REFRESH_INTERVAL_MS = 1000;
 /** The most generations that are followed upwards. Forged headers can make a job its own ancestor, and the search would then never end. */
-const ANCESTORS_MAX = 16;
+export const ANCESTORS_MAX = 16;
 const WARNING_INTERVAL_MS = 60_000;
 
 export interface FateRequestsDeps {

@@ -8,8 +8,10 @@
  * Each cancel carries the time of the parent's end. After a crash, that time comes from the history. If the history lacks the parent, it
  * is the time at which the queue was loaded.
  */
+
 import { isPicoError, type PicoError } from "../../../../lib/errors.ts";
-import { callOfPartial, callOfRound, parseCall, type StoredCall } from "../steps/call-format.ts";
+import { callOfRound } from "../../../../wire/call-dependents.ts";
+import { callOfPartial, parseCall, type StoredCall } from "../steps/call-format.ts";
 import type { CallProgress } from "../steps/call-table.ts";
 import type { StepReader } from "../steps/step-reader.ts";
 import { askCalledQueue, REQUEST_CHILDREN_MAX, type RequestDeps } from "./requests.ts";

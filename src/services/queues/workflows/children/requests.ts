@@ -48,6 +48,15 @@ export type CancelValues = [parentQueueId: number | null, parent: string, refs: 
  */
 export type FateValues = [parents: readonly JobOrigin[], generation: number];
 
+/** A child in `queue`, and the first origin of a parent of it. `refs` are its first reference, and those of the jobs that it has replaced. */
+export interface ChildOfParent {
+  readonly parent: JobOrigin;
+  readonly queue: string;
+  readonly refs: readonly string[];
+}
+/** `generation` is as in `FateValues`. */
+export type AbandonedValues = [children: readonly ChildOfParent[], generation: number];
+
 export interface ChildRequests {
   /** To the children's queue: watch these children too, and return the ends so far (`watchers.ts`). */
   readonly collectEnds: OwnerCall<CollectValues, CollectedEnds>;
@@ -55,6 +64,8 @@ export interface ChildRequests {
   readonly notifyParents: OwnerCall<[childQueueId: number], void>;
   /** To the parents' queue, before children start: are these parents still alive (`fate.ts`)? */
   readonly findFates: OwnerCall<FateValues, readonly Fate[]>;
+  /** To the parents' queue, before a bulk redrive: which of these children has their parent gone on without (`abandoned-children.ts`)? */
+  readonly findAbandoned: OwnerCall<AbandonedValues, readonly boolean[]>;
   /** To the parents' queue: does the job with this first origin have steps, and so still exist? With null: does any of its jobs? */
   readonly hasSteps: OwnerCall<[first: JobOrigin | null], boolean>;
   /** To the parents' queue, before results are discarded: which ones do its jobs still need (`awaited-children.ts`)? */

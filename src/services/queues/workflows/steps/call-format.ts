@@ -36,10 +36,12 @@ export interface StoredCall extends CalledQueue {
    * A partial call has them for the unsent children too. Only workers read it.
    */
   readonly digests?: readonly string[] | undefined;
+  /** In a call that a rerun has kept, the first reference of the job that sent the children. Their digests may be made from it. */
+  readonly sentBy?: string | undefined;
 }
 
-export function formatCall({ queue, queueId, parent, refs, indexes, digests }: StoredCall): string {
-  return JSON.stringify({ queue, queueId, parent, refs, indexes, digests });
+export function formatCall({ queue, queueId, parent, refs, indexes, digests, sentBy }: StoredCall): string {
+  return JSON.stringify({ queue, queueId, parent, refs, indexes, digests, sentBy });
 }
 
 export function parseCall({ value }: NewStep): StoredCall {
@@ -61,11 +63,6 @@ export function parseEndedStep({ value }: NewStep): { readonly index: number; re
 /** Whether a record may be the `ended` record of a dead child. It does not parse, so a value that contains the same text also matches. */
 export function mayBeDeathOfChild(text: string): boolean {
   return text.includes('"end":{"type":"dead"');
-}
-
-/** Returns "bill" for the name "bill (redriven 1)", or null if the name is not that of a round. */
-export function callOfRound(name: string): string | null {
-  return /^(.+) \(redriven \d+\)$/s.exec(name)?.[1] ?? null;
 }
 
 /** Returns "bill" for the name "bill (partial 1)", or null if the name is not that of a partial call. */

@@ -20,10 +20,12 @@
  * | "bill"             | "bill"             | "bill"    |
  * | "bill (partial 1)" | "bill"             | undefined |
  */
+
 import { assert } from "../../../../lib/assert.ts";
+import { callOfRound } from "../../../../wire/call-dependents.ts";
 import { CALL_RESULTS_BYTES_MAX } from "../../../../wire/jobs.ts";
 import type { ChildCounts, NewStep } from "../../definitions/queue-service.ts";
-import { callOfPartial, callOfRound, parseCall, parseEndedStep } from "./call-format.ts";
+import { callOfPartial, parseCall, parseEndedStep } from "./call-format.ts";
 
 const OPEN = 0;
 const END_CODES = { result: 1, dead: 2, removed: 3 } as const;

@@ -3,22 +3,31 @@
  *
  * A parent can no longer take the results of a call's children in two cases:
  * - Their deaths are final, because something that the parent has stored may depend on the call's failure. A worker then ignores a redrive
- *   of those children. `wire/step-failures.ts` has that rule.
+ *   of those children. `wire/call-dependents.ts` has that rule.
  * - The parent has stored something after a sleep or a wait ended beside the call. That may have been a timeout that has won against the
  *   call, and a payment that has lost against its timeout must not be made later.
  */
-import { recordsUsedBy } from "../../../wire/step-failures.ts";
-import { callOfPartial, callOfRound, parseCall, parseEndedStep } from "../workflows/steps/call-format.ts";
-import type { StoredStep } from "../workflows/steps/step-format.ts";
+import { CallDependents, callOfRound } from "../../../../wire/call-dependents.ts";
+import { callOfPartial, parseCall, parseEndedStep } from "../steps/call-format.ts";
+import type { StoredStep } from "../steps/step-format.ts";
+
+export interface FailedChild {
+  readonly queue: string;
+  readonly ref: string;
+  /** Orders the children of all calls. It stays the same when the job stores further records. */
+  readonly position: number;
+}
 
 export interface FailedCall {
   readonly name: string;
   /** The children's queue. */
   readonly queue: string;
   /** The children whose latest end is a death, and those that have no end yet, which may have died too. */
-  readonly refs: readonly string[];
+  readonly children: readonly FailedChild[];
   /** How many of them the steps show as dead. */
   readonly deadCount: number;
+  /** Whether each child has had its end, so that the handler gets the call's outcome. */
+  readonly hasEnded: boolean;
   readonly hasParentGoneOn: boolean;
 }
 
@@ -26,7 +35,7 @@ export interface FailedCall {
 interface Call {
   readonly queue: string;
   /** The children that may yet have a result. */
-  readonly children: Map<string, "open" | "dead">;
+  readonly children: Map<string, { readonly position: number; isDead: boolean }>;
   /** The offset of the record that lists all children, or else of the first partial one. */
   offset: number;
   /** The offset of the record that gave the last child its first end, after which the handler got the call's outcome. */
@@ -45,9 +54,9 @@ export class FailedCalls {
   readonly #listsByRecordName = new Map<string, ChildList>();
   readonly #startedWaits = new Set<string>();
   readonly #endedWaits = new Set<string>();
+  readonly #dependents = new CallDependents();
   #nextOffset = 0;
-  /** The offset of the last record on which something stored may depend. */
-  #lastUsedOffset = -1;
+  #nextPosition = 0;
   /** The offset at which a sleep or a wait last ended. */
   #lastWakeOffset = -1;
   /** The same, but only of those after which the handler has stored something. */
@@ -56,6 +65,7 @@ export class FailedCalls {
   /** Call this once with each of the job's records, in order. It keeps no values. */
   add(step: StoredStep): void {
     const offset = this.#nextOffset++;
+    this.#dependents.add(step, offset);
     if (step.type === "ended") this.#addEnd(step, offset);
     else if (step.type === "signal" || step.type === "elapsed") this.#addToWait(this.#endedWaits, step.name, offset);
     else if (step.type !== "reopened") this.#addOperation(step, offset);
@@ -63,17 +73,18 @@ export class FailedCalls {
 
   list(): FailedCall[] {
     return Array.from(this.#calls, ([name, { queue, children, offset, outcomeOffset }]) => {
-      const isFinal = outcomeOffset !== null && this.#lastUsedOffset >= outcomeOffset;
-      const deadCount = children.values().reduce((count, state) => count + Number(state === "dead"), 0);
-      return { name, queue, refs: [...children.keys()], deadCount, hasParentGoneOn: isFinal || this.#lastUsedWakeOffset > offset };
-    }).filter(({ refs }) => refs.length > 0);
+      const isFinal = outcomeOffset !== null && this.#dependents.of(name, outcomeOffset).length > 0;
+      const deadCount = children.values().reduce((count, { isDead }) => count + Number(isDead), 0);
+      const listed = Array.from(children, ([ref, { position }]) => ({ queue, ref, position }));
+      const hasParentGoneOn = isFinal || this.#lastUsedWakeOffset > offset;
+      return { name, queue, children: listed, deadCount, hasEnded: outcomeOffset !== null && deadCount === children.size, hasParentGoneOn };
+    }).filter(({ children }) => children.length > 0);
   }
 
   #addOperation(step: StoredStep, offset: number): void {
     if (step.type === "call") this.#addList(step, offset);
     // A round only continues an earlier call.
     if (step.type === "call" && callOfRound(step.name) !== null) return;
-    this.#lastUsedOffset = Math.max(this.#lastUsedOffset, recordsUsedBy(step, offset) - 1);
     this.#lastUsedWakeOffset = this.#lastWakeOffset;
     if (step.type === "wait" || step.type === "sleep") this.#addToWait(this.#startedWaits, step.name, offset);
   }
@@ -97,7 +108,7 @@ export class FailedCalls {
       call.children.clear();
       call.offset = offset;
     }
-    for (const ref of refs) call.children.set(ref, "open");
+    for (const ref of refs) call.children.set(ref, { position: call.children.get(ref)?.position ?? this.#nextPosition++, isDead: false });
   }
 
   #addEnd(step: StoredStep, offset: number): void {
@@ -106,8 +117,9 @@ export class FailedCalls {
     const ref = list?.refs[index];
     if (list === undefined || ref === undefined || list.endedIndexes.has(index)) return;
     list.endedIndexes.add(index);
-    if (type === "dead") list.call.children.set(ref, "dead");
-    else list.call.children.delete(ref);
+    const child = list.call.children.get(ref);
+    if (type !== "dead") list.call.children.delete(ref);
+    else if (child !== undefined) child.isDead = true;
     if (this.#calls.has(step.name) && list.endedIndexes.size === list.refs.length) list.call.outcomeOffset = offset;
   }
 }

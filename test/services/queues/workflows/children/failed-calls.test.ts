@@ -1,8 +1,8 @@
 /** When a parent has gone on without the children of a call. */
 import { expect, test } from "bun:test";
-import { StepRecords } from "../../../../src/client/queue/steps/step-records.ts";
-import { FailedCalls } from "../../../../src/services/queues/recovery/failed-calls.ts";
-import { fromStepRecord } from "../../../../src/services/queues/workflows/steps/step-format.ts";
+import { StepRecords } from "../../../../../src/client/queue/steps/step-records.ts";
+import { FailedCalls } from "../../../../../src/services/queues/workflows/children/failed-calls.ts";
+import { fromStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
 
 const call = (name: string, ...refs: string[]) => ({ type: "call", name, value: { queue: "children", refs }, seen: 0 });
 const ended = (name: string, index = 0, type = "dead") => ({ type: "ended", name, value: { index, end: { type } } });
@@ -15,7 +15,8 @@ const DEATH = ended("pay");
 function failedCallOf(records: readonly object[]) {
   const calls = new FailedCalls();
   for (const record of records) calls.add(fromStepRecord({ text: JSON.stringify(record), timestampMs: 0 }));
-  return calls.list()[0];
+  const [call] = calls.list();
+  return { ...call, refs: call?.children.map(({ ref }) => ref) };
 }
 
 test.each([

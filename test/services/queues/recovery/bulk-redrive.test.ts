@@ -1,0 +1,101 @@
+/** A redrive of all dead letters skips the children whose parents have gone on without them. */
+import { expect, test } from "bun:test";
+import { DEAD_LETTER_QUEUE_LABEL } from "../../../../src/wire/queue-settings.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { HOUR_MS } from "../../payloads/payload-cluster.ts";
+import { JobRequests } from "../job-requests.ts";
+import { type Delivered, Family } from "../workflows/children/family.ts";
+import { deadJob, kill, rerun, step } from "./dead-jobs.ts";
+
+type Parent = Delivered & { readonly child: string };
+
+/** Returns a leased parent whose child has died. */
+async function withDeadChild(family: Family, options: object = {}): Promise<Parent> {
+  const parent = await family.calling([options]);
+  await kill(family.children, await family.children.receiveOne());
+  await family.untilOpen(parent, 0);
+  return { ...parent, child: parent.refs[0] };
+}
+
+async function refund(family: Family, parent: Parent): Promise<void> {
+  await family.store(parent, step("refund"));
+  await family.sleep(parent);
+}
+
+test.each([
+  ["has stored a refund", refund],
+  ["has succeeded", ({ parents }, { receipt }) => parents.settle({ ack: [receipt] })],
+  ["has been cancelled", ({ parents }, { ref }) => parents.call("DELETE", `/messages/${ref}`)],
+  ["has lost its queue", ({ parents }) => parents.fetch("DELETE", "")],
+  ["is running, and may be storing a refund", async () => {}],
+  ["has been rerun from the call", ({ parents }, parent) => kill(parents, parent).then(() => rerun(parents, parent.ref, { from: "work" }))],
+])("a child stays dead if its parent %s, and still runs if it is retried alone", async (_, goOn) => {
+  await using family = await Family.create();
+  const parent = await withDeadChild(family);
+  await goOn(family, parent);
+  expect(await family.children.call("POST", "/abandoned", { refs: [parent.child] })).toEqual({ refs: [parent.child] });
+  expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: 0, skipped: 1 });
+  expect(await family.children.fates(parent.child)).toEqual(["dead"]);
+  await family.children.call("POST", `/messages/${parent.child}/retry`);
+  expect(await family.children.fates(parent.child)).toEqual(["ready"]);
+});
+
+test.each([
+  ["no dead-letter queue", {}],
+  ["a dead-letter queue", { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } }],
+])("with %s, the letters around a skipped child are redriven in their order, and counted once", async (_, settings) => {
+  await using family = await Family.create(undefined, 2);
+  const failed = new JobRequests(family.cluster, family.children.node, "failed");
+  await failed.call("PUT", "", {});
+  family.children = new JobRequests(family.cluster, failed.node, "ordered");
+  await family.children.call("PUT", "", { leaseMs: HOUR_MS, ordered: true, ...settings });
+  const before = await deadJob(family.children, [], { key: "k" });
+  const refunded = await withDeadChild(family, { key: "k" });
+  await family.store(refunded, step("refund"));
+  const dead = await withDeadChild(family, { key: "k" });
+  await kill(family.parents, dead);
+  const after = await deadJob(family.children, [], { key: "k" });
+
+  for (let repeat = 0; repeat < 2; repeat++)
+    expect(await family.children.call("POST", "/redrive?id=a")).toEqual({ redriven: 3, skipped: 1 });
+  expect(await family.children.call("GET", "")).toMatchObject({ dead: 1 });
+  expect((await failed.call("GET", "")).ready).toBe("labels" in settings ? 1 : 0);
+  for (const ref of [before.ref, dead.child, after.ref]) {
+    const job = await family.children.receiveOne();
+    expect(job.ref).toBe(ref);
+    await family.children.settle({ ack: [job.receipt] });
+  }
+  expect(await family.children.receive()).toEqual([]);
+  expect(await family.children.fates(refunded.child)).toEqual(["dead"]);
+});
+
+test("a grandchild stays dead once its grandparent has gone on without its dead parent", async () => {
+  await using family = await Family.create();
+  const grandchildren = new JobRequests(family.cluster, family.parents.node, "grandchildren");
+  await grandchildren.call("PUT", "", { leaseMs: HOUR_MS });
+  const younger = new Family(family.cluster, family.children, grandchildren);
+  const grandparent = await family.calling();
+  const parent = await family.children.receiveOne();
+  const refs = [await younger.sendChild(parent)];
+  await younger.store(parent, younger.callOf(refs));
+  await kill(grandchildren, await grandchildren.receiveOne());
+  await younger.untilOpen(parent, 0);
+  await kill(family.children, parent);
+  await family.untilOpen(grandparent, 0);
+  await kill(family.parents, grandparent);
+  expect(await grandchildren.call("POST", "/abandoned", { refs })).toEqual({ refs: [] });
+
+  await family.parents.call("POST", `/messages/${grandparent.ref}/retry`);
+  await refund(family, await family.parents.receiveOne());
+  expect(await grandchildren.call("POST", "/redrive")).toEqual({ redriven: 0, skipped: 1 });
+});
+
+test("the replacement of a child stays dead if the parent has gone on without the original", async () => {
+  await using family = await Family.create();
+  const parent = await withDeadChild(family);
+  await rerun(family.children, parent.child);
+  await kill(family.children, await family.children.receiveOne());
+  await refund(family, parent);
+  await eventually(async () => (await family.children.call("GET", "")).dead === 1);
+  expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: 0, skipped: 1 });
+});
