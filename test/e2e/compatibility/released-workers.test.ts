@@ -32,7 +32,10 @@ async function runInTurns(queueOfTurn): Promise<void> {
   };
   for (let turn = 0; turn <= ROUNDS.length; turn++) {
     const stop = new AbortController();
-    const once = (message) => handle(message).finally(() => stop.abort());
+    const once = (message) => {
+      stop.abort();
+      return handle(message);
+    };
     await queueOfTurn(turn).work(once, { signal: stop.signal, onError: (error, message) => message && errors.push(error.message) });
     await job.signal(`late ${turn}`, "late");
     await job.signal(`next ${turn}`);
@@ -66,8 +69,10 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
       );
       await Promise.all(runs);
 
+      // The failure of a step is stored only once no old node is left, so until then only an old worker lets it kill the job.
+      const FailingClient = clients[ages.includes("old") ? 1 : 0];
       for (const port of cluster.portsFrom(1)) {
-        const queue = new PicoClient({ url: `http://127.0.0.1:${port}` }).queue(`declined-${port}`);
+        const queue = new FailingClient({ url: `http://127.0.0.1:${port}` }).queue(`declined-${port}`);
         await queue.create({ attemptsMax: 2, backoffMs: 0, leaseMs: TEST_MS });
         const job = queue.job(await queue.send("order"));
         await queue.work((message) => message.step("charge", () => Promise.reject("declined")), { untilEmpty: true, onError() {} });

@@ -21,10 +21,14 @@ export class LookupsWorker extends WorkerHost {
 
   private async lookUp(job: MessageOf<LookupsQueue>): Promise<void> {
     const { tenantId, email } = job.data;
+    // A lookup costs a credit. As a step, it is not repeated if the send fails.
+    const company = await job.step("company", () => this.lookUpCompany(tenantId, email));
+    await this.search.send({ ...job.data, company });
+  }
+
+  private async lookUpCompany(tenantId: string, email: string) {
     try {
-      // A lookup costs a credit. As a step, it is not repeated if the send fails.
-      const company = await job.step("company", () => this.vendors.lookUpCompany(tenantId, email));
-      await this.search.send({ ...job.data, company });
+      return await this.vendors.lookUpCompany(tenantId, email);
     } catch (error) {
       if (!(error instanceof VendorError)) throw error;
       if (error.status === 402) throw new PermanentError(error.message);
