@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picomq_client import LeaseLost, PermanentError, RetryLater
+from picomq_client import LeaseLost, PermanentError, RetryLater, StepError
 from picomq_client._worker import lease_hold
 from picomq_client._worker.handling import Handling
 from support.waiting import WAIT_SECONDS_MAX, wait_until
@@ -153,3 +153,14 @@ def test_a_tracker_that_fails_does_not_stop_the_worker(queue, sentry, caplog):
     job = queue.job(queue.send(1, attempts_max=1))
     queue.work(lambda job: 1 / 0, until_empty=True)
     assert (job.describe().state, "cannot be reported to Sentry" in caplog.text) == ("dead", True)
+
+
+@pytest.mark.parametrize(("is_caught", "expected"), [(False, [ZeroDivisionError]), (True, [])])
+def test_a_failed_step_is_reported_with_its_own_exception_unless_the_handler_catches_it(queue, sentry, is_caught, expected):
+    def handler(job):
+        with contextlib.suppress(StepError) if is_caught else contextlib.nullcontext():
+            job.step("divide", divmod, 1, 0)
+
+    queue.send(1)
+    queue.work(handler, until_empty=True)
+    assert sentry.heard() == expected

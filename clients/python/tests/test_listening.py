@@ -1,4 +1,4 @@
-"""A parent listens for the ends of its calls during the pause before its sleep."""
+"""A job listens for signals and the ends of its calls during the pause before its sleep."""
 
 import asyncio
 import json
@@ -380,3 +380,19 @@ def test_a_parent_sleeps_after_one_request_if_listening_is_of_no_use(queue, pare
         assert parent.result(WAIT_SECONDS_MAX) == 7
         worker.stop()
     assert (len(deliveries), sum(map(is_listen, proxy.requests)), errors) == (2, 1, [])
+
+
+def test_a_signal_is_heard_during_the_pause_and_does_not_cut_the_next_sleep_short(queue, parent, start_worker, pauses, snoozes):
+    deliveries = []
+
+    async def handler(job):
+        await job.step_async("note", str, await job.wait_for_async("approval"))
+        await job.sleep_async("night", HOUR)
+
+    start_worker(queue, counted(handler, deliveries))
+    wait_until(lambda: has_record(parent, "wait", "approval"))
+    parent.signal("approval", True)
+    wait_until(lambda: has_record(parent, "sleep", "night"))
+    pauses.are_over = True
+    assert_stays_asleep(parent, snoozes)
+    assert deliveries == [parent.ref]

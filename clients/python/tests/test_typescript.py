@@ -1,7 +1,10 @@
 """Jobs and steps pass between this client and the TypeScript one."""
 
+import contextlib
+
 import pytest
 
+from picomq_client import StepError
 from support.typescript import run_typescript
 from support.waiting import wait_until
 
@@ -44,3 +47,48 @@ def test_python_goes_on_from_typescripts_steps(queue, typescript):
     job.signal("approval", True)
     queue.work(lambda job: [job.step("charge", str), job.step("nothing", str), job.wait_for("approval")], until_empty=True)
     assert job.result() == [{"id": 7}, None, True]
+
+
+class CarrierError(Exception):
+    code = "no_route"
+
+
+def test_typescript_counts_on_from_pythons_attempts_and_gets_its_failures(queue, typescript, start_worker):
+    def fail():
+        raise CarrierError("no route")
+
+    def handler(job):
+        with contextlib.suppress(StepError):
+            job.with_options(attempts_max=1).step("ship", job.with_options(attempts_max=1).step, "label", fail)
+        job.with_options(backoff=3600).step("refund", fail)
+
+    job = queue.job(queue.send(None, output=True))
+    worker = start_worker(queue, handler)
+    wait_until(lambda: job.describe().state == "delayed")
+    worker.stop()
+    job.retry()
+    typescript("finish-saga")
+    assert job.result() == {"failure": ["ship", 1, "CarrierError", "no route", "no_route"], "refundAttempt": 2}
+
+
+def test_python_counts_on_from_typescripts_attempts_and_gets_its_failures(queue, typescript):
+    refund_attempts = []
+
+    def refund(job, error):
+        refund_attempts.append((job.attempt, error.step, error.cause.name, error.cause.code))
+
+    def handler(job):
+        try:
+            job.step("ship", str)
+        except StepError as error:
+            job.step("refund", refund, job, error)
+            raise
+
+    job = queue.job(queue.send(None))
+    typescript("start-saga")
+    job.retry()
+    queue.work(handler, until_empty=True)
+    assert refund_attempts == [(2, "ship", "RangeError", "no_route")]
+    status = job.describe()
+    assert status.failed_step == "label"
+    assert status.error.startswith("RangeError: no route\n    at ")

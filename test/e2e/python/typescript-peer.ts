@@ -3,11 +3,19 @@
  *
  *   bun test/e2e/python/typescript-peer.ts ROLE URL QUEUE
  */
-import { PermanentError, PicoClient } from "../../../src/client/index.ts";
+import { PermanentError, PicoClient, StepError } from "../../../src/client/index.ts";
 import { QUEUE_SETTINGS } from "../../../src/wire/queue-settings.ts";
 
 const [role = "", url = "", name = ""] = process.argv.slice(2);
 const queue = new PicoClient({ url }).queue(name);
+
+function mustNotRun(): never {
+  throw new PermanentError("a stored step has run again");
+}
+
+function findNoRoute(): never {
+  throw Object.assign(new RangeError("no route"), { code: "no_route" });
+}
 
 const roles: Record<string, () => Promise<unknown>> = {
   async send() {
@@ -43,9 +51,6 @@ const roles: Record<string, () => Promise<unknown>> = {
   },
 
   async "finish-steps"() {
-    const mustNotRun = (): never => {
-      throw new PermanentError("a stored step has run again");
-    };
     await queue.work(
       async (message) => ({
         charge: await message.step("charge", mustNotRun),
@@ -68,6 +73,32 @@ const roles: Record<string, () => Promise<unknown>> = {
         await message.waitFor("approval", 3_600_000);
       },
       { signal: stop.signal },
+    );
+    return null;
+  },
+
+  async "finish-saga"() {
+    await queue.work(
+      async (message) => {
+        const error = await message.step("ship", mustNotRun).catch((thrown: unknown) => thrown);
+        if (!(error instanceof StepError)) throw new PermanentError("the step has not failed");
+        const failure = [error.step, error.attempts, error.cause.name, error.message, error.cause.code];
+        return { failure, refundAttempt: await message.step("refund", () => message.attempt) };
+      },
+      { untilEmpty: true },
+    );
+    return null;
+  },
+
+  async "start-saga"() {
+    const stop = new AbortController();
+    await queue.work(
+      async (message) => {
+        stop.abort();
+        await message.step("ship", () => message.step("label", findNoRoute, { attemptsMax: 1 })).catch(() => {});
+        await message.step("refund", findNoRoute, { backoffMs: 3_600_000 });
+      },
+      { signal: stop.signal, onError: () => {} },
     );
     return null;
   },

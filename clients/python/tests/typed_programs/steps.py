@@ -1,5 +1,6 @@
 """The types of steps. mypy checks this program, and reports each `type: ignore` whose line it accepts."""
 
+import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -152,3 +153,9 @@ async def a_job_without_a_type_has_the_same_rule(job: Job) -> None:
     assert_type(job.step("a", charge, 1), Receipt)
     assert_type(await job.step_async("a", charge_async, 1), Receipt)
     assert_type(job.step("a", Returns[datetime]().plain), Any)
+
+
+async def options_keep_the_types(job: Job) -> None:
+    assert_type(job.with_options(attempts_max=3, backoff=1).step("a", charge, 1), Receipt)
+    assert_type(await job.with_options(stop=asyncio.Event()).step_async("a", charge_async, 1), Receipt)
+    job.with_options(retries=3)  # type: ignore[arg-type]
