@@ -40,12 +40,12 @@ def call_provider(job):
 
 def handle(job):
     job.report("half")
-    job.step("call", call_provider, job)
+    job.with_options(backoff=3600).step("call", call_provider, job)
     job.sleep("rest", 3600)
 
 
 async def handle_async(job):
-    await job.step_async("call", call_provider, job)
+    await job.with_options(backoff=3600).step_async("call", call_provider, job)
     await job.sleep_async("rest", 3600)
 
 
@@ -63,6 +63,9 @@ def deliver(name, handler):
 def work():
     for name, handler in (("plain", handle), ("async", handle_async)):
         deliver(name, handler)
+        with suppress_instrumentation():
+            [job] = pico.queue(name).jobs(state="delayed")
+            pico.queue(name).job(job.ref).retry()
         deliver(name, handler)
 
     with suppress_instrumentation():
