@@ -107,9 +107,14 @@ class Delivery:
 
 
 class ThreadDelivery(Delivery):
+    forgotten = None
+
     def handle(self):
         with self.handling(ordering="head start"):
             self.run_block(self.job.json())
+            # A future hides its error until it is read, and no worker can tell whether it has been. So a thread is awaited at the end.
+            if self.forgotten is not None:
+                self.forgotten.result()
         return self.receipt
 
     def run_block(self, block):
@@ -140,7 +145,7 @@ class ThreadDelivery(Delivery):
                 self.run_catch(instruction)
             case "step" if instruction.get("isForgotten"):
                 pool = concurrent.futures.ThreadPoolExecutor()
-                pool.submit(self.call_leaf, instruction)
+                self.forgotten = pool.submit(self.call_leaf, instruction)
                 pool.shutdown(wait=False)
             case _:
                 with self.calling(instruction["name"]):

@@ -1,6 +1,6 @@
 /**
  * Checks what workers, signallers and operators see of the steps of jobs:
- * - A record never changes, and each name has one value, one start and one end at most.
+ * - A record never changes, and each name has one value, one start and one end at most. Only a step's attempts and backoffs repeat.
  * - A job that can still run has all the records that anyone has seen, and every signal that was accepted.
  * - A signal is accepted only if its value ends the wait, and refused only if something else may have ended the wait or the job.
  * - A job does not sleep on once its signal has been accepted.
@@ -12,6 +12,7 @@ import type { FoundJob, NewStep, StepPage } from "../../../src/services/queues/d
 import { isSameOrigin, type JobOrigin, type JobStep } from "../../../src/wire/jobs.ts";
 import type { World } from "../world/world.ts";
 import { type Rerun, RerunChecker } from "./rerun-checker.ts";
+import { StepFailureChecker } from "./step-failure-checker.ts";
 
 /** A run is far shorter than this wait, so only a signal or a request for its timeout ends it. It is the last wait of a job that has it. */
 export const APPROVAL = { type: "wait", name: "approval", ms: 10 * 86_400_000 } as const;
@@ -58,9 +59,11 @@ export class StepChecker {
   readonly #byLabel = new Map<string, SteppedJob>();
 
   readonly reruns: RerunChecker;
+  readonly failures: StepFailureChecker;
 
   constructor(private readonly world: World) {
     this.reruns = new RerunChecker(world);
+    this.failures = new StepFailureChecker(world);
   }
 
   jobsOf(queue: string): SteppedJob[] {
@@ -121,7 +124,10 @@ export class StepChecker {
       const isSame = known === undefined || Bun.deepEquals({ ...known, atMs: 0 }, { ...record, atMs: 0 });
       world.check(isSame, () => `${what}, but was ${JSON.stringify(known)}`);
       if (known !== undefined) continue;
-      world.check(findRecord(job.records, KINDS[record.type], record.name) === undefined, () => `${what}, which repeats an earlier one`);
+      const endsBackoff = record.type === "elapsed" && job.records.findLast(({ name }) => name === record.name)?.type === "retry";
+      const isRepeat = record.type in KINDS && !endsBackoff && findRecord(job.records, KINDS[record.type], record.name) !== undefined;
+      world.check(!isRepeat, () => `${what}, which repeats an earlier one`);
+      this.failures.sawRecord(job, record);
       job.records.push(record);
       world.trace.count(`steps record ${record.type}`);
       this.#checkEnd(job, record.name);
@@ -182,6 +188,6 @@ export class StepChecker {
   }
 }
 
-export function findRecord(records: readonly JobStep[], kind: (typeof KINDS)[JobStep["type"]], name: string): JobStep | undefined {
+export function findRecord(records: readonly JobStep[], kind: (typeof KINDS)[keyof typeof KINDS], name: string): JobStep | undefined {
   return records.find((record) => KINDS[record.type] === kind && record.name === name);
 }

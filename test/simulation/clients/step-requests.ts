@@ -4,7 +4,7 @@ import type { JobService, NewStep, Settlement } from "../../../src/services/queu
 import { firstOriginOf, originOf } from "../../../src/services/queues/definitions/record-headers.ts";
 import { FamilyRedrive } from "../../../src/services/queues/recovery/family-redrive.ts";
 import { formatStep } from "../../../src/services/queues/workflows/steps/step-format.ts";
-import { formatRef, type JobStep, refPrefixOf } from "../../../src/wire/jobs.ts";
+import { formatRef, type JobStep, refPrefixOf, STEPS_VERSION } from "../../../src/wire/jobs.ts";
 import type { Rerun } from "../checkers/rerun-checker.ts";
 import type { Instruction, StepChecker, SteppedJob } from "../checkers/step-checker.ts";
 import type { World } from "../world/world.ts";
@@ -13,6 +13,8 @@ import type { QueueRequests } from "./queue-requests.ts";
 export interface StepDelivery {
   readonly job: SteppedJob;
   readonly receipt: string;
+  /** Its worker acts as one of the floor release, which neither stores nor replays failures. */
+  readonly isOlderWorker: boolean;
   /** The records that this delivery has seen. */
   readonly records: JobStep[];
   /** The server's time in the last response. */
@@ -43,8 +45,9 @@ export class StepRequests {
     job.origins ??= { first: origin, latest: origin };
   }
 
-  async receive(queue: string, max: number): Promise<StepDelivery[]> {
-    const request = { max, waitMs: 2000, leaseMs: null };
+  async receive(queue: string, max: number, { isOlderWorker = false } = {}): Promise<StepDelivery[]> {
+    const request = { max, waitMs: 2000, leaseMs: null, ...(!isOlderWorker && { stepsVersion: STEPS_VERSION }) };
+    const knownCounts = new Map(this.checker.jobsOf(queue).map((job) => [job, job.records.length]));
     const askedAtMs = this.world.nowMs;
     const response = await this.client.ask("receive", ` ${queue}`, (queues, signal) => queues.receive(queue, request, signal));
     if (response.kind !== "value") return [];
@@ -54,7 +57,8 @@ export class StepRequests {
       if (movedFrom !== null && job.records.length > 0) this.world.trace.count("steps of a moved job");
       this.checker.reruns.sawDelivery(job, movedFrom ?? originOf(message), askedAtMs);
       job.origins = { first: movedFrom ?? originOf(message), latest: originOf(message) };
-      return { job, receipt: message.receipt, records: [], nowMs: 0 };
+      this.checker.failures.sawDelivery(job, message.receipt, { isOlderWorker, knownCount: knownCounts.get(job) ?? 0 });
+      return { job, receipt: message.receipt, isOlderWorker, records: [], nowMs: 0 };
     });
   }
 
@@ -75,7 +79,9 @@ export class StepRequests {
     const what = `exchange ${receipt} from ${from} ${step?.type ?? "nothing"}`;
     const result = await this.#ask(job, "first", what, (jobs, ref) => jobs.exchangeSteps(ref, { receipt, from, step }));
     if (result === null) return null;
-    const texts = result.stored && step !== null ? [formatStep({ ...step, atMs: result.nowMs })] : result.steps;
+    if (result.stored && step?.type === "reopened") this.checker.failures.sawReopened(job, receipt);
+    // The server completes a `retry` record, and returns it.
+    const texts = result.stored && step !== null && step.type !== "retry" ? [formatStep({ ...step, atMs: result.nowMs })] : result.steps;
     records.push(...texts.map((text) => JSON.parse(text)));
     delivery.nowMs = result.nowMs;
     this.checker.sawRecords(job, from, records.slice(from));

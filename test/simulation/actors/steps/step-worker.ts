@@ -1,6 +1,7 @@
-/** Runs the programs of jobs as the client does. At any point it may fail the job, crash, or stall beyond its lease. */
+/** Runs the programs of jobs as the client does. At any point it may fail the job or a step, crash, or stall beyond its lease. */
 import type { NewStep, Settlement } from "../../../../src/services/queues/definitions/queue-service.ts";
 import type { JobStep } from "../../../../src/wire/jobs.ts";
+import { StepFailures } from "../../../../src/wire/step-failures.ts";
 import { findRecord, type Instruction, KINDS } from "../../checkers/step-checker.ts";
 import { ClientActor, type Stage } from "../../clients/stage.ts";
 import type { StepDelivery, StepRequests } from "../../clients/step-requests.ts";
@@ -10,6 +11,9 @@ import type { QueueOptions } from "../../scenario/queue-options.ts";
 const REQUESTS_MAX = 5;
 /** That a job dies after its last step, which leaves a rerun the most to keep and to drop. */
 const LATE_DEATH_CHANCE = 0.5;
+const STEP_FAILURE_CHANCE = 0.3;
+const STEP_ATTEMPTS_MAX = 2;
+const OLDER_WORKER_CHANCE = 0.15;
 
 /** How a delivery ends before its program does. A worker that abandons it lets its lease expire. */
 type Halt = Settlement | "abandon";
@@ -33,7 +37,8 @@ export class StepWorker extends ClientActor {
 
   /** Returns whether there was a job. */
   async workOnce(queue: string): Promise<boolean> {
-    const deliveries = await this.requests.receive(queue, 3);
+    const isOlderWorker = !this.stage.isOver && this.prng.chance(OLDER_WORKER_CHANCE);
+    const deliveries = await this.requests.receive(queue, 3, { isOlderWorker });
     await Promise.all(deliveries.map((delivery) => this.#work(delivery)));
     return deliveries.length > 0;
   }
@@ -48,12 +53,39 @@ export class StepWorker extends ClientActor {
   }
 
   async #step(delivery: StepDelivery, { name }: Instruction): Promise<Halt | null> {
+    const failures = failuresOf(delivery);
+    if (failures.failureIndexOf(name) !== null) return this.#catch(delivery, name);
     if (findRecord(delivery.records, "value", name) !== undefined) return null;
+    const delayMs = (failures.retryAtMsOf(name) ?? 0) - delivery.nowMs;
+    if (delayMs > 0) return { snooze: [{ receipt: delivery.receipt, delayMs }] };
     const mishap = await this.#drawMishap(delivery);
     if (mishap !== null) return mishap;
+    const fails = !delivery.isOlderWorker && !this.stage.isOver && this.prng.chance(STEP_FAILURE_CHANCE);
+    const isStored = await (fails ? this.#storeFailure(delivery, name) : this.#storeValue(delivery, name));
+    return isStored ? this.#step(delivery, { type: "step", name, ms: null }) : "abandon";
+  }
+
+  /** The handler compensates the failure and goes on, or dies of it. */
+  async #catch(delivery: StepDelivery, name: string): Promise<Halt | null> {
+    const { prng } = this;
+    if (this.stage.isOver || prng.chance(0.5)) return (await this.#storeValue(delivery, `undo ${name}`)) ? null : "abandon";
+    // It asks even after a compensation, when the server must refuse.
+    await this.requests.exchange(delivery, { type: "reopened", name, value: null, ms: null });
+    return prng.chance(0.3) ? "abandon" : { reject: [{ receipt: delivery.receipt, error: "failed", failedStep: name }] };
+  }
+
+  async #storeValue(delivery: StepDelivery, name: string): Promise<boolean> {
     // Each run of a function has another value.
     const value = JSON.stringify(`${this.name} value ${this.#valueCount++}`);
-    return (await this.#store(delivery, { type: "step", name, value, ms: null })) === null ? "abandon" : null;
+    return (await this.#store(delivery, { type: "step", name, value, ms: null })) !== null;
+  }
+
+  /** Returns false if the worker must not go on. If the response brings other records instead, the step simply runs again. */
+  async #storeFailure(delivery: StepDelivery, name: string): Promise<boolean> {
+    const attempt = failuresOf(delivery).attemptCountOf(name) + 1;
+    const value = JSON.stringify({ attempt, error: { name: "Error", message: `${this.name} error ${this.#valueCount++}` } });
+    const type = attempt < STEP_ATTEMPTS_MAX ? "retry" : "failed";
+    return (await this.requests.exchange(delivery, { type, name, value, ms: null })) === "running";
   }
 
   async #wait(delivery: StepDelivery, instruction: Instruction): Promise<Halt | null> {
@@ -87,4 +119,10 @@ export class StepWorker extends ClientActor {
       if (count === REQUESTS_MAX || (await this.requests.exchange(delivery, step)) === "stale") return null;
     }
   }
+}
+
+function failuresOf({ records }: StepDelivery): StepFailures {
+  const failures = new StepFailures();
+  for (const [index, record] of records.entries()) failures.add(record, index);
+  return failures;
 }
