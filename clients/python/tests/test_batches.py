@@ -99,7 +99,7 @@ def test_on_error_gets_each_job_with_the_same_traceback_and_variables(queue):
     assert seen == [(seen[0][0], 3)] * 3
 
 
-def test_a_thread_that_completes_after_its_timeout_has_kept_the_leases_but_fails(queue):
+def test_a_thread_that_completes_after_its_timeout_has_kept_the_leases_and_succeeds(queue):
     queue.update_settings(attempts_max=1)
     queue.send_many([1, 2])
     has_timed_out = threading.Event()
@@ -112,7 +112,7 @@ def test_a_thread_that_completes_after_its_timeout_has_kept_the_leases_but_fails
 
     queue.work_batch(handle, timeout=0.5, on_error=lambda error, job: has_timed_out.set(), until_empty=True)
     assert leased_counts == [2]
-    assert all("timed out" in error for error in dead_errors(queue, 2))
+    assert (queue.describe().succeeded, queue.describe().dead) == (2, 0)
 
 
 def test_a_timeout_cancels_a_coroutine(queue):

@@ -212,23 +212,24 @@ def test_a_call_with_a_loss_stores_nothing(pico, queue, name, value):
     assert bodies == ["first"]
 
 
-@pytest.mark.parametrize(
-    ("value", "stored"), [(model(SecretStr, PASSWORD), STARS), ({"a": SECRET}, STARS), (model(Any, nan), None), (model(float, inf), None)]
-)
-def test_a_step_a_report_and_a_result_are_stored_with_a_warning(queue, value, stored):
+LOSSY_VALUES = [model(SecretStr, PASSWORD), {"a": SECRET}, model(Any, nan), model(float, inf)]
+
+
+@pytest.mark.parametrize("value", LOSSY_VALUES)
+def test_a_report_and_a_result_are_refused(queue, value):
     def handler(job):
-        values.append(job.step("fetch", lambda: value))
         job.report(value)
         job.report(value)
         return value
 
-    values = []
+    reports = []
     warnings = []
     job = queue.job(queue.send(None, output=True))
     queue.work(handler, until_empty=True, on_error=lambda error, _: warnings.append(str(error)))
-    values.append(job.result(on_progress=values.append))
-    assert values == [{"a": stored}] * 4
-    for subject, warning in zip(["step 'fetch'", "a report", "the result"], warnings, strict=True):
+    with pytest.raises(JobError) as caught:
+        job.result(on_progress=reports.append)
+    assert (caught.value.outcome, reports) == ("succeeded", [])
+    for subject, warning in zip(["a report", "the result"], warnings, strict=True):
         assert subject in warning
         assert "the field a is" in warning
         assert PASSWORD not in warning

@@ -1,6 +1,6 @@
 /** What a worker does between a delivery and its outcome: output, outages, timeouts, cancels and snoozes. */
 import { describe, expect, test } from "bun:test";
-import { type QueueMessage, SnoozeError } from "../../../src/client/index.ts";
+import { PermanentError, type QueueMessage, SnoozeError } from "../../../src/client/index.ts";
 import { MIB } from "../../../src/lib/units.ts";
 import { LEASE_MS, refOf, ScriptedQueue, WITH_OUTPUT } from "./scripted-queue.ts";
 
@@ -261,7 +261,30 @@ describe("a handler that ignores its timeout", () => {
     expect(server.errors).toEqual([expect.stringContaining("timed out"), expect.stringContaining("keeps its key")]);
     handler.resolve();
     await server.clock.advance(1);
-    expect(server.outcomes).toEqual(["ack 1.1", "retry 0.1"]);
+    expect(server.outcomes).toEqual(["ack 1.1", "ack 0.1"]);
+  });
+
+  test.each([
+    ["returns", () => {}, "ack 0.1", "succeeds all the same"],
+    ["throws PermanentError", () => Promise.reject(new PermanentError("no")), "reject 0.1", "PermanentError"],
+    ["throws another error", () => Promise.reject(new Error("no")), "retry 0.1", "timed out"],
+    ["reads its signal and returns", (message) => message.signal.aborted, "retry 0.1", "timed out"],
+  ])("keeps its job until it %s", async (_, end, outcome, lastError) => {
+    const slowCall = Promise.withResolvers<void>();
+    const server = new ScriptedQueue().work((message) => slowCall.promise.then(() => end(message)), { timeoutMs: 100 });
+    await server.deliver("0.1");
+    await server.clock.advance(9000);
+    expect([server.outcomes, server.errors]).toEqual([[], [expect.stringContaining("timed out")]]);
+    slowCall.resolve();
+    await server.clock.advance(1);
+    expect([server.outcomes, server.errors.at(-1)]).toEqual([[outcome], expect.stringContaining(lastError)]);
+  });
+
+  test("gives its job up at once if it has read its signal", async () => {
+    const server = new ScriptedQueue().work(({ signal }) => signal.aborted || never(), { timeoutMs: 100 });
+    await server.deliver("0.1");
+    await server.clock.advance(100);
+    expect(server.outcomes).toEqual(["retry 0.1"]);
   });
 
   test("sends no outcome while the queue may still hold the key of its cancelled job", async () => {

@@ -106,9 +106,11 @@ test("the timeout starts with the batch, and frees its slot although the handler
   await server.clock.advance(1400);
   expect(server.outcomes).toEqual([]);
   await server.clock.advance(200);
-  expect(server.outcomes).toEqual(["retry 0.1", "retry 1.1"]);
-  await server.deliver("0.2");
-  expect(batches).toEqual(["0 1", "0"]);
+  expect(server.errors).toEqual([expect.stringContaining("timed out"), expect.stringContaining("timed out")]);
+  await server.deliver("2.2");
+  expect(batches).toEqual(["0 1", "2"]);
+  await server.clock.advance(LEASE_MS);
+  expect(server.outcomes.slice(0, 2)).toEqual(["retry 0.1", "retry 1.1"]);
 });
 
 test("in an ordered queue, the jobs keep their leases while a handler that has timed out still runs", async () => {
@@ -117,7 +119,7 @@ test("in an ordered queue, the jobs keep their leases while a handler that has t
   await server.clock.advance(5000);
   expect([server.errors.length, server.outcomes]).toEqual([2, []]);
   await endBatch();
-  expect(server.outcomes).toEqual(["retry 0.1", "retry 1.1"]);
+  expect(server.outcomes).toEqual(["ack 0.1", "ack 1.1"]);
 });
 
 test("a job whose result is already stored is acknowledged, and the others run without it", async () => {

@@ -143,12 +143,13 @@ test.each(["keyConcurrencyMax", "concurrencyMax"])(
       events.push(`start ${seq}`);
       if (seq === 0) await first.promise;
     };
-    const working = queue.work(handle, { untilEmpty: true, concurrency: 2, timeoutMs: 10, onError: () => events.push("timeout") });
+    const onError = (error: unknown) => events.push(error instanceof JobWarning ? "late success" : "timeout");
+    const working = queue.work(handle, { untilEmpty: true, concurrency: 2, timeoutMs: 10, onError });
     await eventually("the first has timed out", async () => events.includes("timeout"));
     expect(await queue.describe()).toMatchObject({ ready: 1, leased: 1 });
     events.push("end 0");
     first.resolve();
     await working;
-    expect(events).toEqual(["start 0", "timeout", "end 0", "start 1"]);
+    expect(events).toEqual(["start 0", "timeout", "end 0", "late success", "start 1"]);
   },
 );

@@ -103,7 +103,7 @@ describe("attempt", () => {
   test.each([
     ["returns", () => 7, "undefined", "ack 0.1"],
     ["throws", () => JSON.parse("{"), "SyntaxError", "retry 0.1"],
-    ["hangs", () => new Promise(() => {}), "timed out after 100 ms", "retry 0.1"],
+    ["hangs", ({ signal }) => signal.aborted || new Promise(() => {}), "timed out after 100 ms", "retry 0.1"],
     ["snoozes", () => Promise.reject(new SnoozeError(500)), "SnoozeError", "snooze 0.1 500"],
   ])("run settles as the attempt does if the handler %s", async (_, handler, end, outcome) => {
     const ends: string[] = [];

@@ -139,15 +139,17 @@ test("a busy worker releases a message that must run alone, and receives nothing
   expect(worker.started).toHaveLength(3);
 });
 
-test("a handler that times out frees its slot at once, and keeps its key until it ends or for 10 s", async () => {
+test("a handler that times out frees its slot at once, and keeps its job until it ends or for 10 s", async () => {
   const worker = startWorker({ timeoutMs: 100 });
   for (const receipt of ["0.1", "1.1", "2.1"]) {
     await worker.deliver(receipt, { ordered: receipt !== "2.1" });
     await worker.clock.advance(2 * LEASE_MS);
   }
-  expect([worker.outcomes, worker.extended.slice(-2).sort()]).toEqual([["retry 2.1"], ["0.1", "1.1"]]);
+  expect([worker.outcomes, worker.extended.slice(-3).sort()]).toEqual([[], ["0.1", "1.1", "2.1"]]);
   await worker.end("1.1");
-  expect(worker.outcomes).toEqual(["retry 2.1", "retry 1.1"]);
+  expect(worker.outcomes).toEqual(["ack 1.1"]);
   await worker.clock.advance(5000);
-  expect(worker.outcomes.at(-1)).toBe("retry 0.1");
+  expect(worker.outcomes).toEqual(["ack 1.1", "retry 0.1"]);
+  await worker.clock.advance(5000);
+  expect(worker.outcomes.at(-1)).toBe("retry 2.1");
 });

@@ -21,7 +21,7 @@ const TIMEOUTS: readonly Scenario[] = [
   {
     name: "timeout: a hung handler fails its attempt, and frees its slot",
     options: TIMEOUT,
-    // Python holds the job of a thread that it cannot end for this long.
+    // The worker keeps the job of such a handler for this long.
     settings: { leaseMs: 15_000 },
     handler: [HANG],
     expected: { ...TIMES_OUT, deliveries: 2, reported: "failure, failure" },
@@ -46,6 +46,26 @@ const TIMEOUTS: readonly Scenario[] = [
     settings: { ...ONE_AT_A_TIME, ...SPARE_ATTEMPTS },
     handler: [{ ...CHARGE, body: [{ do: "await a failure" }] }],
     expected: { job: "succeeded", effects: 1 },
+  },
+  {
+    name: "timeout: a handler that has not noticed it succeeds if it returns",
+    options: TIMEOUT,
+    handler: [{ do: "await a failure" }, { do: "pause", ms: 200 }],
+    expected: { job: "succeeded", deliveries: 1, hasResult: true },
+  },
+  {
+    name: "timeout: so does one whose last step was running",
+    options: TIMEOUT,
+    settings: { attemptsMax: 1 },
+    handler: [{ ...CHARGE, body: [{ do: "await a failure" }] }],
+    expected: { job: "succeeded", deliveries: 1, effects: 1, hasResult: true },
+  },
+  {
+    name: "timeout: it stays the error of a handler that throws afterwards",
+    options: TIMEOUT,
+    settings: { attemptsMax: 1 },
+    handler: [{ do: "await a failure" }, { do: "throw" }],
+    expected: { ...TIMES_OUT, reported: "failure" },
   },
   {
     name: "timeout: the pause before a sleep does not count",

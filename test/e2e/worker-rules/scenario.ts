@@ -150,6 +150,9 @@ export type BatchAction =
   | "snooze once"
   | "cancel"
   | "await the timeout"
+  /** These two wait until `onError` has had the timeout. The second then looks at its job's signal. */
+  | "outlast the timeout"
+  | "outlast the timeout and check the job"
   | "step"
   /** Keeps the error of the second call as `caught`. */
   | "fail and succeed"

@@ -8,7 +8,7 @@ import type { QueueMessage } from "../core/message.ts";
  * Its methods throw `bad_request` for a job that is not in the batch or already has an outcome, and once the handler has ended.
  */
 export interface JobBatch<Job = QueueMessage, Result = unknown> {
-  /** Aborts after `timeoutMs`. All jobs of the batch have then failed, whatever the handler has done or does. */
+  /** Aborts after `timeoutMs`. If the handler has read this property, all jobs of the batch then fail, whatever it has done or does. */
   readonly signal: AbortSignal;
   /** Treats the job as if a handler of `work` had thrown `error`, which may be a `PermanentError`, `RetryLaterError` or `SnoozeError`. */
   fail(job: Job, error: unknown): void;

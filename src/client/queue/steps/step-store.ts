@@ -31,11 +31,13 @@ export class StepStore {
 
   /**
    * Stores a record, and returns the first of its kind and name, which may be another delivery's. A step's value is stored even after the
-   * lease is lost, so that the step need not run again, but this method then throws.
+   * lease is lost, so that the step need not run again, but this method then throws. After a timeout, the handler still gets that value
+   * if it may yet succeed with it.
    */
   async store(operation: Operation, step: NewStep): Promise<KnownStep> {
     const stored = await permanentIfRefused(step.name, this.log.store(withMarks(operation, step)));
-    this.requireLease();
+    this.delivery.checkLease();
+    if (step.type !== "step" || !this.delivery.maySucceed) this.requireLease();
     if (stored === null) throw this.reasonToStop;
     return stored;
   }

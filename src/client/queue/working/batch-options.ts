@@ -18,7 +18,10 @@ export interface WorkBatchOptions<Value = unknown> extends WorkOptions<Value> {
   readonly waitMs?: number;
   /** The most batches that run at a time. Multiplied by `size`, it must not exceed 10,000. @default 1 */
   readonly concurrency?: number;
-  /** Fails all jobs of a batch whose handler takes longer than this many milliseconds, and aborts `batch.signal`. @default no limit */
+  /**
+   * Fails all jobs of a batch whose handler takes longer than this many milliseconds, and aborts `batch.signal`. As in `work`, a handler
+   * that has read no signal may still succeed. @default no limit
+   */
   readonly timeoutMs?: number;
 }
 

@@ -358,6 +358,35 @@ const OUTCOMES: readonly BatchScenario[] = [
     },
   },
   {
+    name: "a timeout does not fail the jobs of a handler that completes without having noticed it",
+    settings: { attemptsMax: 1 },
+    async direct(stage) {
+      await stage.send({ a: "succeed", slow: "outlast the timeout", bad: "fail permanently", b: "succeed" }, { output: true });
+      await stage.work({ timeoutMs: 200 });
+      await assertDead(stage, { bad: /declined/ });
+      assert.deepEqual([await stage.job("a").result(), await stage.job("b").result()], ["a", "b"]);
+      assert.equal((await stage.job("slow").describe()).outcome, "succeeded");
+    },
+  },
+  {
+    name: "a timeout fails all jobs if the handler has noticed it through one of them",
+    settings: { attemptsMax: 1 },
+    async direct(stage) {
+      await stage.send({ a: "succeed", slow: "outlast the timeout and check the job", b: "nothing" });
+      await stage.work({ timeoutMs: 200 });
+      await assertDead(stage, { a: /timed out/, slow: /timed out/, b: /timed out/ });
+    },
+  },
+  {
+    name: "a timeout stays the error of a handler that throws afterwards",
+    settings: { attemptsMax: 1 },
+    async direct(stage) {
+      await stage.send({ slow: "outlast the timeout", a: "throw" });
+      await stage.work({ timeoutMs: 200 });
+      await assertDead(stage, { slow: /timed out/, a: /timed out/ });
+    },
+  },
+  {
     name: "jobs whose leases have expired run alone",
     async direct(stage) {
       await stage.send({ a: "nothing", b: "nothing" });

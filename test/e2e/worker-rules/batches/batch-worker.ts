@@ -20,6 +20,7 @@ export class BatchScenarioWorker {
   readonly #reported: string[] = [];
   readonly #reusedList: string[] = [];
   readonly #stopping = new AbortController();
+  readonly #hasReported = Promise.withResolvers<void>();
   #first: { readonly job: Job; readonly batch: JobBatch<Job> } | null = null;
   #caught = "";
 
@@ -28,7 +29,10 @@ export class BatchScenarioWorker {
   }
 
   async run(): Promise<WorkerReport> {
-    const onError = (error: unknown) => this.#reported.push(error instanceof JobWarning ? "warning" : "failure");
+    const onError = (error: unknown) => {
+      this.#reported.push(error instanceof JobWarning ? "warning" : "failure");
+      this.#hasReported.resolve();
+    };
     const options = { ...this.assignment.batch, signal: this.#stopping.signal, onError };
     const [outcome] = await Promise.allSettled([this.#queue.workBatch((jobs, batch) => this.#handle(jobs, batch), options)]);
     return {
@@ -83,6 +87,10 @@ export class BatchScenarioWorker {
         return this.#queue.job(job.ref).cancel();
       case "await the timeout":
         return batch.signal.aborted || once(batch.signal, "abort");
+      case "outlast the timeout":
+        return this.#hasReported.promise;
+      case "outlast the timeout and check the job":
+        return this.#hasReported.promise.then(() => job.signal.aborted);
       case "step":
         return job.step("step", () => 1);
       case "fail and succeed":

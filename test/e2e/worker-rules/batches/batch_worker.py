@@ -14,6 +14,7 @@ class BatchScenarioWorker:
         self.reported = []
         self.reused_list = []
         self.stop = threading.Event()
+        self.has_reported = threading.Event()
         self.first_job = None
         self.first_batch = None
         self.has_snoozed = False
@@ -43,6 +44,7 @@ class BatchScenarioWorker:
 
     def on_error(self, error, job):
         self.reported.append("warning" if isinstance(error, JobWarning) else "failure")
+        self.has_reported.set()
 
     def handle(self, jobs, batch):
         self.notes.append(" ".join(job.json()["name"] for job in jobs))
@@ -85,6 +87,11 @@ class BatchScenarioWorker:
                 self.queue.job(job.ref).cancel()
             case "await the timeout":
                 batch.cancelled.wait()
+            case "outlast the timeout":
+                self.has_reported.wait()
+            case "outlast the timeout and check the job":
+                self.has_reported.wait()
+                job.cancelled.wait()
             case "step":
                 job.step("step", lambda: 1)
             case "fail and succeed":

@@ -76,7 +76,8 @@ class WorkingMethods(QueueBase, Generic[Body]):
             size: The most jobs in a batch, from 1 to 1,000. The default is 100.
             wait: How long a batch that is not full waits for more jobs, from its first job on. The default is 0.
             concurrency: The most batches that run at a time, each on a thread. Multiplied by `size`, it must not exceed 10,000.
-            timeout: Fails all jobs of a batch whose handler takes longer, even if that still completes. It sets `batch.cancelled`.
+            timeout: Fails all jobs of a batch whose handler takes longer, and sets `batch.cancelled`. As in `work`, a handler that still
+                completes without having noticed overrules that.
             cancel_coroutines: Also cancels a handler's coroutine if all its jobs are cancelled or have lost their leases.
             around: Is entered once for each batch, with its first job.
         """

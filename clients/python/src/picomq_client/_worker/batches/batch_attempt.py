@@ -4,7 +4,7 @@ To the worker it is one attempt, with one thread, one timeout and one use of the
 
 Invariants:
 - No job has its outcome before the handler has ended or timed out.
-- A timeout fails every job, even one that the handler has passed to `succeed`, and even if the handler still completes.
+- A timeout fails every job, even one that the handler has passed to `succeed`, unless the handler still completes without having noticed.
 - If the hook fails after the handler has returned, no job succeeds, since the hook may have been committing their work.
 """
 
@@ -46,8 +46,10 @@ class _BatchLease(Lease):
 
 
 class _BatchHandling(Handling):
-    def __init__(self, deps: AttemptDeps, lease: Lease) -> None:
+    def __init__(self, deps: AttemptDeps, lease: Lease, members: Sequence[Member]) -> None:
         super().__init__(deps, lease, None)
+        # The members themselves would make a cycle.
+        self._cancellations = [member.job.cancelled for member in members]
         self.batch = JobBatch([], self._cancellation)
         self.has_handler_returned = False
 
@@ -66,7 +68,8 @@ class _BatchHandling(Handling):
         self.run(jobs[0])
 
     def may_still_succeed(self) -> bool:
-        return False
+        """A handler that has seen the cancel of one job may have left out the others too."""
+        return super().may_still_succeed() and not any(cancellation.was_seen for cancellation in self._cancellations)
 
     def _conclude(self, get_result: Callable[[], object]) -> object:
         try:
@@ -88,7 +91,7 @@ class BatchAttempt(Attempt):
         self.members = members
         #: What the worker must send for each job. These first values count only if the worker is interrupted.
         self.outcomes: dict[Member, Outcome] = {member: Outcome("retry", member.lease, "the worker was interrupted") for member in members}
-        self._batch_handling = _BatchHandling(deps, self.lease)
+        self._batch_handling = _BatchHandling(deps, self.lease, members)
         self.handling = self._batch_handling
         self._handler = handler
         self._has_waited = has_waited
@@ -143,10 +146,14 @@ class BatchAttempt(Attempt):
         free_slot()
         if any(outcome.kind != "release" for outcome in outcomes.values()):
             hold_lease(self.lease, self._message, self.handling, would_delay_stop)
-        for member, outcome in outcomes.items():
-            with self._sharing_flush_limit(member):
-                member.end_after_timeout(outcome)
-        self.outcomes.update(outcomes)
+        if (late_ending := self.handling.take_late_ending()) is not None:
+            self._assign_endings(late_ending.error, job_count=len(self._started))
+            self._run_members()
+        else:
+            for member, outcome in outcomes.items():
+                with self._sharing_flush_limit(member):
+                    member.end_after_timeout(outcome)
+            self.outcomes.update(outcomes)
         self._leave_abandoned_attempt()
         return Outcome("retry", self.lease)
 

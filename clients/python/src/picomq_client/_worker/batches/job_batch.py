@@ -18,7 +18,7 @@ class JobBatch:
     ended.
 
     Attributes:
-        cancelled: Becomes true after `timeout`. All jobs of the batch have then failed, whatever the handler has done or does.
+        cancelled: Becomes true after `timeout`. If the handler has seen that, all jobs of the batch fail, whatever it has done or does.
     """
 
     def __init__(self, jobs: Iterable[Job[object]], cancelled: Cancellation) -> None:

@@ -64,6 +64,9 @@ class _MemberHandling(Handling):
     def is_abandoned(self) -> bool:
         return self.of_batch is not None and self.of_batch.is_abandoned()
 
+    def is_undecided(self) -> bool:
+        return self.of_batch is not None and self.of_batch.is_undecided()
+
     def holds_thread(self) -> bool:
         return self.of_batch is not None and self.of_batch.holds_thread()
 
@@ -108,11 +111,11 @@ class Member(Attempt):
         return self._result_lookup.error is None and not self._result_lookup.value
 
     def report_timeout(self) -> Outcome:
-        """Use it in place of `run`, and call `end_after_timeout` once the lease should no longer be held."""
+        """Use it in place of `run`, and once the lease should no longer be held, call `end_after_timeout`, or `run` after a late return."""
         return self._conclude(self._run_after_timeout)
 
     def end_after_timeout(self, outcome: Outcome) -> None:
-        self._close_output(outcome)
+        self._close_output(self._apply_late_ending(outcome))
 
     def _run_after_timeout(self, job: Job) -> Outcome:
         if not self._has_stored_result():
