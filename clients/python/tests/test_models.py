@@ -14,6 +14,7 @@ import pydantic
 import pytest
 from pydantic import BaseModel, Field, PlainSerializer, RootModel, Secret, SecretBytes, SecretStr, WrapSerializer
 
+from picomq_client import JobError
 from picomq_client._json import encode_json
 
 PASSWORD = "correct horse"
@@ -233,6 +234,18 @@ def test_a_report_and_a_result_are_refused(queue, value):
         assert subject in warning
         assert "the field a is" in warning
         assert PASSWORD not in warning
+
+
+@pytest.mark.parametrize("value", LOSSY_VALUES)
+def test_the_value_of_a_step_is_refused(queue, value):
+    calls = []
+    job = queue.job(queue.send(None))
+    queue.work(lambda job: job.step("fetch", lambda: calls.append(1) or value), until_empty=True, on_error=lambda error, job: None)
+    status = job.describe()
+    assert (status.state, calls) == ("dead", [1])
+    assert "its value cannot be stored" in status.error
+    assert "the field a is" in status.error
+    assert PASSWORD not in status.error
 
 
 def test_a_handler_gets_a_field_under_its_serialization_alias(queue):

@@ -15,7 +15,7 @@ from typing import Any
 from ._errors import JobError
 from ._lazy_text import is_lazy_text, resolve_keys, resolve_text
 from ._model_json_fields import with_json_fields_as_text
-from ._model_losses import MASK, first_loss, is_not_finite, is_secret, with_nulls
+from ._model_losses import first_loss, is_not_finite, is_secret, with_nulls
 from ._value_paths import Path, describe, find
 
 #: A JSON object from the server.
@@ -24,15 +24,14 @@ Document = dict[str, Any]
 ARRAY_PACKAGES = ("numpy", "torch")
 
 
-def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None, takes_job_errors: bool = False) -> bytes:
+def encode_json(value: object, *, takes_job_errors: bool = False) -> bytes:
     """Returns the value as JSON in UTF-8. Raises `TypeError` or `ValueError` if JSON cannot represent it.
 
-    A Pydantic model that would lose a secret, NaN or an infinity is rejected too. That would come too late for a value whose effect has
-    happened. With `on_loss`, such a model is encoded, any secret is masked, and the function gets a description of the first loss.
+    A Pydantic model that would lose a secret, NaN or an infinity is rejected too.
 
     With `takes_job_errors`, a `JobError` becomes an object. A step must not do that, because its handler would take that for a result.
     """
-    converter = _Converter(value, masks_secrets=on_loss is not None, takes_job_errors=takes_job_errors)
+    converter = _Converter(value, takes_job_errors=takes_job_errors)
     try:
         text = converter.encode()
     except RecursionError:
@@ -46,9 +45,7 @@ def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None, 
         place = converter.place_of(_has_invalid_key)
         raise TypeError(f"{place} cannot be encoded as JSON: {error}; convert its keys to str") from None
     if converter.loss is not None:
-        if on_loss is None:
-            raise ValueError(f"the value cannot be encoded as JSON: {converter.loss}")
-        on_loss(converter.loss)
+        raise ValueError(f"the value cannot be encoded as JSON: {converter.loss}")
     # A lone surrogate, which a file name can have, is not UTF-8. This writes it as the escape that JSON has for it.
     return text.encode("utf-8", "backslashreplace")
 
@@ -61,13 +58,12 @@ def json_object(members: Mapping[str, bytes]) -> bytes:
 class _Converter:
     """Converts the parts of one value."""
 
-    def __init__(self, root: object, *, masks_secrets: bool, takes_job_errors: bool) -> None:
+    def __init__(self, root: object, *, takes_job_errors: bool) -> None:
         #: Describes the first field that was lost.
         self.loss: str | None = None
         #: After an error, this is the part that has caused it, or None if the `json` module has raised it.
         self.converting: object = None
         self._root = root
-        self._masks_secrets = masks_secrets
         self._takes_job_errors = takes_job_errors
         #: Each model with its dump, by its id. A second dump would find an `Iterable` field used up.
         self._dumps: dict[int, tuple[object, object]] = {}
@@ -120,20 +116,13 @@ class _Converter:
             members = {"name": "JobError", "message": str(value), "reason": value.reason, "outcome": value.outcome, "child": value.child}
             return {name: member for name, member in members.items() if member is not None}
         if is_secret(value):
-            return self._mask(value)
+            # No serializer applies to a secret outside a model, even in a Pydantic dataclass.
+            remedy = "leave it out, or pass its get_secret_value()"
+            raise TypeError(f"{describe(self._path_of(value))} is a secret, and cannot be encoded as JSON; {remedy}")
         if type(value).__module__.partition(".")[0] in ARRAY_PACKAGES and hasattr(value, "tolist"):
             return _array_to_list(value)
         remedy = "convert it to a dict, a list, a str or a number"
         raise TypeError(f"{describe(self._path_of(value))} of type {type(value).__name__} cannot be encoded as JSON; {remedy}")
-
-    def _mask(self, secret: object) -> str:
-        """No serializer applies to a secret outside a model, even in a Pydantic dataclass."""
-        remedy = "leave it out, or pass its get_secret_value()"
-        if not self._masks_secrets:
-            raise TypeError(f"{describe(self._path_of(secret))} is a secret, and cannot be encoded as JSON; {remedy}")
-        if self.loss is None:
-            self.loss = f"{describe(self._path_of(secret))} is a secret, which is replaced with a mask; {remedy}"
-        return MASK
 
     def _dump_model(self, model: Any) -> object:
         # A Pydantic model reads its fields by their aliases, so it must write them that way too.

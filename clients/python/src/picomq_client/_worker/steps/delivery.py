@@ -111,7 +111,7 @@ class Delivery:
         state = self._state
         encoded: bytes | PermanentError
         try:
-            encoded = checks.encode_value(call.name, value, lambda loss: state.warnings.lost_field(call.name, loss))
+            encoded = checks.encode_value(call.name, value)
         except PermanentError as error:
             encoded = error
         with self._event():

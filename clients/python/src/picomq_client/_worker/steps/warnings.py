@@ -48,9 +48,6 @@ class Warnings:
     def unopened_failures(self, error: BaseException) -> None:
         self._warn(f"keeps its failed steps, so rerun it instead of redriving it: {error}")
 
-    def lost_field(self, name: str, loss: str) -> None:
-        self._warn(f"stores the value of its step {name!r} with a loss: {loss}")
-
     def blocked_loop(self, name: str, function: object, seconds: float) -> None:
         key = (self._lease.queue, _identity_of(function))
         if key in _blocking_functions:
