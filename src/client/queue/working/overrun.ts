@@ -13,6 +13,7 @@
 import { endsWithin } from "../../core/async/ends-within.ts";
 import type { ClientClock } from "../../core/environment.ts";
 import type { Delivery } from "../core/delivery.ts";
+import type { TimedOutHandler } from "../core/timed-out-handler.ts";
 import type { WorkerLoop } from "./worker-loop.ts";
 
 /** The minimum gives `pico queue work` the time to kill its command. */
@@ -21,13 +22,6 @@ const TERM_MS_MAX = 60_000;
 const CHECK_MS = 100;
 
 type Outcome = PromiseSettledResult<unknown>;
-
-export interface TimedOutHandler {
-  /** Resolves when the handler ends: with the job's outcome if that may overrule the timeout, and otherwise with null. */
-  readonly ended: Promise<Outcome | null>;
-  /** Whether the handler has read a signal that has aborted, so that it may have stopped halfway. */
-  readonly hasNoticed: () => boolean;
-}
 
 export class Overrun {
   readonly #termMs: number;
