@@ -140,8 +140,10 @@ const SIZES = {
   queueLoads: count(4, 16, 256),
   /** The queues that receives from many queues ask for jobs at the same time. With ample memory, they are not counted. */
   queueCounts: count(4096, 32_768, 196_608),
-  /** The ids that one queue remembers, and separately its unique names. It forgets the oldest first. */
+  /** The ids of ended jobs that one queue remembers, and separately its unique names. It forgets the oldest first. */
   queueIds: count(50_000, 300_000, 1_000_000),
+  /** The ids of the unfinished jobs that one queue has read. Each takes about 60 bytes. */
+  queueUnfinishedIds: count(1_100_000, 2_500_000, 8_000_000),
   /** The messages that one queue holds singly: those that are leased, or wait for a worker or for an earlier one of their key. */
   queueEntries: count(50_000, 300_000, 1_000_000),
   /** Besides those, the jobs of one queue that sleep or wait for a retry. Each takes about 470 bytes. */

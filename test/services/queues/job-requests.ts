@@ -23,6 +23,11 @@ export class JobRequests extends QueueRequests {
     return this.call("GET", `/messages/${ref}`);
   }
 
+  /** Returns the reference of the job that has the id, or null. */
+  async refOf(id: string): Promise<string | null> {
+    return (await this.call("GET", `/ref?id=${encodeURIComponent(id)}`)).ref;
+  }
+
   /** Returns the outcome of a job that is done, and otherwise its state. */
   async fates(...refs: string[]): Promise<string[]> {
     const jobs = await Promise.all(refs.map((ref) => this.job(ref)));

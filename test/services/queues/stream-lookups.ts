@@ -9,6 +9,7 @@ export function lookupsOfSegment(segmentId = 0): StreamLookups {
     retentionMsOf: () => null,
     createdAtMsOf: () => 0,
     jobsWithOutput: () => [],
+    idsHeldSinceMs: () => 0,
     hasOutput: () => false,
   };
 }

@@ -1,6 +1,7 @@
 /** Compares all that a queue shows with the model: its counts, its lists, each job's lookup, and what a job's followers see. */
 import { checkFamily } from "./calls/steps.ts";
 import { expectEqual, fail } from "./difference.ts";
+import { checkIds } from "./id-rules.ts";
 import { checkSteps, checkWait } from "./job-steps.ts";
 import { ENDS } from "./rules.ts";
 
@@ -86,6 +87,8 @@ export async function checkPage(api, queue, job) {
 }
 
 export async function checkEverything(api, queue) {
+  // This comes first, because the other requests make the queue read its backlog.
+  await checkIds(api, queue);
   await checkCounts(api, queue);
   await queue.world.observe();
   for (const job of queue.jobs) if (job.state === "dead" && job.letter === null) fail("a dead job has a letter", job.name);

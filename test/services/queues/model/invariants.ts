@@ -42,6 +42,7 @@ export class InvariantChecker {
       checkTurns(state);
       checkDelayedBlocks(state);
       checkDeferredJobs(state);
+      checkUnfinishedIds(state);
       checkFinishedJobs(state);
       checkParkedRecords(state);
     } catch (error) {
@@ -151,6 +152,10 @@ function checkDeferredJobs({ deferred, blocks, entries, cursors }: QueueState): 
     check(entries.find(streamId, offset) === undefined, "a deferred job has no entry", job);
     check(blocks.find(streamId, offset) === undefined, "a deferred job is not also delayed", job);
   }
+}
+
+function checkUnfinishedIds(state: QueueState): void {
+  for (const row of state.unfinishedIds.all()) check(state.hasJobAt(row.position), "the end of a job removes the row of its id", row);
 }
 
 function checkFinishedJobs({ finished, recordsFinishedJobs }: QueueState): void {

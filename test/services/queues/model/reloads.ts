@@ -93,7 +93,7 @@ function positionOf({ streamId, offset }): string {
 }
 
 function findOriginal({ originals, duplicateLinks }: QueueState, row): unknown {
-  if (row.kind === "id") return originals.hasOutput(row.digest);
+  if (row.kind === "id") return originals.hasOutput(row.digest, row.original);
   const [, segmentId, offset, timestampMs] = row.duplicateRef.split("-").map(Number);
   const duplicate = { segmentId, offset, timestampMs };
   return row.kind === "link" ? [duplicateLinks.find(duplicate), duplicateLinks.parentsOf(row.original)] : originals.of(duplicate);
@@ -169,7 +169,12 @@ function describe(state: QueueState, records: readonly QueueRecord[]): object {
     entries: byName(entries.all(), positionOf, (entry) => toEntryRows([entry])[0]),
     keyOrder: byName(entries.all(), positionOf, ({ previous }) => previous && positionOf(previous)),
     keyWindows: rowsOf("keyWindows").map(({ key }) => [entries.keyWindows.allowanceOf(key), entries.keyWindows.pauses.get(key)]),
-    ids: rowsOf("ids").map(({ digest }) => state.ids.timesOf(digest)),
+    ids: rowsOf("ids").map(({ digest }) => state.ids.windowOf(digest)),
+    unfinishedIds: byName(
+      state.unfinishedIds.all(),
+      ({ position }) => positionOf(position),
+      (row) => row,
+    ),
     originals: rowsOf("originals").map((row) => findOriginal(state, row)),
     uniques: rowsOf("uniques").map(({ digest }) => state.uniques.originalAt(digest, 0)),
     ends: history.list(Number.POSITIVE_INFINITY, 1_000_000).jobs,

@@ -13,6 +13,7 @@ import { expectEqual } from "./difference.ts";
 import { FAIR_STEPS } from "./fair/steps.ts";
 import { FINISHED_STEPS } from "./finished/steps.ts";
 import { GROUP_STEPS } from "./groups/steps.ts";
+import { checkIdOf } from "./id-rules.ts";
 import { checkStoredSteps, JOB_STEPS } from "./job-steps.ts";
 import { RECEIVE_STEPS, receiveShared } from "./receive-steps.ts";
 import { createQueue, HOUR_MS, LEASE_GRACE_MS, UPKEEP_MS } from "./set-ups.ts";
@@ -297,7 +298,10 @@ export const STEPS = {
 
   describe: (_session, { api, queue }) => checkCounts(api, queue),
   list: (_session, { api, queue }, { state }) => checkList(api, queue, state),
-  lookUp: (_session, { api, queue, job }) => checkLookup(api, queue, job),
+  async lookUp(_session, { api, queue, job }) {
+    await checkIdOf(api, queue, job);
+    await checkLookup(api, queue, job);
+  },
   await: (_session, { api, queue, job }) => (job.hasOutput ? checkWaiter(api, queue, job) : undefined),
   check: (_session, { api, queue }) => checkEverything(api, queue),
 };

@@ -1,19 +1,20 @@
 import { expect, test } from "bun:test";
 import { DUPLICATE_LINKS_MAX, DuplicateLinks } from "../../../../src/services/queues/state/deduplication/duplicate-links.ts";
+import { digestOf } from "../../../../src/services/queues/state/deduplication/job-ids.ts";
 import { ORIGINALS_MAX } from "../../../../src/services/queues/state/deduplication/originals.ts";
 import { QUEUE_RECORD } from "../../../../src/services/queues/state/format/record-format.ts";
 import { QueueState } from "../../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "../stream-lookups.ts";
 
-const ID = Uint8Array.of(1);
+const DIGEST = digestOf(Uint8Array.of(1));
 const at = (offset) => ({ segmentId: 2, offset, timestampMs: 1000 + offset });
 
 function withDuplicates(count) {
   const state = new QueueState(lookupsOfSegment());
   state.apply({ config: { settings: {} } });
-  state.ids.admit(ID, { timestampMs: at(0).timestampMs, createdAtMs: null }, 1000, at(0));
-  state.originals.noteOriginal(ID, at(0));
-  for (let offset = 1; offset <= count; offset++) state.originals.noteDuplicate(ID, at(offset));
+  state.ids.beginWindow({ digest: DIGEST, ...at(0), createdAtMs: null }, 1000);
+  state.originals.noteOriginal(DIGEST, at(0));
+  for (let offset = 1; offset <= count; offset++) state.originals.share(at(offset), at(0));
   return state;
 }
 

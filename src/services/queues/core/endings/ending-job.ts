@@ -11,7 +11,17 @@
 import type { StoredRecord } from "../../../../engine/records/record.ts";
 import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { SentJob } from "../../definitions/queue-service.ts";
-import { firstOriginOf, fromDeadLetter, jobIdOf, originOf, wantsOutput } from "../../definitions/record-headers.ts";
+import {
+  firstOriginOf,
+  fromDeadLetter,
+  hasCopyId,
+  isSqsMessage,
+  jobIdOf,
+  originOf,
+  previousOriginOf,
+  sentIdBytesOf,
+  wantsOutput,
+} from "../../definitions/record-headers.ts";
 import { digestOf, type PartialOrigin } from "../../state/deduplication/job-ids.ts";
 import { offsetsOf } from "../../state/entries/delayed-blocks.ts";
 import { SLEEPERS_PER_RECORD_MAX } from "../../state/entries/entries.ts";
@@ -35,8 +45,8 @@ export interface EndingJob {
   /** Whether the job was sent with `output`, or null if that is not known. */
   readonly hasOutput: boolean | null;
   /**
-   * What is needed to free the job's deduplication id. Null if the record has not been read. The id is then found by its origin, which
-   * takes a scan of all ids.
+   * What is needed to free the job's deduplication id. Null if the record has not been read. The id is then found by the job's position or,
+   * failing that, by a scan of all ids.
    */
   readonly ids: RecordIds | null;
   /** Where the job was first sent, if it is deferred and a copy that a redrive has appended. It then has neither `ids` nor an entry. */
@@ -64,6 +74,12 @@ interface RecordIds {
    * `digest`, and any that its sender gave it, which is found by this origin.
    */
   readonly firstOrigin: JobOrigin | null;
+  /** The digest of the id that the job's sender gave it, if any. For a copy or a replacement, it differs from `digest`. */
+  readonly sentDigest?: string;
+  /** The job of which this one is a copy. */
+  readonly previousOrigin?: JobOrigin | null;
+  /** An SQS message has no window after its end. */
+  readonly isSqs?: boolean;
 }
 
 export function jobOfEntry(state: QueueState, entry: Entry): EndingJob {
@@ -90,8 +106,28 @@ export function jobAtPosition(state: QueueState, position: Position): EndingJob 
 export function jobOfRecord(queue: string, job: SentJob, position: Position | null, attempts: number): EndingJob {
   const { record } = job;
   const id = jobIdOf(record);
-  const ids = { digest: id === null ? null : digestOf(id), firstOrigin: firstOriginOf(queue, record) };
+  const digest = id === null ? null : digestOf(id);
+  const sentDigest = hasCopyId(record) ? sentIdDigestOf(record) : digest;
+  const ids: RecordIds = {
+    digest,
+    firstOrigin: firstOriginOf(queue, record),
+    ...(sentDigest !== null && { sentDigest, previousOrigin: previousOriginOf(queue, record), isSqs: isSqsMessage(record) }),
+  };
   return { position, origin: originOf(job), attempts, hasOutput: wantsOutput(record), ids };
+}
+
+/** Returns the digest of the id that the job's sender gave it, or null if there is none. */
+export function sentIdDigestOf(record: StoredRecord): string | null {
+  const id = sentIdBytesOf(record);
+  return id === null || id.length === 0 ? null : digestOf(id);
+}
+
+/** Returns the job's origin, and those of the jobs that it continues after moves and reruns. Any of them may have begun its id's window. */
+export function lineageOf(state: QueueState, origin: JobOrigin, ids: RecordIds): JobOrigin[] {
+  // A job with its sender's own id continues no other, even if a worker has passed the headers of a copy on to it.
+  if (ids.sentDigest === ids.digest) return [origin];
+  const first = ids.firstOrigin ?? origin;
+  return [origin, ids.previousOrigin ?? origin, first, ...state.reruns.predecessorsOf(first)];
 }
 
 export function jobOfDeadLetter(queue: string, deadLetter: StoredRecord): EndingJob {
@@ -123,11 +159,12 @@ export function* ingestedJobs(
  * caller must end all jobs of a part before it takes the next. A crash may leave only the first parts ended.
  */
 export function* inParts(state: QueueState, jobs: Iterator<EndingJob>, write: () => void): Generator<Iterable<EndingJob>> {
-  const { entries, deferred, finished } = state;
+  const { entries, deferred, finished, unfinishedIds } = state;
   // The number of changes that wait for the next write, in whichever of these tables has most. A part ends once it has added
   // `SLEEPERS_PER_RECORD_MAX` changes, which keeps a record within a WAL segment. The constant is named after sleepers (delayed jobs), but
   // it applies to all jobs.
-  const changedCount = (): number => Math.max(entries.changedCount, deferred.changedCount, finished.changedCount);
+  const changedCount = (): number =>
+    Math.max(entries.changedCount, deferred.changedCount, finished.changedCount, unfinishedIds.changedCount);
   let next = jobs.next();
   function* part(): Generator<EndingJob> {
     const changedCountMax = changedCount() + SLEEPERS_PER_RECORD_MAX;

@@ -68,8 +68,8 @@ export class EarlyIntake {
   }
 
   get #currentSizes(): Sizes {
-    const { entries, ids } = this.context.state;
-    return { jobs: entries.size, ids: ids.size };
+    const { entries, ids, unfinishedIds } = this.context.state;
+    return { jobs: entries.size, ids: ids.size + unfinishedIds.size };
   }
 
   readonly #onOffer = (offer: OfferedAppend): void => {

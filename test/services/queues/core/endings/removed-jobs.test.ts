@@ -94,6 +94,7 @@ test("a job that the source's retention would remove before it is due becomes a 
   expect(await queue.dead()).toMatchObject([{ body: "too late", error: expect.stringContaining(`retention of ${4 * DAY_MS} ms`) }]);
 
   await fetch(`${queue.node.url}/_streams/jobs`, { method: "PATCH", headers, body: JSON.stringify({ retentionMs: null }) });
+  await queue.call("DELETE", `/messages/${(await queue.dead())[0].ref}`);
   await queue.send("sent again, as the error says", tooLate);
   expect(await queue.describe()).toMatchObject({ delayed: 2 });
 });

@@ -2,10 +2,10 @@
 import { expect, test } from "bun:test";
 import { toJobRecord } from "../../../../../src/client/queue/sending/send-options.ts";
 import { createdAtOf, toDeadLetter } from "../../../../../src/services/queues/definitions/record-headers.ts";
-import { digestOf, JobIds, LATE_MS } from "../../../../../src/services/queues/state/deduplication/job-ids.ts";
+import { digestOf, JobIds, LATE_MS, UNENDED } from "../../../../../src/services/queues/state/deduplication/job-ids.ts";
 import { takeChangesOf } from "../../table-changes.ts";
 
-const ID = Uint8Array.of(1);
+const DIGEST = digestOf(Uint8Array.of(1));
 const POSITION = { segmentId: 0, offset: 0 };
 const WINDOW_MS = 2000;
 
@@ -45,13 +45,19 @@ test.each([
   [null, WINDOW_MS - 1, false],
   [null, WINDOW_MS, true],
 ])("after an original created at %p, a job that comes %d ms late is new: %p, with or without a reload", (createdAtMs, lateMs, isNew) => {
-  const running = new JobIds();
-  running.admit(ID, { timestampMs: 100, createdAtMs }, WINDOW_MS, POSITION);
-  const reloaded = new JobIds();
-  reloaded.apply(takeChangesOf(running));
-  running.expireBefore(100 + lateMs - WINDOW_MS);
-  for (const ids of [running, reloaded])
-    expect(ids.admit(ID, { timestampMs: 100 + lateMs, createdAtMs: 101 }, WINDOW_MS, POSITION)).toBe(isNew);
-  running.expireBefore(101 + lateMs + LATE_MS);
-  expect(running.timesOf(digestOf(ID))).toBeNull();
+  // The window counts from the send, or from an end at the same time.
+  for (const [ended, unended] of [
+    [{}, {}],
+    [{ endedAtMs: 100 }, { endedAtMs: UNENDED }],
+  ]) {
+    const running = new JobIds();
+    running.beginWindow({ digest: DIGEST, ...POSITION, timestampMs: 100, createdAtMs, ...ended }, WINDOW_MS);
+    const reloaded = new JobIds();
+    reloaded.apply(takeChangesOf(running));
+    running.expireBefore(100 + lateMs - WINDOW_MS);
+    const times = { timestampMs: 100 + lateMs, createdAtMs: 101, ...unended };
+    for (const ids of [running, reloaded]) expect(ids.originalOf(DIGEST, times, WINDOW_MS) === undefined).toBe(isNew);
+    running.expireBefore(101 + lateMs + LATE_MS);
+    expect(running.windowOf(DIGEST)).toBeUndefined();
+  }
 });

@@ -4,6 +4,7 @@ import { QUEUE_LOOKAHEAD } from "../../../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../../../payloads/payload-cluster.ts";
 import { JobRequests } from "../../job-requests.ts";
 import { bodiesOf, receiptsOf } from "../../queue-requests.ts";
+import { deadJob, rerun } from "../../recovery/dead-jobs.ts";
 
 async function addBacklog(queue) {
   for (let count = 0; count < QUEUE_LOOKAHEAD + 2000; count += 1000) await queue.sendAll(Array(1000).fill("backlog"));
@@ -37,17 +38,59 @@ describe.each([{ id: "a" }, { unique: "a" }])("with %j", (option) => {
 test("a cancel of a duplicate or of an invalid job drops no job that would run", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { deduplicationMs: 10_000 });
-  await addBacklog(queue);
   await queue.post({ id: "a", body: "first" });
+  await queue.ackAll();
+  await addBacklog(queue);
   await cluster.clock.advance(6000);
   const duplicate = await queue.post({ id: "a", body: "duplicate" });
   await cluster.clock.advance(6000);
   await queue.post({ id: "a", body: "after the window" });
   const invalid = await queue.post({ id: "b", headers: [{ name: "pico-deliver-at", value: "soon" }] });
-  await queue.post({ id: "b", body: "corrected" });
   await queue.cancel(duplicate);
   await queue.cancel(invalid);
-  expect(await drain(queue)).toEqual(["first", "after the window", "corrected"]);
+  await queue.post({ id: "b", body: "corrected" });
+  expect(await drain(queue)).toEqual(["after the window", "corrected"]);
+});
+
+test("a job that was sent while its original waited is a duplicate, however late it is read", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { deduplicationMs: 10_000 });
+  await queue.post({ id: "a", body: "first" });
+  await addBacklog(queue);
+  await cluster.skip(60_000);
+  await queue.post({ id: "a", body: "duplicate" });
+  const first = await queue.receiveOne();
+  await queue.settle({ ack: [first.receipt] });
+  await cluster.skip(60_000);
+  await cluster.clock.advance(25_000);
+  expect([first.body, await drain(queue)]).toEqual(["first", []]);
+});
+
+test.each(["has read", "has not read"])("a cancel of a replacement that the queue %s does not let its duplicate run", async (progress) => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { deduplicationMs: 1000 });
+  const dead = await deadJob(queue, [], { id: "a" });
+  if (progress === "has not read") await addBacklog(queue);
+  await rerun(queue, dead.ref);
+  if (progress === "has read") await addBacklog(queue);
+  await cluster.skip(60_000);
+  await queue.post({ id: "a", body: "duplicate" });
+  await queue.cancel(dead.ref);
+  await queue.post({ id: "a", body: "corrected" });
+  expect(await drain(queue)).toEqual(["corrected"]);
+});
+
+test("a job whose redrive the queue has yet to read keeps its id", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { deduplicationMs: 1000 });
+  await addBacklog(queue);
+  const dead = await queue.post({ id: "a", body: "redriven" });
+  while ((await queue.describe()).ready > 0) await queue.rejectAll();
+  await cluster.skip(60_000);
+  await queue.call("POST", "/redrive");
+  await queue.post({ id: "a", body: "duplicate" });
+  expect(await queue.refOf("a")).toBe(dead);
+  expect(await drain(queue)).toEqual(["redriven"]);
 });
 
 test.each(["cancel", "purge"])("a %s of a dead letter does not let its duplicate run", async (action) => {
@@ -72,12 +115,15 @@ test("a cancel drops the duplicates by the times of their creation, and none tha
     ];
     return queue.post({ headers, body });
   };
-  const first = await post("first", 0);
+  const diedAtMs = cluster.clock.nowMs();
+  const first = await post("first", diedAtMs);
+  await queue.rejectAll();
   await addBacklog(queue);
-  await cluster.clock.advance(11_000);
-  await post("duplicate", 9000);
-  await post("after the window", 20_000);
-  await post("out of order", 1000);
+  await cluster.clock.advance(21_000);
+  const duplicate = await post("duplicate", diedAtMs + 9000);
+  const second = await post("after the window", diedAtMs + 20_000);
+  const late = await post("out of order", diedAtMs + 1000);
   await queue.cancel(first);
-  expect(await drain(queue)).toEqual(["after the window", "out of order"]);
+  expect(await drain(queue)).toEqual(["after the window"]);
+  expect([await queue.job(duplicate), await queue.job(late)]).toMatchObject([{ duplicateOf: first }, { duplicateOf: second }]);
 });

@@ -17,6 +17,8 @@ async function sendEachSecond(queue, option, values) {
   for (const value of values) {
     await queue.cluster.clock.advance(1000);
     await queue.post({ [option]: value });
+    // The window of an id begins when its job ends.
+    if (option === "id") await queue.ackAll();
   }
 }
 

@@ -1,0 +1,120 @@
+/**
+ * Which job has an id, as the docs say it. The law is that a lookup never says "no such job" for a stored job that is unfinished, and that
+ * no two unfinished jobs have one id. The exception is a dead job that is redriven after another has taken its id over.
+ */
+import { expectEqual, fail } from "./difference.ts";
+
+/** How much longer the id of a job with `pico-created-at` is remembered. */
+const LATE_MS = 600_000;
+const UNENDED = Number.POSITIVE_INFINITY;
+
+export class IdModel {
+  /** For each id that a sender has given, the `job` that took it last, with `endedAtMs`, `isDead` and `isFromOutbox`. */
+  #taken = new Map();
+  /** A copy also has an id of its own, which drops a repeat of the move for a window from its send. */
+  #copies = new Map();
+
+  constructor(readonly queue) {}
+
+  get #nowMs() {
+    return this.queue.world.nowMs;
+  }
+
+  get #windowMs() {
+    return this.queue.settings.deduplicationMs;
+  }
+
+  /** Returns the job of which a new one is a duplicate, if there is one. */
+  originalOf(job) {
+    if (isCopy(job)) {
+      const earlier = this.#copies.get(job.id);
+      return earlier !== undefined && job.origin.timestamp - earlier.origin.timestamp < this.#windowMs ? earlier : undefined;
+    }
+    const taken = this.#taken.get(job.id);
+    if (taken === undefined || this.#windowMs === 0) return undefined;
+    const untilMs = taken.endedAtMs + this.#windowMs;
+    return job.createdAtMs < untilMs && job.origin.timestamp < untilMs + (taken.isFromOutbox ? LATE_MS : 0) ? taken.job : undefined;
+  }
+
+  /** Call it for a new job that is no duplicate. */
+  take(job) {
+    const { headers, timestamp } = job.origin;
+    if (!isCopy(job)) {
+      if (job.id !== null) this.#taken.set(job.id, { job, endedAtMs: UNENDED, isFromOutbox: "pico-created-at" in headers });
+      return;
+    }
+    this.#copies.set(job.id, job);
+    this.#takeBack(job, timestamp, ({ ref }) => ref === headers["pico-previous-ref"] || ref === headers["pico-first-ref"]);
+  }
+
+  noteRedrive(job) {
+    this.#takeBack(job, this.#nowMs, (other) => other === job);
+  }
+
+  #takeBack(job, atMs, isSameJob) {
+    const id = job.id === null ? null : sentIdOf(job);
+    if (id === null) return;
+    const taken = this.#taken.get(id);
+    job.hasLostId = taken !== undefined && !isSameJob(taken.job) && atMs < taken.endedAtMs + this.#windowMs;
+    if (!job.hasLostId) this.#taken.set(id, { job, endedAtMs: UNENDED, isFromOutbox: false });
+  }
+
+  /** A death is an end. Whatever happens to the dead letter later does not begin another window. */
+  noteEnd(job, { isDead = false, freesId = false }, atMs = this.#nowMs) {
+    if (freesId && this.#copies.get(job.id) === job) this.#copies.delete(job.id);
+    const taken = this.#taken.get(sentIdOf(job));
+    if (taken?.job !== job) return;
+    if (freesId) this.#taken.delete(sentIdOf(job));
+    else if (taken.endedAtMs === UNENDED) Object.assign(taken, { endedAtMs: atMs, isDead });
+  }
+
+  /** Call it after the purged jobs have ended. */
+  notePurge() {
+    this.#copies.clear();
+    for (const [id, { isDead }] of this.#taken) if (!isDead) this.#taken.delete(id);
+  }
+
+  /** A longer window does not bring back the ids that have expired. */
+  noteLongerWindow() {
+    for (const [id, { endedAtMs }] of this.#taken) if (this.#nowMs >= endedAtMs + this.#windowMs) this.#taken.delete(id);
+    for (const [id, { origin }] of this.#copies) if (this.#nowMs >= origin.timestamp + this.#windowMs) this.#copies.delete(id);
+  }
+
+  /** Returns the jobs to which the id may lead. It must lead to one of them, if there are any. */
+  targetsOf(id) {
+    const { queue } = this;
+    const taken = this.#taken.get(id);
+    if (taken !== undefined && this.#nowMs < taken.endedAtMs + this.#windowMs) return [taken.job];
+    const unfinished = queue.unfinished.filter((job) => sentIdOf(job) === id);
+    return unfinished.length > 0 ? unfinished : queue.inState("dead").filter((job) => job.id !== null && sentIdOf(job) === id);
+  }
+}
+
+function isCopy({ id }) {
+  return id?.startsWith("moved-") === true;
+}
+
+/** In a dead-letter queue, a job has no id of its own, but is found by the one that it had in the queue where it died. */
+function sentIdOf({ id, origin: { headers } }) {
+  const own = id ?? ("pico-dead-queue" in headers ? headers["pico-dead-message-id"] : null) ?? null;
+  return own?.startsWith("moved-") ? (headers["pico-first-message-id"] ?? null) : own;
+}
+
+export async function checkIdOf(api, queue, job) {
+  const id = sentIdOf(job);
+  if (id === null) return;
+  const subject = `${id} in "${queue.name}"`;
+  const unfinished = queue.unfinished.filter((other) => sentIdOf(other) === id);
+  const holders = unfinished.filter((other) => other.id !== null && other.hasLostId !== true);
+  if (holders.length > 1 && queue.settings.deduplicationMs > 0) fail("no two unfinished jobs have one id", subject);
+
+  const { ref } = await api.call("GET", `/ref?id=${encodeURIComponent(id)}`);
+  if (ref === null && unfinished.length > 0) fail("an id leads to its unfinished job", `${subject} does not lead to ${unfinished[0].name}`);
+  const found = queue.jobs.find((other) => other.ref === ref)?.name ?? ref;
+  const targets = queue.ids.targetsOf(id).map(({ name }) => name);
+  if (!targets.includes(found)) expectEqual("the job to which an id leads", subject, found, targets[0] ?? null);
+}
+
+export async function checkIds(api, queue) {
+  for (const job of new Map(queue.jobs.map((each) => [sentIdOf(each), each])).values()) await checkIdOf(api, queue, job);
+}
