@@ -39,11 +39,11 @@ describe("redriving the children, and then the parents", () => {
     expect(await scene.job.result()).toBe(7);
   });
 
-  test.each(["plain", "nested"])("a call that has won its race stays the winner after a %s timeout", async (form) => {
+  test("a call that has won its race stays the winner after the timeout", async () => {
     await using scene = await CallScene.withParent({ attemptsMax: 1 });
     const handler = (message) => {
       const limit = () => message.sleep("limit", DAY_MS).then(scene.does("timed out"));
-      return Promise.race([message.call("bill", scene.children, 7), form === "plain" ? limit() : message.step("outer", limit)]);
+      return Promise.race([message.call("bill", scene.children, 7), limit()]);
     };
     await scene.deliver(handler);
     await scene.runChildren(fail);

@@ -84,9 +84,9 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
     expected: { job: "succeeded", effects: 1, reported: "failure, failure" },
   },
   {
-    name: "call: a death that is not caught fails each attempt, and sends no other child",
+    name: "call: a death that is not caught kills the parent at once, and sends no other child",
     handler: [{ ...BILL, handler: [...WORK, { do: "throw" }] }],
-    expected: { job: "dead", effects: 1, error: "declined", reported: "failure, failure, failure, failure" },
+    expected: { job: "dead", effects: 1, error: "declined", reported: "failure, failure, failure" },
   },
   {
     name: "call: a cancelled child is among the ends",
@@ -94,14 +94,19 @@ export const CALL_SCENARIOS: readonly Scenario[] = [
     expected: { job: "succeeded", notes: "[removed]" },
   },
   {
-    name: "call: within a step, and with the longest name",
-    handler: [{ do: "step", name: "outer", body: [{ ...BILL, name: "語".repeat(240) }] }],
+    name: "call: with the longest name",
+    handler: [{ ...BILL, name: "語".repeat(240) }],
     expected: { job: "succeeded", notes: "done", reported: "" },
   },
   {
-    name: "call: no child is sent after a step has failed",
+    name: "call: within a step, it is a mistake",
+    handler: [{ do: "step", name: "outer", body: [BILL] }],
+    expected: { job: "dead", deliveries: 1, effects: 1, error: "inside the step" },
+  },
+  {
+    name: "call: a child is sent after the failure of a step was caught",
     handler: [{ do: "swallow", body: [{ do: "step", name: "ship", body: [{ do: "throw" }] }] }, BILL],
-    expected: { job: "dead", deliveries: 2 },
+    expected: { job: "succeeded", notes: "done" },
   },
   { name: "call: an empty list does not sleep", handler: [callEach(0)], expected: { job: "succeeded", deliveries: 1, notes: "[]" } },
   ...[callEach(2, 1), callEach(1, 0), callEach(0, 1)].map(

@@ -106,26 +106,31 @@ const HALTS: readonly Scenario[] = [
   },
   ...[SLEEP, SLOW_CALL].map(
     (wait): Scenario => ({
-      name: `the error with which a ${wait.do} leaves its handler says that nothing has failed`,
+      name: `a ${wait.do} is no failure for a handler that catches everything`,
       options: { concurrency: 1 },
       handler: [{ do: "catch and rethrow", body: [wait] }],
-      expected: { job: "succeeded", reported: "", caught: "nothing has failed, so rethrow this error" },
+      expected: { job: "succeeded", reported: "", caught: "" },
       exception: {
         language: "python",
         expected: { job: "succeeded", reported: "", caught: "nothing has failed, so re-raise this exception" },
-        why: "the language has other words for that",
+        why: "a thread can be left only through an exception, which says that it is no failure",
       },
     }),
   ),
   {
-    name: "a step whose function swallows a sleep is not stored",
+    name: "a sleep within a step is a mistake, even if the step's function swallows that",
     handler: [{ ...CHARGE, body: [{ do: "swallow", body: [SLEEP] }] }],
-    expected: { job: "succeeded", deliveries: 2, effects: 2 },
+    expected: { ...DEAD_AT_ONCE, effects: 1, error: "inside the step" },
   },
   {
-    name: "no step starts after another has failed",
+    name: "a handler goes on after it has caught the final failure of a step",
     handler: [{ do: "swallow", body: [FAILING_CHARGE] }, SHIP],
-    expected: { ...EACH_ATTEMPT_FAILS, effects: 2, error: "declined" },
+    expected: { job: "succeeded", effects: 3, reported: "failure, failure" },
+  },
+  {
+    name: "a failed step that is not caught kills the job, and is reported once more",
+    handler: [FAILING_CHARGE, SHIP],
+    expected: { job: "dead", effects: 2, error: "declined", reported: "failure, failure, failure" },
   },
   {
     name: "a sleep tells the handler to stop",
@@ -133,17 +138,9 @@ const HALTS: readonly Scenario[] = [
     expected: { job: "succeeded", deliveries: 2, effects: 1 },
   },
   {
-    name: "a sleep within a step tells that step's function to stop",
+    name: "a mistake within a step tells that step's function to stop",
     handler: [{ ...CHARGE, body: [{ do: "retry until stopped", body: [SLEEP] }] }],
-    expected: { job: "succeeded", deliveries: 2, effects: 2 },
-  },
-  {
-    name: "going on after a failed step tells the handler to stop",
-    handler: [
-      { do: "swallow", body: [FAILING_CHARGE] },
-      { do: "retry until stopped", body: [SHIP] },
-    ],
-    expected: { ...EACH_ATTEMPT_FAILS, effects: 2, error: "declined" },
+    expected: { ...DEAD_AT_ONCE, effects: 1, error: "inside the step" },
   },
   {
     name: "a mistake tells the handler to stop",
