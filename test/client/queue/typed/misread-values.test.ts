@@ -82,9 +82,9 @@ test("a signal without a value is refused if its schema would coerce null", asyn
   expect(await job.signal("seen", undefined)).toBe(true);
 });
 
-test("a worker without schemas stores such values as null", async () => {
+test("a worker without schemas refuses such values too", async () => {
   const queue = client().queue((await newQueue({ body: z.null() })).name);
   const job = queue.job(await queue.send(null, { output: true }));
   await queue.work(() => [Number.NaN, INVALID_DATE, undefined], QUIETLY);
-  expect(await job.result()).toEqual([null, null, null]);
+  await expect(job.result()).rejects.toMatchObject({ name: "JobError", outcome: "succeeded" });
 });
