@@ -6,7 +6,7 @@
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { KIB, MIB } from "../../lib/units.ts";
 import { tryParseBoundedJson } from "../../wire/bounded-json.ts";
-import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LEASE_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LEASE_MS_MAX, type QueueSettingsInput, SQS_LABEL_PREFIX } from "../../wire/queue-settings.ts";
 import { nameInArn } from "./addresses.ts";
 import type { Call, Queue } from "./call.ts";
 import { invalidParameter, SqsError, shown } from "./wire/errors.ts";
@@ -22,8 +22,6 @@ const RECEIVE_COUNT_MAX = 1000;
 const RECEIVE_COUNT_DEFAULT = 10;
 /** Policies are JSON, and parsing megabytes of it would hold up the node. */
 const POLICY_LENGTH_MAX = 8192;
-
-const LABEL_PREFIX = "sqs:";
 
 interface AttributeRule {
   /** Returns the value in its one spelling, or null if it is invalid. */
@@ -91,15 +89,15 @@ export function unknownAttribute(name: string): SqsError {
 
 /** Whether an SQS client has set the attribute. Only for one that is stored as a label. */
 export function hasAttribute({ settings }: Queue, name: keyof typeof RULES): boolean {
-  return Object.hasOwn(settings.labels, LABEL_PREFIX + name);
+  return Object.hasOwn(settings.labels, SQS_LABEL_PREFIX + name);
 }
 
 /** Returns an empty string if the attribute is not set and has no default. */
 export function attributeOf({ settings }: Queue, name: keyof typeof RULES): string {
   const { parse, setting, fallback = "" }: AttributeRule = RULES[name];
   if (setting !== undefined) return String(Math.ceil(settings[setting] / 1000));
-  // Other clients can give a label any value.
-  const label = settings.labels[LABEL_PREFIX + name];
+  // Up to 0.10.0, other clients could give this label any value.
+  const label = settings.labels[SQS_LABEL_PREFIX + name];
   return (label === undefined ? null : parse(label)) ?? fallback;
 }
 
@@ -153,7 +151,7 @@ export async function readQueueAttributes(call: Call, queue: Target, given: Read
         throw unknownAttribute(name);
       }
       if (value === null) throw invalidValue(name, `It must be ${rule.expected}.`);
-      if (rule.setting === undefined) labels[LABEL_PREFIX + name] = value === "" ? null : value;
+      if (rule.setting === undefined) labels[SQS_LABEL_PREFIX + name] = value === "" ? null : value;
       else settings = { ...settings, [rule.setting]: Number(value) * 1000 };
       values.set(name, value);
     }

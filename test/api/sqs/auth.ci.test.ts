@@ -4,6 +4,7 @@ import { formatToken, generateToken } from "../../../src/domain/auth/token-forma
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { SqsKeys } from "../../../src/services/auth/sqs-keys.ts";
 import { eventually } from "../../support/eventually.ts";
+import { setSqsLabels } from "../../support/sqs-labels.ts";
 import { type Json, RawSqsClient, replyOf, signerOf } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 
@@ -127,10 +128,10 @@ describe("the keys of a token", () => {
     expect(await queue.receiveBodies()).toEqual(["a"]);
   });
 
-  test("cannot shorten the retention without trim, not even through the queue's labels", async () => {
+  test("cannot shorten the retention without trim, not even if the queue's label has that period", async () => {
     await root.createQueue("retained");
     const labels = { "sqs:MessageRetentionPeriod": "60" };
-    await request("PATCH", `${node.pico}/_sys/queues/retained`, ROOT, { labels });
+    await setSqsLabels(labels, () => request("PATCH", `${node.pico}/_sys/queues/retained`, ROOT, {}));
     const queue = await (await issue("manager", { ops: ["read", "create"] })).createQueue("retained");
     expect((await queue.attempt("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "60" } })).code).toBe("AccessDenied");
     const { headers } = await fetch(`${node.pico}/retained`, { method: "HEAD", headers: { authorization: `Bearer ${ROOT}` } });

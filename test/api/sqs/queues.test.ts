@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { eventually } from "../../support/eventually.ts";
+import { setSqsLabels } from "../../support/sqs-labels.ts";
 import type { Json, RawQueue } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 
@@ -23,13 +24,27 @@ describe("a queue", () => {
     expect(await (await fetch(`${node.pico}/_sys/queues/backoff`)).json()).toMatchObject({ backoffMs: 1000, attemptsMax: null });
   });
 
-  test("ignores labels that another client has made invalid", async () => {
+  test("ignores stored labels that are invalid", async () => {
     const queue = await client.createQueue("labels");
     const labels = { "sqs:MessageRetentionPeriod": "-1.5", "sqs:MaximumMessageSize": "big", "sqs:move:a": "null" };
-    await fetch(`${node.pico}/_sys/queues/labels`, { method: "PATCH", body: JSON.stringify({ labels }) });
+    await setSqsLabels(labels, () => fetch(`${node.pico}/_sys/queues/labels`, { method: "PATCH", body: "{}" }));
     await client.createQueue("labels");
     expect(await queue.attributes()).toMatchObject({ MessageRetentionPeriod: "1209600", MaximumMessageSize: "1048576" });
     expect(await client.call("ListMessageMoveTasks", { SourceArn: queue.arn })).toEqual({ Results: [] });
+  });
+
+  test("gets none of SQS's labels through the native API, which may only repeat or remove them", async () => {
+    const request = (method: string, name: string, labels: object) =>
+      fetch(`${node.pico}/_sys/queues/${name}`, { method, body: JSON.stringify({ labels }) });
+    await client.createQueue("reserved");
+    for (const label of ["sqs:MessageRetentionPeriod", "sqs:deadLetterQueue", "sqs:MaximumMessageSize", "sqs:tag:team"]) {
+      for (const response of [await request("PUT", "unborn", { [label]: "60" }), await request("PATCH", "reserved", { [label]: "60" })]) {
+        expect(await response.json()).toMatchObject({ error: "bad_request", message: expect.stringContaining(`"${label}" begins with`) });
+      }
+    }
+    const stored = { "sqs:MessageRetentionPeriod": "345600" };
+    expect((await (await request("PATCH", "reserved", { ...stored, team: "a" })).json()).labels).toEqual({ ...stored, team: "a" });
+    expect((await (await request("PATCH", "reserved", { "sqs:MessageRetentionPeriod": null })).json()).labels).toEqual({ team: "a" });
   });
 
   test("is empty when it is created again, and rejects the receipts of its predecessor", async () => {

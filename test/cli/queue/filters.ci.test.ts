@@ -6,7 +6,6 @@ import { MatchChanger } from "../../../src/cli/queue/filters/change-matches.ts";
 import { oldestFirst } from "../../../src/cli/queue/filters/finished-order.ts";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
 import { OVERRIDES_MAX } from "../../../src/services/queues/state/entries/offset-overrides.ts";
-import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { type FaultRule, PASS } from "../../client/case-stage.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -403,7 +402,6 @@ test("job shows how a moved job has ended, and result outlasts the job's output"
   const queue = await create("moved", {
     finishedJobs: "/moved-ends",
     deadLetters: "/failed",
-    labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" },
   });
   const ref = await queue.send({ shop: 7 }, { output: true });
   await rejectAll(queue);

@@ -2,7 +2,6 @@
 import { expect, test } from "bun:test";
 import { z } from "zod";
 import { defineQueue } from "../../../src/client/index.ts";
-import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene } from "./call-scene.ts";
 import { DAY_MS, fail } from "./step-scene.ts";
@@ -92,7 +91,6 @@ test("the old handle redrives a moved replacement only once", async () => {
   await using scene = await CallScene.withParent({
     attemptsMax: 1,
     deadLetters: "/failed",
-    labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" },
   });
   await scene.client.queue("failed").create();
   await scene.deliver(fail);

@@ -9,6 +9,7 @@ import { KAFKA_ON_ANY_PORT } from "../../api/kafka/support/nodes.ts";
 import { startSqsNode } from "../../api/sqs/support/sqs-node.ts";
 import { withKafkaAdmin } from "../../docs/permissions/action.ts";
 import { Caller, REQUIRES_TOKENS } from "../../docs/permissions/caller.ts";
+import { setSqsLabels } from "../../support/sqs-labels.ts";
 
 const OPERATIONS = ["read", "create", "append", "trim", "delete"];
 const REFUSAL = /status 403|AUTHORIZATION_FAILED|AccessDenied/;
@@ -99,7 +100,8 @@ describe("a queue", () => {
 
   test("keeps its retention after a repeated CreateQueue by a token without create", async () => {
     const name = nextName();
-    await root.http("PUT", `/_sys/queues/${name}`, { labels: { "sqs:MessageRetentionPeriod": "60" } });
+    await root.http("PUT", `/_sys/queues/${name}`);
+    await setSqsLabels({ "sqs:MessageRetentionPeriod": "60" }, () => root.http("PATCH", `/_sys/queues/${name}`, {}));
     const before = await root.http("GET", `/_streams/${name}`);
     await (await (await holderOf(["read", "trim"])).sqs()).createQueue(name);
     expect(await root.http("GET", `/_streams/${name}`)).toEqual(before);

@@ -1,4 +1,5 @@
 /** The requests for one queue, as a program without a client library sends them. */
+import { SQS_LABEL_PREFIX } from "../../../src/wire/queue-settings.ts";
 import type { PayloadCluster, PayloadNode } from "../payloads/payload-cluster.ts";
 
 export interface JsonMessage {
@@ -39,6 +40,13 @@ export class QueueRequests {
   }
 
   async call<Result = Record<string, unknown>>(method: string, path: string, body?: object): Promise<Result> {
+    // Only the SQS API can set its labels, so they go straight to the service.
+    if (path === "" && Object.keys(body?.labels ?? {}).some((name) => name.startsWith(SQS_LABEL_PREFIX))) {
+      const { labels, ...settings } = body;
+      await this.call(method, path, settings);
+      await this.node.core.queues.update(this.name, { labels });
+      return this.call("GET", "");
+    }
     const response = await this.fetch(method, path, body);
     if (!response.ok) throw new Error(await response.text());
     return (await response.json()) as Result;
