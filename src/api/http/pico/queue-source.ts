@@ -1,5 +1,7 @@
 /** What a queue's sender adds to an append. It names the queue, because it remembers a source, which the queue may have lost. */
+import type { NewRecord } from "../../../engine/records/record.ts";
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
+import { addressChildren, isChild } from "../../../services/queues/definitions/addressee.ts";
 import type { TopicAppendRequest } from "../../../services/topics/topic-service.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
@@ -16,10 +18,20 @@ const NAMES_QUEUE = new RegExp(`(?:^|&)${QUEUE_PARAMETER}=`);
 
 /** Returns null if the request names no queue. Otherwise rejects with `not_found` unless `name` is that queue's source. */
 export function checkQueueSource({ queues }: PicoContext, exchange: Exchange, name: string): Promise<void> | null {
+  const queue = namedQueueOf(exchange);
+  return queue === null ? null : queues.authorizedBy(exchange.grant).requireSource(queue, name);
+}
+
+/** Returns the stored name of the queue that an append names, or null. */
+function namedQueueOf(exchange: Exchange): string | null {
   const queue = exchange.method === "POST" ? queryOf(exchange).get(QUEUE_PARAMETER) : undefined;
-  if (queue === undefined) return null;
-  const { grant } = exchange;
-  return queues.authorizedBy(grant).requireSource(grant?.resolve(queue) ?? queue, name);
+  return queue === undefined ? null : (exchange.grant?.resolve(queue) ?? queue);
+}
+
+/** Makes the child jobs among an append's records run only in the queue that it names. */
+export function addressToNamedQueue<Sent extends NewRecord>(exchange: Exchange, records: readonly Sent[]): readonly Sent[] {
+  const queue = exchange.rawQuery !== "" && records.some(isChild) ? namedQueueOf(exchange) : null;
+  return queue === null ? records : addressChildren(queue, records);
 }
 
 /** Reads the producer headers. The stamp is marked as a sender's if the append names a queue and has one of the shared ids. */

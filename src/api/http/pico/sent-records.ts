@@ -1,5 +1,5 @@
 /** Turns the body of a PUT or POST into records, with the subject of its token. */
-import type { PackedRecords } from "../../../engine/records/packed-records.ts";
+import { PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody, type Steps } from "../../../lib/async/work-queue.ts";
 import { mimeOf } from "../../../lib/encoding/mime.ts";
@@ -14,6 +14,7 @@ import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { headerBytes } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
 import { messageHeadersOf } from "./message-headers.ts";
+import { addressToNamedQueue } from "./queue-source.ts";
 
 type DecodeContext = Pick<PicoContext, "work" | "queues">;
 export type SentRecords = readonly SentRecord[] | PackedRecords;
@@ -36,21 +37,21 @@ const PACKERS: BatchParsers<SentRecords> = {
 };
 
 /** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
-export function decodePicoBody(
-  context: DecodeContext,
-  { headers, grant }: Exchange,
-  body: Uint8Array,
-): MaybePromise<readonly SentRecord[]> {
-  const subject = grant?.subject ?? null;
-  const records = decodeWith(DECODERS, context, headers, body);
-  return records instanceof Promise ? records.then((ready) => stampSubject(ready, subject)) : stampSubject(records, subject);
+export function decodePicoBody(context: DecodeContext, exchange: Exchange, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
+  const stamp = (records: readonly SentRecord[]) => addressToNamedQueue(exchange, stampSubject(records, exchange.grant?.subject ?? null));
+  const records = decodeWith(DECODERS, context, exchange.headers, body);
+  return records instanceof Promise ? records.then(stamp) : stamp(records);
 }
 
 /** Like `decodePicoBody`, for an append to one stream. */
 export function packPicoBody(context: DecodeContext, exchange: Exchange, body: Uint8Array): MaybePromise<SentRecords> {
   // Packed records have no headers.
   const hasSubject = (exchange.grant?.subject ?? null) !== null;
-  return hasSubject ? decodePicoBody(context, exchange, body) : decodeWith(PACKERS, context, exchange.headers, body);
+  if (hasSubject) return decodePicoBody(context, exchange, body);
+  const records = decodeWith(PACKERS, context, exchange.headers, body);
+  if (exchange.rawQuery === "") return records;
+  const address = (ready: SentRecords) => (ready instanceof PackedRecords ? ready : addressToNamedQueue(exchange, ready));
+  return records instanceof Promise ? records.then(address) : address(records);
 }
 
 function decodeWith<Records>(

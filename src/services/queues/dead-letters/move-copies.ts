@@ -5,9 +5,11 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { PicoError } from "../../../lib/errors.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import type { ClusterStreams, Producer } from "../../cluster/cluster-streams.ts";
 import { streamsOfBatch } from "../core/batch-streams.ts";
-import { toRedriven } from "../definitions/record-headers.ts";
+import { addressTo } from "../definitions/addressee.ts";
+import { headerText, toRedriven } from "../definitions/record-headers.ts";
 import type { QueueState } from "../state/state.ts";
 
 export function moveProducerId(queueId: number): string {
@@ -28,7 +30,7 @@ export async function appendCopiesOf(
   producer: Producer,
 ): Promise<void> {
   const { source, deadLetters } = state.config.settings;
-  const copies = letters.map((letter) => toRedriven(streamId, letter));
+  const copies = letters.map((letter) => addressTo(headerText(letter, DEAD_LETTER_HEADERS.queue) ?? "", toRedriven(streamId, letter)));
   await cluster.appendCopies(source, deadLetters, copies, producer);
 }
 

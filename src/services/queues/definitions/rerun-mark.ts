@@ -10,7 +10,7 @@
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../../engine/records/record.ts";
 import { tryParseBoundedJson } from "../../../wire/bounded-json.ts";
-import { formatCopyId, RERUN_HEADER } from "../../../wire/jobs.ts";
+import { ADDRESSEE_HEADER, formatCopyId, RERUN_HEADER } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { headerText, textHeader } from "./record-headers.ts";
 
@@ -45,11 +45,12 @@ export function rerunMarkOf(record: NewRecord): RerunMark | null {
   return typeof mark?.atMs === "number" && mark.id === headerText(record, MESSAGE_HEADERS.messageId) ? mark : null;
 }
 
-export function withoutRerunMark(record: StoredRecord): StoredRecord {
+/** Leaves out the headers that only say which queue runs the record: the mark of a rerun, and the addressee (`addressee.ts`). */
+export function withoutMarks(record: StoredRecord): StoredRecord {
   if (!record.headers.some(isMark)) return record;
   return { ...record, headers: record.headers.filter((header) => !isMark(header)) };
 }
 
 function isMark({ name }: RecordHeader): boolean {
-  return name === RERUN_HEADER;
+  return name === RERUN_HEADER || name === ADDRESSEE_HEADER;
 }

@@ -5,6 +5,7 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { addressTo } from "../definitions/addressee.ts";
 import type { Schedule, ScheduleInput } from "../definitions/queue-service.ts";
 import { textHeader, tickIdOf } from "../definitions/record-headers.ts";
 import type { StoredSchedule } from "../state/format/record.ts";
@@ -38,16 +39,28 @@ export function toSchedule(schedule: StoredSchedule): Schedule {
  * Returns the job of one tick, with an id by which the queue drops a duplicate. Ticks are appended in batches, which are repeated after a
  * failure. If the schedule has got another key by then, the repeat may go to another partition, which stores the job a second time.
  */
-export function toTickRecord(queueId: number, definition: Definition, atMs: number): NewRecord {
+export function toTickRecord(
+  { queue, queueId }: { readonly queue: string; readonly queueId: number },
+  definition: Definition,
+  atMs: number,
+): NewRecord {
   const { name } = definition;
-  return withTickHeaders(toRecord(definition), { name, atMs, id: tickIdOf(queueId, atMs, name) });
+  return withTickHeaders(toRecord(definition), { queue, name, atMs, id: tickIdOf(queueId, atMs, name) });
 }
 
-export function withTickHeaders(record: NewRecord, tick: { readonly name: string; readonly atMs: number; readonly id: string }): NewRecord {
+interface Tick {
+  readonly queue: string;
+  /** The schedule's name. */
+  readonly name: string;
+  readonly atMs: number;
+  readonly id: string;
+}
+
+export function withTickHeaders(record: NewRecord, tick: Tick): NewRecord {
   const added = [
     textHeader(TICK_HEADERS.name, tick.name),
     textHeader(TICK_HEADERS.time, tick.atMs),
     textHeader(MESSAGE_HEADERS.messageId, tick.id),
   ];
-  return { ...record, headers: [...record.headers, ...added] };
+  return addressTo(tick.queue, { ...record, headers: [...record.headers, ...added] });
 }

@@ -116,7 +116,7 @@ export class Scheduler {
    */
   #costOf(definition: Definition, accounts: readonly string[]): ScheduleCost | undefined {
     if (accounts.length === 0) return undefined;
-    const tickBytes = sizeOf(toTickRecord(this.context.queueId, definition, this.context.nowMs()));
+    const tickBytes = sizeOf(toTickRecord(this.context, definition, this.context.nowMs()));
     return { accounts, bytesPerSec: tickBytes * ticksPerSecond(definition.timing) };
   }
 

@@ -105,10 +105,10 @@ export class TickAppender extends BatchAppender<TickBatch> {
 
   /** Appends the jobs of the batch's ticks, except for schedules that have been deleted since. */
   protected async append({ ticks }: TickBatch, producer: Producer): Promise<void> {
-    const { state, cluster, queueId } = this.context;
+    const { state, cluster } = this.context;
     const sent = ticks.flatMap(({ name, atMs }) => {
       const schedule = state.schedules.byName.get(name);
-      return schedule === undefined ? [] : [{ record: toTickRecord(queueId, schedule, atMs), cost: schedule.cost }];
+      return schedule === undefined ? [] : [{ record: toTickRecord(this.context, schedule, atMs), cost: schedule.cost }];
     });
     if (sent.length === 0) return;
     const records = sent.map(({ record }) => record);

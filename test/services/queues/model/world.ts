@@ -40,7 +40,7 @@ export class World {
     this.watch(settings.source);
     this.watch(settings.deadLetters);
     if (settings.start === "now") return queue;
-    for (const record of this.streams.get(settings.source).records) if (!record.isRemoved) queue.add(record);
+    for (const record of this.streams.get(settings.source).records) if (!record.isRemoved) this.#offer(queue, record);
     // A queue that is created again may get both a job and its copy from before, or only the copy. The model leaves out their steps.
     queue.hasOldCopies = queue.jobs.some(({ origin }) => "pico-first-ref" in origin.headers);
     return queue;
@@ -141,7 +141,13 @@ export class World {
     else if (FINISHED_STREAMS.includes(stream.name)) this.finished.add(record);
     else if ("pico-dead-queue" in byName) this.#addLetter(record);
     else this.#addTick(record);
-    for (const queue of this.queues.values()) if (queue.settings.source === stream.name) queue.add(record);
+    for (const queue of this.queues.values()) if (queue.settings.source === stream.name) this.#offer(queue, record);
+  }
+
+  /** A child, a tick or a moved job is only for the queue that it names, if that has the same source. */
+  #offer(queue, record) {
+    const addressee = this.queues.get(record.headers["pico-queue"]) ?? queue;
+    if (addressee === queue || addressee.settings.source !== queue.settings.source) queue.add(record);
   }
 
   #addLetter(letter) {
