@@ -1,81 +1,81 @@
 /** The systems whose durable steps the benchmark compares, each on a fresh server. Their clients and workers all run in this process. */
+import { resolve } from "node:path";
 import { startPostgres } from "../../scripts/postgres.ts";
-import { PicoClient } from "../../src/client/index.ts";
+import type { QueueMessage } from "../../src/client/index.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
-import { CONCURRENCY, importPeer } from "./systems.ts";
+import { installRestate, startRestate } from "./restate.ts";
+import { double, type Handlers, runJob, type StepJob, type StepSystem, type Workflow } from "./step-jobs.ts";
+import { type Build, CONCURRENCY, importPeer, type PicoOptions, THIS_CHECKOUT } from "./systems.ts";
 
-const STEP_COUNT = 5;
 const WAIT_MS = 600_000;
 /** Enough to keep a queue's worker busy between two of its polls. */
 const BACKLOG = 1000;
-
-/** A job either runs its steps, or runs one and then waits for a signal. */
-export interface StepJob {
-  readonly id: number;
-  readonly waits: boolean;
-}
-
-export interface Handlers {
-  /** Called in each run of a job that is about to wait. */
-  onWait(id: number): void;
-  onEnd(id: number): void;
-}
-
-export interface StepSystem extends AsyncDisposable {
-  /** Absent if the server has several processes. */
-  readonly serverPid?: number;
-  /** The most jobs that the benchmark may have sent and not seen end. */
-  readonly unfinishedMax: number;
-  /** Resolves with the job's reference once it is durable. */
-  send(job: StepJob): Promise<string>;
-  signal(ref: string): Promise<unknown>;
-}
+const DBOS_PACKAGE = "@dbos-inc/dbos-sdk";
 
 export interface StepSystemDefinition {
   readonly id: string;
   readonly label: string;
+  /** Whether the benchmark gives it parents with children. */
+  readonly runsParents: boolean;
+  /** Gets what it needs from the network, which `start` may not have. */
+  readonly install?: () => Promise<unknown>;
   start(handlers: Handlers, fromSource: boolean): Promise<StepSystem>;
 }
 
+export const RESTATE: StepSystemDefinition = {
+  id: "restate",
+  label: "Restate",
+  runsParents: true,
+  install: installRestate,
+  start: startRestate,
+};
+
 export const STEP_SYSTEMS: readonly StepSystemDefinition[] = [
-  { id: "pico", label: "PicoMQ", start: (handlers, fromSource) => startPico(handlers, fromSource, false) },
-  { id: "pico-postgres", label: "PicoMQ on Postgres", start: (handlers, fromSource) => startPico(handlers, fromSource, true) },
-  { id: "dbos", label: "DBOS, with a queue", start: (handlers) => startDbos(handlers, true) },
-  { id: "dbos-direct", label: "DBOS, started directly", start: (handlers) => startDbos(handlers, false) },
+  definePico("pico", "PicoMQ", { checkout: THIS_CHECKOUT, wal: "disk" }),
+  definePico("pico-postgres", "PicoMQ on Postgres", { checkout: THIS_CHECKOUT, wal: "postgres" }),
+  RESTATE,
+  defineDbos("dbos", "DBOS, with a queue", { hasQueue: true }),
+  defineDbos("dbos-direct", "DBOS, started directly", { hasQueue: false }),
 ];
 
-interface Workflow {
-  step(name: string, run: () => Promise<unknown>): Promise<unknown>;
-  waitForSignal(): Promise<unknown>;
+type PicoSetup = Build & { readonly wal: Exclude<PicoOptions["wal"], "bucket"> };
+
+export function definePico(id: string, label: string, setup: PicoSetup): StepSystemDefinition {
+  return { id, label, runsParents: true, start: (handlers, fromSource) => startPico(handlers, fromSource, setup) };
 }
 
-async function runJob({ id, waits }: StepJob, workflow: Workflow, handlers: Handlers): Promise<void> {
-  for (let step = 0; step < (waits ? 1 : STEP_COUNT); step++) await workflow.step(`step ${step}`, async () => ({ id, step }));
-  if (waits) {
-    handlers.onWait(id);
-    await workflow.waitForSignal();
-  }
-  handlers.onEnd(id);
+function defineDbos(id: string, label: string, { hasQueue }: { hasQueue: boolean }): StepSystemDefinition {
+  return { id, label, runsParents: false, install: () => importPeer(DBOS_PACKAGE), start: (handlers) => startDbos(handlers, hasQueue) };
 }
 
-async function startPico(handlers: Handlers, fromSource: boolean, isOnPostgres: boolean): Promise<StepSystem> {
+async function startPico(handlers: Handlers, fromSource: boolean, { wal, ...build }: PicoSetup): Promise<StepSystem> {
+  const { PicoClient }: typeof import("../../src/client/index.ts") = await import(resolve(build.checkout, "src/client/index.ts"));
   await using starting = new AsyncDisposableStack();
-  const database = isOnPostgres ? starting.adopt(await startPostgres(), (server) => server.stop()) : null;
+  const database = wal === "postgres" ? starting.adopt(await startPostgres(), (server) => server.stop()) : null;
   const flags = database === null ? [] : ["--meta-url", database.url(), "--wal", "meta"];
-  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags }));
-  const queue = new PicoClient({ url: cluster.first.pico }).queue<StepJob>("jobs");
-  await queue.create();
-  const stopping = new AbortController();
-  const working = queue.work(
-    (message) => {
-      const workflow: Workflow = { step: (name, run) => message.step(name, run), waitForSignal: () => message.waitFor("go", WAIT_MS) };
-      return runJob(message.json(), workflow, handlers);
+  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags, ...build }));
+  const client = new PicoClient({ url: cluster.first.pico });
+  const queue = client.queue<StepJob>("jobs");
+  const children = client.queue<number>("children");
+  await Promise.all([queue.create(), children.create()]);
+  const workflowOf = (message: QueueMessage<StepJob>): Workflow => ({
+    step: (name, run) => message.step(name, run),
+    waitForSignal: () => message.waitFor("go", WAIT_MS),
+    async callChildren(numbers) {
+      const jobs = numbers.map((value) => ({ value }));
+      const ends = await message.callEach("double", children, jobs);
+      return ends.map((end) => (end.status === "fulfilled" ? end.value : String(end.reason)));
     },
-    { concurrency: CONCURRENCY, signal: stopping.signal },
-  );
-  starting.defer(() => {
+  });
+  const stopping = new AbortController();
+  const options = { concurrency: CONCURRENCY, signal: stopping.signal };
+  const working = Promise.all([
+    queue.work((message) => runJob(message.json(), workflowOf(message), handlers), options),
+    children.work((message) => double(message.json()), options),
+  ]);
+  starting.defer(async () => {
     stopping.abort();
-    return working;
+    await working;
   });
   const started = starting.move();
   return {
@@ -108,9 +108,13 @@ interface DbosPackage {
  * which is DBOS's fastest way. A workflow that waits stays in that process's memory.
  */
 async function startDbos(handlers: Handlers, hasQueue: boolean): Promise<StepSystem> {
-  const { DBOS } = await importPeer<DbosPackage>("@dbos-inc/dbos-sdk");
+  const { DBOS } = await importPeer<DbosPackage>(DBOS_PACKAGE);
   const database = await startPostgres();
-  const workflow: Workflow = { step: (name, run) => DBOS.runStep(run, { name }), waitForSignal: () => DBOS.recv("go", WAIT_MS / 1000) };
+  const workflow: Workflow = {
+    step: (name, run) => DBOS.runStep(run, { name }),
+    waitForSignal: () => DBOS.recv("go", WAIT_MS / 1000),
+    callChildren: () => Promise.reject(new Error("the benchmark gives DBOS no parents")),
+  };
   const run = DBOS.registerWorkflow((job) => runJob(job, workflow, handlers), { name: "job" });
   DBOS.setConfig({ name: "bench", systemDatabaseUrl: database.url(), logLevel: "error", enableOTLP: false, runAdminServer: false });
   await DBOS.launch();
