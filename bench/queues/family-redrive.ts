@@ -1,13 +1,14 @@
 /**
  * Measures the redrive of a parent together with its dead children, on one node with its default settings.
  *
- *   bun bench/queues/family-redrive.ts [--children 10000] [--rounds 3] [--source]
+ *   bun bench/queues/family-redrive.ts [--children 10000] [--rounds 3] [--memory-limit SIZE] [--source]
  *
  * Each round has a new node. No worker runs during the redrive. Afterwards the children succeed, and the parent must get all their results.
  */
 
 import { parseArgs } from "node:util";
 import { PermanentError, PicoClient, type PicoQueue, type QueueMessage } from "../../src/client/index.ts";
+import { CALL_CHILDREN_MAX } from "../../src/wire/jobs.ts";
 import { eventually } from "../../test/support/eventually.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { memoryBytesOf, startCpuMeter } from "../lib/process-stats.ts";
@@ -21,6 +22,7 @@ const { values } = parseArgs({
   options: {
     children: { type: "string", default: "10000" },
     rounds: { type: "string", default: "3" },
+    "memory-limit": { type: "string" },
     source: { type: "boolean", default: false },
   },
 });
@@ -30,7 +32,8 @@ for (let round = 1; round <= Number(values.rounds); round++) rows.push([String(r
 console.log(renderTable(rows));
 
 async function measure(): Promise<string[]> {
-  await using cluster = await LocalCluster.start({ nodeCount: 1, fromSource: values.source });
+  const flags = values["memory-limit"] === undefined ? [] : ["--memory-limit", values["memory-limit"]];
+  await using cluster = await LocalCluster.start({ nodeCount: 1, fromSource: values.source, flags });
   const node = cluster.first;
   const client = new PicoClient({ url: node.pico });
   const parents = client.queue("imports");
@@ -71,7 +74,11 @@ async function workDuring<Result>(
 ): Promise<Result> {
   const handleParent = async (message: QueueMessage): Promise<number> => {
     const jobs = Array.from({ length: childCount }, (_, index) => ({ value: index }));
-    const ends = await message.callEach("rows", children, jobs);
+    const calls = [];
+    for (let at = 0; at < childCount; at += CALL_CHILDREN_MAX) {
+      calls.push(message.callEach(`rows ${at}`, children, jobs.slice(at, at + CALL_CHILDREN_MAX)));
+    }
+    const ends = (await Promise.all(calls)).flat();
     if (ends.some(({ status }) => status === "rejected")) throw new PermanentError("some rows have failed");
     return ends.length;
   };

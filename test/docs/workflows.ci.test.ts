@@ -34,7 +34,6 @@ const { handleOrder, orderSchemas } = await importBlock("workflows.md", "orders.
 const { handleBackfill } = await importBlock("workflows.md", "backfills.ts");
 const { handleAlbum, photoSchemas } = await importBlock("child-jobs.md", "albums.ts");
 const { handleNewsletter } = await importBlock("child-jobs.md", "newsletter.ts");
-const { handleTrip } = await importBlock("child-jobs.md", "trips.ts");
 const { handleCheckout, paymentSchemas } = await importBlock("child-jobs.md", "checkout.ts");
 
 function resize(job: TypedMessage): string {
@@ -166,8 +165,12 @@ test("a trip goes on after its flight and itself are redriven, and books its hot
   const trip = trips.job(await trips.send("Rome", { output: true }));
   let isAirlineDown = true;
   let roomCount = 0;
+  async function bookTrip(job: QueueMessage) {
+    const [flight, hotel] = await Promise.all([job.call("flight", flights, job.json()), job.call("hotel", hotels, job.json())]);
+    return { flight, hotel };
+  }
   function handle(job: QueueMessage) {
-    if (job.queue === "trips") return handleTrip(job, flights, hotels);
+    if (job.queue === "trips") return bookTrip(job);
     if (job.queue === "hotels") return `room ${++roomCount}`;
     if (isAirlineDown) throw new Error("the airline is down");
     return "seat 7";

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from picomq_client import Client, PermanentError, PicoError, RedriveResult, SkippedCall
+from picomq_client import Client, PermanentError, PicoError, RedriveResult, SkippedCall, SkippedChildren
 from support.proxy import LOSE_RESPONSE, PASS, first, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -52,6 +52,64 @@ def test_a_redrive_takes_the_dead_child_along_and_names_a_skipped_call(pico, que
     assert asyncio.run(parent.redrive_async()) == RedriveResult(2, (SkippedCall(queue.name, parent.ref, NAME, 1),))
     assert parent.redrive() == RedriveResult(0, ())
 
+    deliver(children, fail)
+    deliver(queue, handler)
+    reports = []
+    assert queue.redrive(children=True, on_skipped=reports.append) == 2
+    assert children.redrive(on_skipped=reports.append) == 0
+    assert reports == [SkippedChildren(1, (SkippedCall(queue.name, parent.ref, NAME, 1),)), SkippedChildren(1, ())]
+
+
+def run_family(queue, handler, children, handle_child):
+    """Runs both queues until the parent has ended or died."""
+    stop = threading.Event()
+    options = {"stop": stop, "sleep_after": 0, "on_error": lambda error, job: None}
+    workers = [
+        threading.Thread(target=each.work, args=(work,), kwargs=options) for each, work in ((queue, handler), (children, handle_child))
+    ]
+    for worker in workers:
+        worker.start()
+    try:
+        wait_until(lambda: (status := queue.describe()).ready + status.leased + status.delayed == 0)
+    finally:
+        stop.set()
+        for worker in workers:
+            worker.join()
+
+
+def test_a_rerun_keeps_calls_whose_children_are_made_from_the_first_reference(pico, queue, name):
+    children = pico.queue(f"{name}-children")
+    children.create()
+    parent = queue.job(queue.send(None, output=True))
+    ran = []
+
+    def handler_with(ship):
+        def handler(job):
+            charge = job.call("charge", children, 7, id=f"{job.first_ref} charge")
+            return [charge, *job.call_each("mail", children, [{"once": job.first_ref}]), job.step("ship", ship, "box")]
+
+        return handler
+
+    run_family(queue, handler_with(fail), children, lambda job: ran.append(job.ref) or "done")
+    parent.rerun(from_step="ship")
+    run_family(queue, handler_with(str), children, lambda job: ran.append(job.ref))
+    assert (parent.result(WAIT_SECONDS_MAX), len(ran)) == (["done", "done", "box"], 2)
+
+
+def test_steps_that_are_added_above_a_call_do_not_keep_its_child_from_a_second_redrive(pico, queue, name):
+    children = pico.queue(f"{name}-children")
+    children.create()
+    parent = queue.job(queue.send(None, output=True, attempts_max=1))
+
+    def handler_with(step_names):
+        return lambda job: [*(job.step(step_name, str) for step_name in step_names), job.call("bill", children, 7)]
+
+    for step_names in ("", "ab"):
+        run_family(queue, handler_with(step_names), children, fail)
+        assert parent.redrive() == RedriveResult(2, ())
+    run_family(queue, handler_with("ab"), children, lambda job: "paid")
+    assert parent.result(WAIT_SECONDS_MAX) == ["", "", "paid"]
+
 
 def test_after_a_rerun_the_old_handle_signals_the_new_job_and_gets_its_output(queue, dead):
     ref = asyncio.run(dead.rerun_async(from_step=NAME, value=None))
@@ -74,7 +132,7 @@ def test_describe_with_latest_follows_every_rerun_also_after_the_last_replacemen
 
 
 def test_the_old_handle_reruns_and_cancels_the_latest_replacement(queue, dead):
-    second = dead.rerun(value=b"\xff\x00")
+    second = dead.rerun(from_step="fetch", value=b"\xff\x00")
     deliver(queue, fail)
     third = dead.rerun()
     bodies = []
@@ -86,7 +144,16 @@ def test_the_old_handle_reruns_and_cancels_the_latest_replacement(queue, dead):
 
 @pytest.mark.parametrize("method", ["redrive", "rerun"])
 def test_a_lost_response_does_not_run_the_job_twice(start_proxy, queue, dead, method):
-    lose_response = first(1, LOSE_RESPONSE, lambda request: f"/{method}" in request.path)
+    # The first request of a redrive changes nothing.
+    posts = []
+    lost_count = 2 if method == "redrive" else 1
+
+    def is_changing(request):
+        if request.path.endswith(method):
+            posts.append(request)
+        return len(posts) == lost_count
+
+    lose_response = first(1, LOSE_RESPONSE, is_changing)
 
     def rule(request):
         if queue.describe().ready == 1:
@@ -94,7 +161,7 @@ def test_a_lost_response_does_not_run_the_job_twice(start_proxy, queue, dead, me
         return lose_response(request)
 
     result = getattr(Client(start_proxy(rule).url).queue(queue.name).job(dead.ref), method)()
-    assert result == (RedriveResult(None, None) if method == "redrive" else dead.describe().replaced_by)
+    assert result == (RedriveResult(1, ()) if method == "redrive" else dead.describe().replaced_by)
     assert (queue.describe().ready, queue.describe().dead) == (0, 1)
 
 
@@ -104,7 +171,7 @@ def test_a_redrive_waits_until_the_dead_letter_has_a_tag(start_proxy, queue, dea
     paths = []
     proxy = start_proxy(lambda request: paths.append(request.path) or hide_letter(request))
     assert Client(proxy.url).queue(queue.name).job(dead.ref).redrive() == RedriveResult(1, ())
-    assert "/redrive?tag=dead-" in paths[-1]
+    assert [path.endswith(dead.ref) for path in paths] == [True, True, False, False]
 
 
 def test_a_duplicate_whose_outcome_is_forgotten_leaves_its_dead_original_alone(start_proxy, queue):
@@ -120,6 +187,8 @@ def test_a_duplicate_whose_outcome_is_forgotten_leaves_its_dead_original_alone(s
 
 
 def test_an_invalid_rerun_leaves_the_job_dead(dead):
+    with pytest.raises(PicoError, match="the job has stored steps"):
+        dead.rerun(value="edited")
     with pytest.raises(TypeError, match="pass the name of a step"):
         dead.rerun(from_step=3)
     with pytest.raises(TypeError):

@@ -84,7 +84,7 @@ describeInBrowser("recovering a workflow", () => {
   );
 
   test(
-    "an edit can keep the earlier steps",
+    "an edit starts at the failed step, or at one that the user chooses",
     async () => {
       const queue = await createQueue("edited");
       const ref = await queue.send("old", { output: true });
@@ -92,8 +92,6 @@ describeInBrowser("recovering a workflow", () => {
       const page = await dashboard.open(`#/queues/edited?job=${ref}`);
       await button(page, "Edit").click();
       await page.getByRole("dialog").getByLabel("Body").fill('"new"');
-      expect(await repeatedSteps(page)).toHaveLength(4);
-      await page.getByLabel("Run again from").selectOption("step store");
       await page.getByText("keeps 3 of the stored steps").waitFor();
       expect(await repeatedSteps(page)).toEqual(["step store"]);
       await page.getByLabel("Run again from").selectOption(`step ${NAME}`);
@@ -132,7 +130,7 @@ describeInBrowser("recovering a workflow", () => {
     { name: "batches", query: "", label: "Redrive all 3" },
     { name: "uploads", query: "&search=order", label: "Redrive 3 matching" },
   ])(
-    "$label takes the dead children along if asked, keeps the order of a key, and shows the skipped calls",
+    "$label takes the dead children along, keeps the order of a key, and shows the skipped calls",
     async ({ name, query, label }) => {
       const parents = await createQueue(name, { ordered: true });
       const children = await createQueue(`${name}-children`);
@@ -146,7 +144,6 @@ describeInBrowser("recovering a workflow", () => {
 
       const page = await dashboard.open(`#/queues/${name}?tab=dead${query}`);
       await button(page, label).click();
-      await page.getByLabel("Also redrive their dead children").check();
       await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
       await page.getByRole("dialog").getByText("Redrove 3 dead letters, with 3 dead descendants.").waitFor();
       const skipped = await page.getByRole("list", { name: "Skipped calls" }).textContent();
@@ -176,37 +173,12 @@ describeInBrowser("recovering a workflow", () => {
 
       const page = await dashboard.open(`#/queues/${name}?tab=dead${query}`);
       await button(page, label).click();
-      await page.getByLabel("Also redrive their dead children").check();
       await page.getByRole("dialog").getByRole("button", { name: "Redrive" }).click();
       const report = await page.getByText(/^Redrove/).textContent();
       const letters = await Array.fromAsync(queue.deadLetters());
       expect(letters.map((letter) => letter.json())).toEqual(["optional part"]);
-      expect(report).toStartWith("Redrove 1 dead letter, with 1 dead descendant. The children of these calls stay dead");
-    },
-    TEST_MS_MAX,
-  );
-
-  test(
-    "if there are too many letters to take their children along, the dialog advises no purge, and can still redrive without them",
-    async () => {
-      const queue = await createQueue("crowded");
-      const ref = await queue.send("order");
-      await work({ crowded: fail });
-      const page = await dashboard.open("#/queues/crowded?tab=dead");
-      await button(page, "Redrive all 1").click();
-      const messages = Array.from({ length: 10_001 }, () => ({ ref, state: "dead" }));
-      await page.route(/\/messages\?.*brief=true/, (route) => route.fulfill({ json: { messages } }));
-      const checkbox = page.getByLabel("Also redrive their dead children");
-      const submit = page.getByRole("dialog").getByRole("button", { name: "Redrive" });
-      await checkbox.check();
-      await submit.click();
-      const refusal = await page.getByText("more than 10000 jobs are dead").textContent();
-      expect([await checkbox.isEnabled(), refusal?.includes("purge")]).toEqual([true, false]);
-
-      await checkbox.uncheck();
-      await submit.click();
-      await page.getByText("Redrove 1 dead letter").waitFor();
-      expect((await queue.job(ref).describe()).state).toBe("ready");
+      const redriven = query === "" ? "2 dead letters" : "1 dead letter, with 1 dead descendant";
+      expect(report).toStartWith(`Redrove ${redriven}, and left 1 child whose parent has gone on without it`);
     },
     TEST_MS_MAX,
   );
@@ -218,7 +190,7 @@ describeInBrowser("recovering a workflow", () => {
       const ref = await queue.send("order");
       await work({ flaky: fail });
       const page = await dashboard.open(`#/queues/flaky?job=${ref}`);
-      await page.route(new RegExp(`${ref}/redrive`), async (route) => {
+      await page.route("**/family-redrive", async (route) => {
         await queue.job(ref).retry();
         await work({ flaky: fail });
         await route.continue();

@@ -149,7 +149,8 @@ export class StepRequests {
   async redrive({ queue, label, origins }: SteppedJob): Promise<void> {
     if (origins === null) return;
     const ref = formatRef(refPrefixOf(queue), origins.first);
-    await this.client.ask("steps", ` ${label} redrive`, (queues) => new FamilyRedrive(queues).run({ queue, ref }));
+    const clock = { monotonicMs: () => this.world.nowMs };
+    await this.client.ask("steps", ` ${label} redrive`, (queues) => new FamilyRedrive(queues, clock, queue).runToEnd(ref));
   }
 
   async #ask<T>(

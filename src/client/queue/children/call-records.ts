@@ -21,6 +21,8 @@ export class CallRecords {
   readonly #sentRefs = new Map<string, Map<number, string>>();
   /** For each call that has begun, the digests of its children, if it has stored any. */
   readonly #digests = new Map<string, readonly string[] | undefined>();
+  /** For each call that a rerun has kept, the first reference of the job that began it. */
+  readonly #senders = new Map<string, string>();
   readonly #resultsByRef = new Map<string, JobEnd>();
 
   /** `recordIndex` is the record's index among all step records of the job. */
@@ -38,9 +40,11 @@ export class CallRecords {
     if (list.endsByIndex.size === list.refs.length) list.resultIndex = recordIndex;
   }
 
-  #addList(recordName: string, { refs, indexes = [], digests }: Extract<JobCallStep, { type: "call" }>["value"]): void {
+  #addList(recordName: string, { refs, indexes = [], digests, sentBy }: Extract<JobCallStep, { type: "call" }>["value"]): void {
     this.#listsByRecordName.set(recordName, { refs, endsByIndex: new Map(), resultIndex: null });
     const parsed = parseSuffix(recordName);
+    const name = parsed?.name ?? recordName;
+    if (sentBy !== undefined && !this.#senders.has(name)) this.#senders.set(name, sentBy);
     if (parsed === null) this.#digests.set(recordName, digests);
     if (parsed?.suffix !== "partial") return;
     if (!this.#digests.has(parsed.name)) this.#digests.set(parsed.name, digests);
@@ -65,6 +69,11 @@ export class CallRecords {
   /** Returns the digests of all children, from the call's record or else its first partial one, if that has them. */
   digestsOf(name: string): readonly string[] | undefined {
     return this.#digests.get(name);
+  }
+
+  /** Returns undefined unless a rerun has kept the call. */
+  senderOf(name: string): string | undefined {
+    return this.#senders.get(name);
   }
 
   /** Returns the references in the call's partial records, by the indexes of their children. */

@@ -52,7 +52,7 @@ export function pairChildren(
   name: string,
   stored: readonly string[],
   children: ChildIdentities,
-  { areSent }: { readonly areSent: boolean },
+  { areSent, sender }: { readonly areSent: boolean; readonly sender: string | undefined },
 ): number[] {
   const { method, contentDigests, digests } = children;
   const freeIndexes = new Map<string, number[]>();
@@ -67,18 +67,31 @@ export function pairChildren(
     if (index !== undefined) return index;
     if (method === "call") {
       const prevention = "compute the child's id in a step, and in a loop, name each call after its item";
-      throw changedChildrenError(name, "has another child than the one which an earlier delivery began to send", prevention);
+      throw changedChildrenError(name, "has another child than the one which an earlier delivery began to send", prevention, sender);
     }
     const problem = `has a child at index ${position} that is not in the list which an earlier delivery began to send`;
-    throw changedChildrenError(name, problem, "compute the list in a step, or give each child a stable id that is unique in its queue");
+    throw changedChildrenError(
+      name,
+      problem,
+      "compute the list in a step, or give each child a stable id that is unique in its queue",
+      sender,
+    );
   });
 }
 
 /**
  * Returns the error for a call whose children have changed. `prevention` is advice for future jobs. It comes last because it does not help
- * this job: a step that is added now would store the changed list.
+ * this job: a step that is added now would store the changed list. `sender` is set if a rerun has kept the call, whose children must then not
+ * be sent again.
  */
-export function changedChildrenError(name: string, problem: string, prevention: string): PermanentError {
+export function changedChildrenError(name: string, problem: string, prevention: string, sender: string | undefined): PermanentError {
+  if (sender !== undefined) {
+    const remedy = "make the handler pass the same children as that job did, and redrive this one";
+    return permanentCallError(
+      name,
+      `${problem}. A rerun has kept this call, whose children the job ${sender} has sent. To go on, ${remedy}`,
+    );
+  }
   const sentences = [
     problem,
     "This job's children may have run already; pico queue steps --children shows them",

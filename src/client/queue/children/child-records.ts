@@ -58,6 +58,26 @@ export function encodeChildren(method: CallMethod, name: string, given: readonly
 }
 
 /**
+ * Returns the children as the job `sender` would have made them. A rerun gives a job another first reference, which is often part of its
+ * children's ids or values. The calls that the rerun has kept must still recognise those children.
+ */
+export function asSentBy(
+  sender: string,
+  firstRef: string,
+  name: string,
+  { method, jobs }: Pick<EncodedChildren, "method" | "jobs">,
+): ChildIdentities {
+  const decoder = new TextDecoder();
+  const restore = <Part>(part: Part): Part | string | Uint8Array => {
+    if (typeof part === "string") return part.replaceAll(firstRef, sender);
+    const text = part instanceof Uint8Array ? decoder.decode(part) : "";
+    return text.includes(firstRef) ? utf8Encoder.encode(text.replaceAll(firstRef, sender)) : part;
+  };
+  const restored = jobs.map((job) => Object.fromEntries(Object.entries(job).map(([option, part]) => [option, restore(part)])));
+  return encodeChildren(method, name, restored as unknown as ChildJob[]);
+}
+
+/**
  * Builds the record to send for each child. A child always has output and an id, names its parent, and inherits its priority by default.
  */
 export function toChildRecords(

@@ -47,6 +47,8 @@ export type JobCallStep = {
         readonly refs: readonly string[];
         readonly indexes?: readonly number[];
         readonly digests?: readonly string[];
+        /** In a call that a rerun has kept, the `firstRef` of the job that sent the children. */
+        readonly sentBy?: string;
       };
     }
   | { readonly type: "ended"; readonly value: { readonly index: number; readonly end: JobEnd } }

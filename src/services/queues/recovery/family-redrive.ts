@@ -54,7 +54,7 @@ export class FamilyRedrive {
 
   constructor(
     private readonly queues: QueueService,
-    private readonly clock: Clock,
+    private readonly clock: Pick<Clock, "monotonicMs">,
     private readonly queue: string,
   ) {}
 

@@ -97,7 +97,7 @@ test.each(["commits", "fails"])("a rerun that %s while its replacement is deferr
   await queue.call("POST", "/pause-key", { key: "k", forMs: 5000 });
   await queue.sendAll(Array.from({ length: 5 }, () => ({ key: "k", body: "other" })));
   using pause = pauseBeforeCommit();
-  const response = queue.fetch("POST", `/messages/${ref}/rerun`, { body: "fixed" });
+  const response = queue.fetch("POST", `/messages/${ref}/rerun`, { from: "a", body: "fixed" });
   await pause.reached;
   expect(await queue.receive()).toEqual([]);
   if (outcome === "commits") pause.resume();

@@ -23,7 +23,7 @@ export class FamilyRecoverer extends ClientActor {
 
   async #redrive({ ref }: FamilyDelivery): Promise<void> {
     const response = await this.shared.ask(`redrive the family of ${ref}`, (queues) =>
-      new FamilyRedrive(queues).run({ queue: "parents", ref }),
+      new FamilyRedrive(queues, { monotonicMs: () => this.stage.world.nowMs }, "parents").runToEnd(ref),
     );
     if (response !== null && response.redriven > 1) this.stage.world.trace.count("redrive of a parent with its child");
   }

@@ -25,15 +25,18 @@ async function post(session, job, action, body, step) {
   return session.requestWithCrash(job.queue, path, body, step);
 }
 
-function statusOfRerun(job, from) {
+function statusOfRerun(job, { from, edits }) {
   if (job.state !== "dead") return 409;
   if (from !== undefined && !listedNames(job.records).includes(from)) return 400;
+  const hasStoredSteps = listedNames(job.records.filter(({ type }) => type !== "failed")).length > 0;
+  if (edits && from === undefined && hasStoredSteps) return 400;
   const kept = keptRecords(job.records, from);
   return openCalls(kept).length > 0 ? 409 : 200;
 }
 
-async function checkPreview(session, { name, queue, ref, records }, from, expectedStatus) {
-  const { status, body } = await session.request(queue, "GET", `/messages/${ref}/rerun${from === undefined ? "" : `?from=${from}`}`);
+async function checkPreview(session, { name, queue, ref, records }, { from, edits }, expectedStatus) {
+  const query = `?edit=${edits === true}${from === undefined ? "" : `&from=${from}`}`;
+  const { status, body } = await session.request(queue, "GET", `/messages/${ref}/rerun${query}`);
   expectEqual("a preview is refused like its rerun", name, status, expectedStatus);
   if (status !== 200) return;
   const kept = listedNames(keptRecords(records, from));
@@ -116,8 +119,8 @@ export const RECOVERY_STEPS = {
   /** With `edits`, the new job gets another body. With `repeats`, a request that a crash has interrupted is sent again. */
   async rerun(session, job, step) {
     const request = { from: step.from, body: step.edits ? `${job.name}, edit ${job.replaced.length}` : undefined };
-    const status = statusOfRerun(job, step.from);
-    await checkPreview(session, job, step.from, status);
+    const status = statusOfRerun(job, step);
+    await checkPreview(session, job, step, status);
     let response = await post(session, job, "rerun", request, step);
     if (response === null && step.repeats) response = await post(session, job, "rerun", request, {});
     if (response !== null && response.status !== status) {

@@ -11,6 +11,8 @@ const TIMEOUT = { type: "sleep", name: "limit", seen: 0 };
 const ELAPSED = { type: "elapsed", name: "limit" };
 const CALL = call("pay", "a");
 const DEATH = ended("pay");
+const ADDED_STEPS = [0, 3].map((seen) => ({ type: "step", name: `added ${seen}`, seen, used: seen }));
+const ROUND = [{ ...call("pay (redriven 1)", "a"), seen: 4 }, ended("pay (redriven 1)")];
 
 function failedCallOf(records: readonly object[]) {
   const calls = new FailedCalls();
@@ -28,6 +30,8 @@ test.each([
   ["has not acted on a timeout", "waiting", [TIMEOUT, CALL, ELAPSED, DEATH]],
   ["has slept before the call", "waiting", [TIMEOUT, ELAPSED, CALL, STEP, DEATH]],
   ["has a signal for a later wait", "waiting", [CALL, { type: "signal", name: "card" }, STEP, DEATH]],
+  ["has got two steps above the call", "waiting", [CALL, DEATH, ...ADDED_STEPS, ...ROUND]],
+  ["has stored a step after the second death", "final", [CALL, DEATH, ...ROUND, { ...STEP, seen: 2, used: 2 }]],
   [
     "has only waited for the child again",
     "waiting",
@@ -37,7 +41,7 @@ test.each([
   expect(failedCallOf(records)).toMatchObject({ name: "pay", refs: ["a"], deadCount: 1, hasParentGoneOn: verdict !== "waiting" });
   const ofWorker = new StepRecords();
   for (const record of records) ofWorker.add(record);
-  expect(ofWorker.mayDependOn({ name: "pay", precedingResultIndex: null })).toBe(verdict === "final");
+  expect(ofWorker.mayDependOn({ name: "pay" })).toBe(verdict === "final");
 });
 
 test("a call has the children that are dead or open, in whichever of its records they are", () => {

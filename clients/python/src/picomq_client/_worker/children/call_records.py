@@ -24,6 +24,7 @@ class CallRecords:
         self._sent_refs: dict[str, dict[int, str]] = {}
         self._digests: dict[str, list[str]] = {}
         self._results_by_ref: dict[str, Document] = {}
+        self._senders: dict[str, str] = {}
 
     def add_call(self, record_name: str, value: Document) -> None:
         """Call it only for the first record of each name."""
@@ -31,6 +32,8 @@ class CallRecords:
         self._rounds[record_name] = _Round(refs)
         parts = WITH_SUFFIX.fullmatch(record_name)
         digests = value.get("digests", [])
+        if "sentBy" in value:
+            self._senders.setdefault(record_name if parts is None else parts["name"], value["sentBy"])
         if parts is None:
             self._digests[record_name] = digests
         elif parts["suffix"] == "partial":
@@ -67,6 +70,10 @@ class CallRecords:
     def digests_of(self, name: str) -> list[str]:
         """Returns the digests of all children, from the call's record or else its first partial one, if that has them."""
         return self._digests.get(name, [])
+
+    def sender_of(self, name: str) -> str | None:
+        """Returns the first reference of the job that began the call, if a rerun has kept it."""
+        return self._senders.get(name)
 
     def sent_refs_of(self, name: str) -> dict[int, str]:
         """Returns the references in the call's partial records, by the indexes of their children."""

@@ -43,7 +43,7 @@ def _hash(names: Sequence[object], body: bytes) -> str:
     return hashlib.sha256(b"".join([lengths, *parts, body])).hexdigest()[:DIGEST_CHARACTERS]
 
 
-def pair_children(name: str, stored: Sequence[str], children: ChildIdentities, *, are_sent: bool) -> list[int]:
+def pair_children(name: str, stored: Sequence[str], children: ChildIdentities, *, are_sent: bool, sender: str | None) -> list[int]:
     """Returns the index in `stored` of each child. Equal children keep their order, as in their default ids.
 
     Raises `PermanentError` if a child has no match, because nothing tells a fresh time in its value from other work.
@@ -59,16 +59,24 @@ def pair_children(name: str, stored: Sequence[str], children: ChildIdentities, *
             free = free_indexes[children.content_digests[position]]
         if not free and not children.is_list:
             prevention = "compute the child's id in a step, and in a loop, name each call after its item"
-            raise changed_children(name, "has another child than the one which an earlier delivery began to send", prevention)
+            raise changed_children(name, "has another child than the one which an earlier delivery began to send", prevention, sender)
         if not free:
             problem = f"has a child at index {position} that is not in the list which an earlier delivery began to send"
-            raise changed_children(name, problem, "compute the list in a step, or give each child a stable id that is unique in its queue")
+            prevention = "compute the list in a step, or give each child a stable id that is unique in its queue"
+            raise changed_children(name, problem, prevention, sender)
         indexes.append(free.popleft())
     return indexes
 
 
-def changed_children(name: str, problem: str, prevention: str) -> PermanentError:
-    """The prevention comes last, because it does not help this job. A step that is added now would store the changed list."""
+def changed_children(name: str, problem: str, prevention: str, sender: str | None) -> PermanentError:
+    """The prevention comes last, because it does not help this job. A step that is added now would store the changed list.
+
+    `sender` is set if a rerun has kept the call, whose children must then not be sent again.
+    """
+    if sender is not None:
+        cause = f"A rerun has kept this call, whose children the job {sender} has sent"
+        remedy = "make the handler pass the same children as that job did, and redrive this one"
+        return mistake_in_call(name, f"{problem}. {cause}. To go on, {remedy}")
     sentences = [
         problem,
         "This job's children may have run already; pico queue steps --children shows them",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from ..._new_jobs import NewJob, job_body, job_headers, with_options
 from ..._new_records import checked_items, encode_record, header_list
@@ -46,6 +47,27 @@ class NewChildren(ChildIdentities):
     #: Empty if the call is stored already.
     unsent: list[NewChild]
     parent_ref: str
+    #: Each child with its body.
+    listed: list[tuple[NewJob, bytes]]
+
+    def as_sent_by(self, sender: str) -> ChildIdentities:
+        """Returns the children as the job `sender` would have made them.
+
+        A rerun gives a job another first reference, which is often part of its children's ids or values. The calls that the rerun has kept
+        must still recognise those children.
+        """
+
+        def restore(part: Any) -> Any:
+            if isinstance(part, bytes):
+                return part.replace(self.parent_ref.encode(), sender.encode())
+            return part.replace(self.parent_ref, sender) if isinstance(part, str) else part
+
+        digests = []
+        content_digests = []
+        for job, body in self.listed:
+            content_digests.append(digest_of_content(replace(job, key=restore(job.key), unique=restore(job.unique)), restore(body)))
+            digests.append(content_digests[-1] if job.id is None else digest_of_id(restore(job.id)))
+        return ChildIdentities(self.is_list, self.ids_by_index, digests, content_digests)
 
     def to_records(self, name: str, stored_indexes: Sequence[int], stored_digests: Sequence[str]) -> list[bytes]:
         """Returns the records in the order, and with the default ids, that the stored digests give them."""
@@ -83,7 +105,7 @@ def encode_children(
                 unsent.append(_checked_child(parent, queue, job, body))
         except (TypeError, ValueError) as error:
             raise mistake_in_call(name, f"cannot send its child {index}: {error}") from None
-    return NewChildren(is_list, ids_by_index, digests, content_digests, queue, len(listed), unsent, parent.first_ref)
+    return NewChildren(is_list, ids_by_index, digests, content_digests, queue, len(listed), unsent, parent.first_ref, listed)
 
 
 def _checked_list(name: str, values: Iterable[object], options: NewJob) -> list[tuple[NewJob, bytes]]:

@@ -151,7 +151,7 @@ def _hold(state: DeliveryState, call: Call, start: Document, end: Document) -> N
 
 
 def give(state: DeliveryState, call: Call) -> None:
-    state.order.note_given(call.place)
+    state.order.note_given(call.name, call.place)
     state.calls.move(call, None)
     state.quiet.note_activity()
     if call.result.error is not None:
@@ -229,7 +229,7 @@ def send_although_cancelled(state: DeliveryState, call: ChildCall) -> None:
 
 
 def _hold_unless_redriven(state: DeliveryState, call: ChildCall, start: Document, place: int) -> None:
-    if call.is_new and state.has_room() and state.children.start_search(call):
+    if call.is_new and state.has_room() and state.children.start_search(call, state.order.returned_names):
         call.is_new = False
         state.calls.move(call, "calling")
         return

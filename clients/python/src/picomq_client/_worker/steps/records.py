@@ -37,7 +37,10 @@ class Records:
         #: The number of records that count against the job's limit, which retries and the ends of children do not.
         self.limited_count = 0
         self._count = 0
-        self._used_count = 0
+        #: The name and index of each record, and how many of the job's first records it may depend on.
+        self._uses: list[tuple[str, int, int]] = []
+        #: The index of each call's latest round.
+        self._round_indexes: dict[str, int] = {}
         self._step_places: list[int] = []
         #: The first record of each kind and name, which is the one that counts.
         self._first: dict[tuple[Kind, str], Document] = {}
@@ -98,8 +101,9 @@ class Records:
         self._first[kind, name] = {**record, "index": index}
         parts = WITH_SUFFIX.fullmatch(name) if kind == "call" else None
         # A round only continues a call, whose own record says what it depends on.
-        is_round = parts is not None and parts["suffix"] == "redriven"
-        if kind != "end" and not is_round:
+        if parts is not None and parts["suffix"] == "redriven":
+            self._round_indexes[parts["name"]] = index
+        elif kind != "end":
             self._note_use(self._first[kind, name])
         if kind == "value":
             self._step_places.append(index)
@@ -139,12 +143,18 @@ class Records:
             count = record["seen"]
         else:
             count = record["index"]
-        self._used_count = max(self._used_count, count)
+        parts = WITH_SUFFIX.fullmatch(record["name"]) if record["type"] == "call" else None
+        self._uses.append((record["name"] if parts is None else parts["name"], record["index"], count))
 
     def may_depend_on(self, name: str) -> bool:
         """Whether a record may depend on the result of this call of children."""
+        return bool(self.dependents_of(name))
+
+    def dependents_of(self, name: str) -> set[str]:
+        """Returns the names of those records. A round shows that none before it does."""
         place = self.children.place_of(name)
-        return place is not None and self._used_count > place
+        round_index = self._round_indexes.get(name, -1)
+        return {user for user, index, count in self._uses if place is not None and index > round_index and count > place}
 
     def wait_ended_after(self, place: int) -> str | None:
         """Returns the name of a sleep or a wait that has ended after this place."""
