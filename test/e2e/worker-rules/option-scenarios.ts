@@ -38,12 +38,7 @@ const TIMEOUTS: readonly Scenario[] = [
     options: TIMEOUT,
     settings: { ...ONE_AT_A_TIME, attemptsMax: 1 },
     handler: [{ do: "await a failure" }, { do: "swallow", body: [CHARGE] }, note("returns")],
-    expected: { ...TIMES_OUT, effects: 0, notes: "", reported: "failure" },
-    exception: {
-      language: "python",
-      expected: { ...TIMES_OUT, effects: 0, notes: "returns", reported: "failure" },
-      why: "a thread can be left only through an exception, which this handler swallows",
-    },
+    expected: { ...TIMES_OUT, effects: 0, notes: "returns", reported: "failure" },
     exception: {
       language: "typescript",
       expected: { ...TIMES_OUT, effects: 0, notes: "", reported: "failure" },
