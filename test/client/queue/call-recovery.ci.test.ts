@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { encodeChildren, toChildRecords } from "../../../src/client/queue/children/child-records.ts";
-import { letPromisesSettle } from "../../../src/client/queue/steps/result-order.ts";
+import { letPromisesSettle } from "../../../src/client/queue/steps/scheduling/result-order.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene, jobsOf, refusal } from "./call-scene.ts";
 import { DAY_MS, fail } from "./step-scene.ts";

@@ -1,7 +1,7 @@
 /** During the pause before its sleep, a job listens for signals and children. The pauses here are so long that none ends by itself. */
 import { expect, test } from "bun:test";
 import { SnoozeError } from "../../../src/client/index.ts";
-import { StepListener } from "../../../src/client/queue/steps/step-listener.ts";
+import { StepListener } from "../../../src/client/queue/steps/records/step-listener.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene, jobsOf } from "./call-scene.ts";
 import { DAY_MS } from "./step-scene.ts";

@@ -8,8 +8,8 @@
 import { acceptsReplayedReports } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { isWithinStepOf } from "./operation.ts";
-import type { ResultOrder } from "./result-order.ts";
-import type { StepRecords } from "./step-records.ts";
+import type { StepRecords } from "./records/step-records.ts";
+import type { ResultOrder } from "./scheduling/result-order.ts";
 
 export class Replay {
   /** The index of the last step value that an earlier delivery has stored, or -1 if there is none. Null until the first response. */

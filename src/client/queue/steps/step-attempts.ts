@@ -15,12 +15,12 @@ import type { StepOptions } from "../core/step-methods.ts";
 import { checkWasNoCall } from "./changed-kinds.ts";
 import type { FailedSteps } from "./failed-step.ts";
 import type { Operation } from "./operation.ts";
+import { resultOf, type StepResult } from "./records/step-records.ts";
+import type { StepValues } from "./records/step-values.ts";
+import { toStoredError, toStoredText } from "./records/stored-error.ts";
+import type { ScheduledSteps, StepScheduler } from "./scheduling/step-scheduler.ts";
 import { checkFunction, checkStepOptions, handlerEndedBefore, permanentIfRefused, recordLimitError } from "./step-checks.ts";
-import { resultOf, type StepResult } from "./step-records.ts";
-import type { ScheduledSteps, StepScheduler } from "./step-scheduler.ts";
-import type { StepValues } from "./step-values.ts";
 import { unawaitedFailureWarning } from "./step-warnings.ts";
-import { toStoredError, toStoredText } from "./stored-error.ts";
 
 export interface StepAttemptsDeps {
   readonly stepValues: StepValues;

@@ -10,7 +10,7 @@
  */
 import type { Delivery } from "../core/delivery.ts";
 import type { Operation } from "./operation.ts";
-import type { ResultOrder } from "./result-order.ts";
+import type { ResultOrder } from "./scheduling/result-order.ts";
 import {
   droppedRetryWarning,
   fallbackWarning,

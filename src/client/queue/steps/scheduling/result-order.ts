@@ -12,8 +12,8 @@
  * - If the handler starts a skipped operation after all, the skipped operations after it are expected again. That happens if the new code
  *   only runs a slow new step before the old ones.
  */
-import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
-import { type KnownStep, type StepRecords, type StepResult, seenBy } from "./step-records.ts";
+import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
+import { type KnownStep, type StepRecords, type StepResult, seenBy } from "../records/step-records.ts";
 
 /**
  * How often `letPromisesSettle` yields. A result may pass through many layers of the program's async functions before it reaches a race or

@@ -6,9 +6,9 @@
  * A browser has only six connections to a host, so a worker has at most one long request of this kind. The other requests wait only
  * briefly, which also lets jobs that have begun to listen since then join the next request soon.
  */
-import { JOB_BATCH_MAX, STEP_LISTEN_MS_MAX } from "../../../wire/jobs.ts";
-import { onceAfterMicrotasks } from "../../core/async/after-microtasks.ts";
-import type { ListenResponse, QueueRoutes } from "../core/routes.ts";
+import { JOB_BATCH_MAX, STEP_LISTEN_MS_MAX } from "../../../../wire/jobs.ts";
+import { onceAfterMicrotasks } from "../../../core/async/after-microtasks.ts";
+import type { ListenResponse, QueueRoutes } from "../../core/routes.ts";
 
 const SHORT_WAIT_MS = 50;
 

@@ -7,11 +7,11 @@
  * The exceptions are `check`, `listen` and `confirmSeen`, which add no record. They run beside that request, so that they never delay a
  * step.
  */
-import { afterMicrotasks } from "../../core/async/after-microtasks.ts";
-import type { ClientClock } from "../../core/environment.ts";
-import { type DeliveredSteps, takeDeliveredSteps } from "../core/delivered-steps.ts";
-import type { Delivery } from "../core/delivery.ts";
-import type { StepExchange } from "../core/routes.ts";
+import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
+import type { ClientClock } from "../../../core/environment.ts";
+import { type DeliveredSteps, takeDeliveredSteps } from "../../core/delivered-steps.ts";
+import type { Delivery } from "../../core/delivery.ts";
+import type { StepExchange } from "../../core/routes.ts";
 import type { StepListener } from "./step-listener.ts";
 import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";
 import type { StepRequests } from "./step-requests.ts";

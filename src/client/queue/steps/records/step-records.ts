@@ -1,11 +1,11 @@
 /**
- * A worker's copy of the records that the server stores for the steps of one job. It does no I/O. Start here to read this folder.
+ * A worker's copy of the records that the server stores for the steps of one job. It does no I/O. Start here to read the code of steps.
  *
  * An operation is one use of `step`, `sleep`, `waitFor`, `call` or `callEach` by the handler. Each stores records under its name:
  * - A step has a record for each failed attempt, and one for its outcome: its value, or its final failure.
  * - A `sleep` or `waitFor` has a start record and an end record. The end is a signal, or `elapsed` if the time has run out. A signal can be
  *   stored before its wait has started.
- * - A `call` or `callEach` has the records that `../children/call-names.ts` lists.
+ * - A `call` or `callEach` has the records that `../../children/call-names.ts` lists.
  *
  * Every later delivery of the job is a replay: the handler starts from the top, and each operation returns its stored result. The results
  * must come in the same order as before, so each has a `resultIndex`, which is the index of the record that completed it. For example:
@@ -22,12 +22,12 @@
  *   the handler starts right after B has returned gets 2.
  * - `outer` is the name of the step inside whose function the operation was started, if any.
  */
-import { CallDependents } from "../../../wire/call-dependents.ts";
-import type { FailedAttempt, JobStep, StepMarks } from "../../../wire/jobs.ts";
-import { StepFailures } from "../../../wire/step-failures.ts";
-import { parseSuffix } from "../children/call-names.ts";
-import { CallRecords } from "../children/call-records.ts";
-import type { JobCallStep } from "../core/child-jobs.ts";
+import { CallDependents } from "../../../../wire/call-dependents.ts";
+import type { FailedAttempt, JobStep, StepMarks } from "../../../../wire/jobs.ts";
+import { StepFailures } from "../../../../wire/step-failures.ts";
+import { parseSuffix } from "../../children/call-names.ts";
+import { CallRecords } from "../../children/call-records.ts";
+import type { JobCallStep } from "../../core/child-jobs.ts";
 
 /** What a record is: a step's value, a wait's start or end, or a list of children. For each name, one record of each kind counts. */
 export type StepKind = "value" | "start" | "end" | "call";

@@ -4,10 +4,10 @@
  *
  * A step that waits for its next attempt is tracked too. But the end of its backoff only makes it due, and the scheduler resumes it.
  */
-import type { ClientClock, ClientTimer } from "../../core/environment.ts";
-import type { Operation } from "./operation.ts";
-import type { StepLog } from "./step-log.ts";
-import type { StepRecords } from "./step-records.ts";
+import type { ClientClock, ClientTimer } from "../../../core/environment.ts";
+import type { Operation } from "../operation.ts";
+import type { StepLog } from "../records/step-log.ts";
+import type { StepRecords } from "../records/step-records.ts";
 
 /** While a wait is pending, the worker polls for signals this long after the last response. */
 const POLL_MS = 1000;

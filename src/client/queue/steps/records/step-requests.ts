@@ -1,10 +1,10 @@
 /** Sends the requests for the steps of one queue's jobs, and decides which failures to retry. */
 
-import type { ClientClock } from "../../core/environment.ts";
-import { isStreamError } from "../../core/errors/stream-error.ts";
-import { JobBatches } from "../core/job-batches.ts";
-import { isRejection, type OutageRetrier } from "../core/outage-retrier.ts";
-import type { QueueRoutes, StepExchange } from "../core/routes.ts";
+import type { ClientClock } from "../../../core/environment.ts";
+import { isStreamError } from "../../../core/errors/stream-error.ts";
+import { JobBatches } from "../../core/job-batches.ts";
+import { isRejection, type OutageRetrier } from "../../core/outage-retrier.ts";
+import type { QueueRoutes, StepExchange } from "../../core/routes.ts";
 
 /** A request gives up after this many responses with 500. The job's records may be damaged, and it must not hold its slot forever. */
 const INTERNAL_ERRORS_MAX = 5;

@@ -2,8 +2,8 @@
  * Keeps a job within its limit on step records. Each step, wait or call reserves room for its record before it runs. Otherwise a step could
  * have its effect, and then turn out to be impossible to store.
  */
-import { STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
-import type { Operation } from "./operation.ts";
+import { STEP_RECORDS_MAX } from "../../../../wire/jobs.ts";
+import type { Operation } from "../operation.ts";
 import type { StepRecords } from "./step-records.ts";
 
 export class RecordBudget {

@@ -5,7 +5,7 @@
  * The time is counted in short ticks, and a late tick counts no more than a punctual one. So if another handler blocks the event loop, and
  * this handler cannot run, that time does not count as inactivity.
  */
-import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { ClientClock, ClientTimer } from "../../../core/environment.ts";
 
 const TICK_MS = 50;
 /** Reports can delay the timer by this long at most. Otherwise a handler that reports at intervals would keep its job awake forever. */

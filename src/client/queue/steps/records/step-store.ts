@@ -1,9 +1,9 @@
 /** Stores the records of a delivery's operations, and checks before and after that the delivery may go on. */
-import type { ClientClock } from "../../core/environment.ts";
-import type { Delivery } from "../core/delivery.ts";
-import { errorWithoutStack } from "../core/error-text.ts";
-import type { Operation } from "./operation.ts";
-import { permanentIfRefused } from "./step-checks.ts";
+import type { ClientClock } from "../../../core/environment.ts";
+import type { Delivery } from "../../core/delivery.ts";
+import { errorWithoutStack } from "../../core/error-text.ts";
+import type { Operation } from "../operation.ts";
+import { permanentIfRefused } from "../step-checks.ts";
 import type { NewStep, StepLog } from "./step-log.ts";
 import type { KnownStep } from "./step-records.ts";
 

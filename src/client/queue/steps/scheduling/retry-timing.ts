@@ -8,7 +8,7 @@
  *
  * A step with a `signal` needs none of this, because its handler says when it has lost.
  */
-import type { Operation } from "./operation.ts";
+import type { Operation } from "../operation.ts";
 
 /**
  * - `now`: run it.

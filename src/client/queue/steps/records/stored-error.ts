@@ -1,6 +1,6 @@
 /** Turns what a step's function has thrown into JSON. Nothing here throws, whatever the value. */
-import type { StoredError } from "../../../wire/jobs.ts";
-import { errorText } from "../core/error-text.ts";
+import type { StoredError } from "../../../../wire/jobs.ts";
+import { errorText } from "../../core/error-text.ts";
 
 const CAUSE_DEPTH_MAX = 4;
 const TEXT_CHARACTERS_MAX = 2000;

@@ -3,15 +3,15 @@
  * dead letter. So a value is rejected only if it is too large, or if JSON would misrepresent it.
  */
 
-import { utf8LengthOf } from "../../../lib/encoding/utf8-length.ts";
-import { STEP_VALUE_BYTES_MAX } from "../../../wire/jobs.ts";
-import { isPlainObject } from "../../core/arguments/input.ts";
-import { formatJson } from "../../core/arguments/json-input.ts";
-import { isStreamError } from "../../core/errors/stream-error.ts";
-import type { Delivery } from "../core/delivery.ts";
-import { errorText } from "../core/error-text.ts";
-import { permanentStepError } from "./step-checks.ts";
-import { lostGettersWarning } from "./step-warnings.ts";
+import { utf8LengthOf } from "../../../../lib/encoding/utf8-length.ts";
+import { STEP_VALUE_BYTES_MAX } from "../../../../wire/jobs.ts";
+import { isPlainObject } from "../../../core/arguments/input.ts";
+import { formatJson } from "../../../core/arguments/json-input.ts";
+import { isStreamError } from "../../../core/errors/stream-error.ts";
+import type { Delivery } from "../../core/delivery.ts";
+import { errorText } from "../../core/error-text.ts";
+import { permanentStepError } from "../step-checks.ts";
+import { lostGettersWarning } from "../step-warnings.ts";
 
 const PROBLEM = "has run, but its value cannot be stored";
 
