@@ -10,7 +10,7 @@ import { recordsUsedBy } from "./step-failures.ts";
 
 const ROUND_NAME = /^(.+) \(redriven \d+\)$/s;
 
-interface Use {
+export interface Use {
   readonly name: string;
   readonly index: number;
   /** How many of the job's first records it may depend on. */
@@ -36,11 +36,11 @@ export class CallDependents {
   }
 
   /**
-   * Returns the names of the records that may depend on the call. `outcomeIndex` is the index of the record that gave the last child its
+   * Returns the records that may depend on the call. `outcomeIndex` is the index of the record that gave the last child its
    * first end.
    */
-  of(call: string, outcomeIndex: number): string[] {
+  of(call: string, outcomeIndex: number): Use[] {
     const roundIndex = this.#roundIndexes.get(call) ?? -1;
-    return this.#uses.filter(({ index, usedCount }) => index > roundIndex && usedCount > outcomeIndex).map(({ name }) => name);
+    return this.#uses.filter(({ index, usedCount }) => index > roundIndex && usedCount > outcomeIndex);
   }
 }

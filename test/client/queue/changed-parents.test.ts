@@ -1,6 +1,6 @@
 /** A parent whose calls are stored goes on after a rerun or a deployment. */
 import { expect, test } from "bun:test";
-import { PermanentError } from "../../../src/client/index.ts";
+import { JobError, PermanentError } from "../../../src/client/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import { CallScene } from "./call-scene.ts";
 import { fail } from "./step-scene.ts";
@@ -87,4 +87,30 @@ test("a step that is added above a call does not undo the refund below it", asyn
     await deliverAll(scene, handlerWith(isChecked));
     expect(await scene.job.redrive()).toMatchObject({ redriven: 1, skipped: [{ call: "bill", dead: 1 }] });
   }
+});
+
+test("a rerun from a call runs a new child, although the dead one has the same id", async () => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const handler = async (job) => {
+    try {
+      return await job.call("charge", scene.children, 7, { id: "order 7" });
+    } catch (error) {
+      if (error instanceof JobError) await job.step("release", scene.does("release"));
+      throw error;
+    }
+  };
+  await scene.deliver(handler);
+  await scene.runChildren(fail);
+  await deliverAll(scene, handler);
+  const replacement = scene.queue.job(await scene.job.rerun({ from: "charge" }));
+  await deliverAll(scene, handler);
+  const stop = new AbortController();
+  const working = scene.children.work(() => "paid", { signal: stop.signal });
+  await eventually(async () => (await replacement.describe()).state === "ready").finally(() => stop.abort());
+  await working;
+  await deliverAll(scene, handler);
+  expect(await scene.job.result()).toBe("paid");
+  expect(scene.ran).toEqual(["release"]);
+  // The dead child must not charge as well.
+  expect(await scene.children.redrive({ onSkipped() {} })).toBe(0);
 });

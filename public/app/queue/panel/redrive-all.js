@@ -12,7 +12,7 @@ export function makeRedriveOfAll(name, status) {
   const describeDescendants = () => formatNumberOf(descendants.redriven, "dead descendant");
   return async ({ withChildren }) => {
     // The descendants go first, so that no parent runs before its children are back.
-    if (withChildren) await redriveFamily(name, descendants, () => setText(status, `Redrove ${describeDescendants()} so far`));
+    if (withChildren) await redriveFamily(name, descendants, () => setText(status, `${describeDescendants()} redriven so far`));
     const { redriven, skipped } = await redriveQueue(name, id);
     const others = descendants.redriven > 0 ? `, with ${describeDescendants()}` : "";
     const done = `Redrove ${formatNumberOf(redriven, "dead letter")}${others}`;

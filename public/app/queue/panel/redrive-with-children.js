@@ -24,7 +24,7 @@ export function redriveWithChildren(action) {
       skippedCalls.push(...skipped);
       return redriven > 0;
     },
-    describeOthers: () => `, with ${formatNumberOf(descendantCount, "dead descendant")}`,
+    describeOthers: () => (descendantCount === 0 ? "" : `, with ${formatNumberOf(descendantCount, "dead descendant")}`),
     showReport: (summary) => (skippedCalls.length === 0 ? showToast(summary) : showSkippedCalls(summary, skippedCalls)),
   };
 }

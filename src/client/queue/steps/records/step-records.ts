@@ -22,7 +22,7 @@
  *   the handler starts right after B has returned gets 2.
  * - `outer` is the name of the step inside whose function the operation was started, if any.
  */
-import { CallDependents } from "../../../../wire/call-dependents.ts";
+import { CallDependents, type Use } from "../../../../wire/call-dependents.ts";
 import type { FailedAttempt, JobStep, StepMarks } from "../../../../wire/jobs.ts";
 import { StepFailures } from "../../../../wire/step-failures.ts";
 import { parseSuffix } from "../../children/call-names.ts";
@@ -144,11 +144,10 @@ export class StepRecords {
     return this.dependentsOf(call).length > 0;
   }
 
-  /** Returns the names of the operations that may depend on it. */
-  dependentsOf({ name }: { readonly name: string }): string[] {
+  /** Returns the records that may depend on it. */
+  dependentsOf({ name }: { readonly name: string }): Use[] {
     const resultIndex = this.children.resultIndexOf(name);
-    if (resultIndex === null) return [];
-    return this.#callDependents.of(name, resultIndex).map((recordName) => parseSuffix(recordName)?.name ?? recordName);
+    return resultIndex === null ? [] : this.#callDependents.of(name, resultIndex);
   }
 
   /** Returns the name of a `sleep` or `waitFor` whose end record comes after this index, if there is one. */

@@ -12,7 +12,9 @@
  * - If the handler starts a skipped operation after all, the skipped operations after it are expected again. That happens if the new code
  *   only runs a slow new step before the old ones.
  */
+import type { Use } from "../../../../wire/call-dependents.ts";
 import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
+import { parseSuffix } from "../../children/call-names.ts";
 import { type KnownStep, type StepRecords, type StepResult, seenBy } from "../records/step-records.ts";
 
 /**
@@ -67,9 +69,9 @@ export class ResultOrder {
     private readonly hasOpenCallBefore: (resultIndex: number) => boolean,
   ) {}
 
-  /** Whether the handler has received the result of this operation in this delivery. */
-  hasReturned(name: string): boolean {
-    return this.#returnedNames.has(name);
+  /** Whether the handler has received, in this delivery, both the result of this operation and the last one that it may depend on. */
+  hasReturned({ name, usedCount }: Use): boolean {
+    return this.#returnedNames.has(parseSuffix(name)?.name ?? name) && this.#returnedIndexes.has(usedCount - 1);
   }
 
   /** The `seen` for an operation that starts now: one more than the highest `resultIndex` that the handler has received. */

@@ -229,7 +229,7 @@ def send_although_cancelled(state: DeliveryState, call: ChildCall) -> None:
 
 
 def _hold_unless_redriven(state: DeliveryState, call: ChildCall, start: Document, place: int) -> None:
-    if call.is_new and state.has_room() and state.children.start_search(call, state.order.returned_names):
+    if call.is_new and state.has_room() and state.children.start_search(call, state.order.has_given):
         call.is_new = False
         state.calls.move(call, "calling")
         return

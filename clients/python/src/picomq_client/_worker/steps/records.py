@@ -150,11 +150,11 @@ class Records:
         """Whether a record may depend on the result of this call of children."""
         return bool(self.dependents_of(name))
 
-    def dependents_of(self, name: str) -> set[str]:
-        """Returns the names of those records. A round shows that none before it does."""
+    def dependents_of(self, name: str) -> set[tuple[str, int]]:
+        """Returns the name of each such record, and the last place that it may depend on. A round shows that none before it does."""
         place = self.children.place_of(name)
         round_index = self._round_indexes.get(name, -1)
-        return {user for user, index, count in self._uses if place is not None and index > round_index and count > place}
+        return {(user, count - 1) for user, index, count in self._uses if place is not None and index > round_index and count > place}
 
     def wait_ended_after(self, place: int) -> str | None:
         """Returns the name of a sleep or a wait that has ended after this place."""
