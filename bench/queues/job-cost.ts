@@ -1,12 +1,13 @@
 /**
- * Measures the CPU time for one job in a flood, and the rate of jobs, with and without a result. 100 callers each send one job after
+ * Measures the CPU time for one job in a flood, and the rate of jobs, with and without an id or a result. 100 callers each send one job after
  * another, and one worker with 100 slots runs them. With a result, each caller waits for that before its next send.
  *
- *   bun bench/queues/job-cost.ts [--jobs plain,results] [--seconds 10] [--warm-up 3] [--rounds 5] [--only pico,bullmq] [--source]
+ *   bun bench/queues/job-cost.ts [--jobs plain,ids,results] [--seconds 10] [--warm-up 3] [--rounds 5] [--only pico,bullmq] [--source]
  *     [--baseline CHECKOUT [--baseline-executable FILE]]
  *
  * `--baseline` adds the server and the client of another checkout. The time to remove a result a day later is not included. BullMQ needs
- * `redis-server`, and only that process counts as its server. The client is this process, with the callers and the worker.
+ * `redis-server`, and only that process counts as its server. The client is this process, with the callers and the worker. To limit the
+ * memory of our servers, set `PICO_MEMORY_LIMIT`.
  *
  * In each round, every system gets a fresh server. They take turns of a quarter of a second, so that a change in the machine's speed
  * affects all alike. The first table has the medians. The second has the mean of the rounds' ratios, with its 95 % confidence interval.
@@ -69,11 +70,11 @@ class Meter {
   }
 }
 
-const SENDS: Readonly<Record<string, Send>> = { plain: (system, job) => system.send(job), results: sendAndCheckResult };
+const SENDS: Readonly<Record<string, Send>> = { plain: (system, job) => system.send(job), ids: sendWithId, results: sendAndCheckResult };
 
 const { values } = parseArgs({
   options: {
-    jobs: { type: "string", default: Object.keys(SENDS).join(",") },
+    jobs: { type: "string", default: "plain,results" },
     seconds: { type: "string", default: "10" },
     "warm-up": { type: "string", default: "3" },
     rounds: { type: "string", default: "5" },
@@ -118,6 +119,11 @@ async function takeTurns(servers: ReadonlyMap<Subject, LoadedServer>, seconds: n
     for (const meter of meters.values()) await meter.runTurn();
   }
   return new Map([...meters].map(([subject, meter]) => [subject, meter.read()]));
+}
+
+function sendWithId(system: JobSystem, job: Job): Promise<unknown> {
+  if (system.sendWithId === undefined) throw new Error("only PicoMQ has ids; use --only pico");
+  return system.sendWithId(job);
 }
 
 async function sendAndCheckResult({ sendForResult }: JobSystem, job: Job): Promise<void> {

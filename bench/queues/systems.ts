@@ -40,6 +40,8 @@ export interface JobSystem extends AsyncDisposable {
   readonly node?: BenchNode;
   /** Resolves once the server has accepted the job. */
   readonly send: (job: Job) => Promise<unknown>;
+  /** Like `send`, with an id that drops repeats. Only PicoMQ has it. */
+  readonly sendWithId?: (job: Job) => Promise<unknown>;
   /** Resolves with what the handler returns. Absent if the system cannot wait for that. */
   readonly sendForResult?: (job: Job) => Promise<unknown>;
   sendMany(jobs: readonly Job[]): Promise<unknown>;
@@ -134,6 +136,7 @@ export async function startPico({ checkout, executable, fromSource, wal }: PicoO
     serverPid: cluster.first.server.pid,
     node: cluster.first,
     send: (job) => queue.send(job),
+    sendWithId: (job) => queue.send(job, { id: `order-${job.id}` }),
     sendForResult: async (job) => queue.job(await queue.send(job, { output: true })).result(),
     sendMany: (jobs) => Promise.all(jobs.map((job) => queue.send(job))),
     sendManyWithResults: (jobs) => Promise.all(jobs.map((job) => queue.send(job, { output: true }))),

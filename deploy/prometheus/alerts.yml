@@ -455,6 +455,16 @@ groups:
           remedy: At the limit it starts no new jobs. Give the nodes more memory. If they already have 2 GiB, also send new jobs to a queue on another node.
           runbook: docs/operate/recovery/delivery-alerts.md#picoqueuemanysleepers
 
+      - alert: PicoQueueManyIds
+        expr: max by (queue) (pico_queue_unfinished_ids{job="picomq"} / pico_queue_unfinished_ids_limit{job="picomq"}) >= 0.8
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queue {{ $labels.queue }} has used {{ $value | humanizePercentage }} of its room for the ids of unfinished jobs."
+          remedy: Beyond the limit, duplicates may run and lookups by id fail. Give the nodes more memory. If they already have 2 GiB, also send new jobs to a queue on another node.
+          runbook: docs/operate/recovery/delivery-alerts.md#picoqueuemanyids
+
       - alert: PicoQueueBehind
         expr: max by (queue) (pico_queue_oldest_age_seconds{job="picomq"}) > 3600
         for: 5m

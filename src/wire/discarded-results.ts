@@ -7,7 +7,7 @@ export const KEEP_REASONS = ["unfinished", "parents", "finished_jobs", "duplicat
  * - `unfinished`: their jobs can still run or be redriven.
  * - `parents`: a parent job has yet to copy them.
  * - `finished_jobs`: the stream of finished jobs has yet to get them.
- * - `duplicates`: their jobs were sent with an id within `deduplicationMs`, so a repeated send would ask for them.
+ * - `duplicates`: their jobs have an id and have ended within `deduplicationMs`, so a repeated send would ask for them.
  * - `unavailable`: they could not be checked or moved at that moment.
  */
 export type KeepReason = (typeof KEEP_REASONS)[number];

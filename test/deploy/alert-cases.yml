@@ -294,6 +294,20 @@ tests:
         exp_samples:
           - { labels: '{queue="growing"}', value: 1 }
 
+  - name: the alert on ids comes before their limit
+    interval: 1m
+    input_series:
+      - { series: 'pico_queue_unfinished_ids{job="picomq", instance="a", queue="growing"}', values: 750000+10000x10 }
+      - { series: 'pico_queue_unfinished_ids_limit{job="picomq", instance="a", queue="growing"}', values: 1000000x10 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="PicoQueueManyIds"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (queue) (ALERTS{alertname="PicoQueueManyIds", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{queue="growing"}', value: 1 }
+
   - name: the alert on kept bytes names the group that is behind
     interval: 1m
     input_series:

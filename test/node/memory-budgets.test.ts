@@ -47,9 +47,12 @@ test("a queue keeps to its budgets of ids and of leased jobs", async () => {
   await using cluster = new PayloadCluster();
   cluster.budgets = { ...AMPLE_BUDGETS, queueIds: 2, queueEntries: 5 };
   const queue = await QueueRequests.create(cluster);
-  await queue.sendAll([..."abccadef"].map((id) => ({ body: id, headers: [{ name: "pico-message-id", value: id }] })));
+  const send = (ids: string) => queue.sendAll([...ids].map((id) => ({ body: id, headers: [{ name: "pico-message-id", value: id }] })));
+  await send("abc");
+  await queue.settle({ ack: (await queue.receive()).map(({ receipt }) => receipt) });
+  await send("cadefgh");
   // The second "c" is a duplicate, but the first "a" has been forgotten.
-  expect(bodiesOf(await queue.receive({ max: 5 }))).toEqual([..."abcad"]);
+  expect(bodiesOf(await queue.receive({ max: 5 }))).toEqual([..."adefg"]);
   expect((await queue.call("GET", "")).stalled).toStartWith("5 messages are leased");
 });
 

@@ -88,18 +88,28 @@ describeOnPostgres("a node with an outbox", (server) => {
     expect(shown.join() + Bun.inspect(lines, { depth: 10 })).not.toContain(POSTGRES_PASSWORD.replace(/\W+$/, ""));
   });
 
-  test("drops a job for its id only if the rows were created within the window, although they arrive together", async () => {
+  test("an id leads to its row's job, and drops a row that comes while that is unfinished, or was created within its window", async () => {
     await using application = await Application.create(server());
     await using node = await MemoryNode.start(outboxOf(application.url));
     const queue = new PicoClient({ url: node.pico }).queue<number>("emails");
-    await queue.create({ deduplicationMs: 60_000 });
-    await application.sql`
-      INSERT INTO pico_outbox (stream, body, headers, created_at)
-      SELECT '/emails', minutes, '{"pico-message-id": "a"}', now() - minutes * interval '1 minute' FROM unnest('{9, 8.5, 4, -60, -90}'::float8[]) minutes`;
-    await drained(application);
+    await queue.create({ deduplicationMs: 600_000 });
+    /** Each job's value is its age in minutes. */
+    const insert = async (ages: string): Promise<void> => {
+      await application.sql`
+        INSERT INTO pico_outbox (stream, body, headers, created_at)
+        SELECT '/emails', minutes, '{"pico-message-id": "a"}', now() - minutes * interval '1 minute'
+        FROM unnest(${ages}::text::float8[]) minutes`;
+      await drained(application);
+    };
     const delivered: number[] = [];
-    await queue.work((message) => delivered.push(message.json()), { untilEmpty: true });
-    expect(delivered.sort((left, right) => right - left)).toEqual([9, 4, -60]);
+    const work = () => queue.work((message) => delivered.push(message.json()), { untilEmpty: true });
+    await insert("{30, 29, 4, -60}");
+    const { ref } = await (await fetch(`${node.pico}/_sys/queues/emails/ref?id=a`)).json();
+    expect((await queue.job(ref).describe()).message?.json()).toBe(30);
+    await work();
+    await insert("{35, 0, 90}");
+    await work();
+    expect(delivered).toEqual([30, 90]);
   });
 
   test("reports a row that every scan finds and no round can load as its problem, until that ends", async () => {

@@ -102,7 +102,7 @@ export function openSendDialog(name, { isFair }, onSent) {
     formats,
     field("Body", body),
     field("Key (optional)", key),
-    field("Id (optional)", id, "The job is dropped if one with this id was sent recently."),
+    field("Id (optional)", id, "The job is dropped if one with this id is unfinished, or has just ended."),
     field("Delay in seconds (optional)", delay),
     isFair && field("Priority (optional)", priority, `From -${PRIORITY_MAX} to ${PRIORITY_MAX}. Higher goes first.`),
     checkboxRow(output, "Store its progress and result"),

@@ -6,6 +6,7 @@ import { setupIn } from "../../../src/node/ops/backup/core/setup.ts";
 import { startKafkaCluster, startKafkaNode } from "../../api/kafka/support/nodes.ts";
 import { RawProducer } from "../../api/kafka/transactions/producer.ts";
 import { readBlocks } from "../../docs/recovery/support/blocks.ts";
+import type { JsonMessage } from "../../services/queues/queue-requests.ts";
 import { eventually } from "../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { remedyOf, Server } from "./servers.ts";
@@ -175,10 +176,8 @@ test.each([
     const [data, archive] = [join(folder.path, "data"), join(folder.path, "archive")];
     await using node = await startKafkaNode(setupIn(data, "picomq"));
     const server = new Server(node.http.pico);
-    await server.json("PUT", "/_sys/queues/mail", { deduplicationMs: 200, trim: trims });
-    // The id is used again after its window, so both jobs must run, although the copy appends them together.
+    await server.json("PUT", "/_sys/queues/mail", { deduplicationMs: 0, trim: trims });
     await server.json("POST", "/_sys/queues/mail/messages", { body: "monday", id: "digest" });
-    await Bun.sleep(300);
     await server.json("POST", "/_sys/queues/mail/messages", { body: "tuesday", id: "digest" });
     await server.json("POST", "/_sys/queues/mail/messages", { body: "plain" });
     await server.succeed("backup", "--data-dir", data, "--to", archive);
@@ -188,8 +187,11 @@ test.each([
 
     const { exitCode, errors } = await server.pico(["copy", "/mail", "--from", archive, "--append"]);
     expect([exitCode, errors.includes("would store them twice")]).toEqual(trims ? [0, false] : [1, true]);
-    const { messages } = (await server.json("POST", "/_sys/queues/mail/receive", { max: 9 })) as { messages: { body: string }[] };
+    const { messages } = (await server.json("POST", "/_sys/queues/mail/receive", { max: 9 })) as { messages: JsonMessage[] };
     expect(messages.map(({ body }) => body).sort()).toEqual(restored.toSorted());
+    // With the time of its first send, a job does not repeat one that has ended with its id since.
+    const monday = messages.find(({ body }) => body === "monday");
+    if (trims) expect(monday.headers.at(-1).name).toBe("pico-created-at");
   },
   TEST_MS_MAX,
 );

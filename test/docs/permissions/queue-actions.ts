@@ -244,6 +244,7 @@ export const QUEUE_ACTIONS: Actions = {
     ways: {
       "HTTP, list": request("GET", "/messages?state=ready"),
       "HTTP, one": request("GET", "/messages/{ref}"),
+      "HTTP, by id": request("GET", "/ref?id=a"),
       client: (caller, scene) => Promise.all([Array.fromAsync(queueOf(caller, scene).jobs()), jobOf(caller, scene).describe()]),
       "pico queue jobs": command("jobs", "--state", "done"),
       "pico queue job": command("job", "{ref}"),

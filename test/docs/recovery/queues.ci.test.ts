@@ -7,7 +7,6 @@ import { RUNBOOK_MS_MAX, type Runbook, rehearseSections } from "./support/runboo
 import { startWorkflow, workUntilAsleep } from "./support/workflow.ts";
 
 const REUSED_ID = { "pico-message-id": "digest" };
-const WINDOW_MS = 1000;
 
 /** Makes the generation that the page passes to `--at`. */
 async function backUpBeforeAccident(machine: Machine): Promise<void> {
@@ -15,10 +14,9 @@ async function backUpBeforeAccident(machine: Machine): Promise<void> {
   machine.alias("2030-01-31T03:00:00.412Z", /as of (\S+)/.exec(output)?.[1] ?? "");
 }
 
-/** Sends two jobs with one id, too far apart to be duplicates in a queue with a window of `WINDOW_MS`. */
+/** Sends two jobs with one id. Both can be unfinished only in a queue that drops no duplicates. */
 async function sendWithReusedId(machine: Machine, source: string, first: string, second: string): Promise<void> {
   await machine.request("POST", source, first, REUSED_ID);
-  await Bun.sleep(WINDOW_MS + 100);
   await machine.request("POST", source, second, REUSED_ID);
 }
 
@@ -53,7 +51,7 @@ test(
       ["audit-log", "choose-backup", "bring-jobs-back", "from-backup", "from-source"],
       async (runbook, machine) => {
         await machine.startNode();
-        await machine.succeed(`pico queue create emails --deduplication ${WINDOW_MS}ms`);
+        await machine.succeed("pico queue create emails --deduplication 0");
         await sendWithReusedId(machine, "/emails", "email 0", "email 1");
         await backUpBeforeAccident(machine);
         await machine.request("POST", "/emails", "an email that is in no backup");
@@ -67,7 +65,7 @@ test(
         expect(await listJobs(machine, "emails")).toBe("ready\tsent since the purge\nready\temail 0\nready\temail 1\n");
 
         await machine.append("/invoices", "finished long ago");
-        await machine.succeed(`pico queue create invoices --source /invoices --trim off --deduplication ${WINDOW_MS}ms`);
+        await machine.succeed("pico queue create invoices --source /invoices --trim off --deduplication 0");
         await sendWithReusedId(machine, "/invoices", "invoice 1", "invoice 2");
         await machine.request("POST", "/_sys/queues/invoices/purge");
         await machine.append("/invoices", "sent since the purge");

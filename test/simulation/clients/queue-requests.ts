@@ -52,6 +52,12 @@ export class QueueRequests {
     sent.isStored ||= response.kind === "value";
   }
 
+  /** Call it for a message that is stored with an id. */
+  async lookUpId(sent: SentMessage): Promise<void> {
+    const response = await this.ask("find by id", ` ${sent.label}`, (queues) => queues.jobs(this.names.queue).findById(sent.label));
+    if (response.kind === "value") this.checker.sawIdLookup(sent, response.value);
+  }
+
   /** Returns whether the schedule is known to be stored. */
   async schedule(everyMs: number): Promise<boolean> {
     const schedule = { name: "tick", timing: { everyMs }, record: { key: null, headers: [], body: utf8Encoder.encode("tick") } };

@@ -109,6 +109,7 @@ const COMMON_KINDS: readonly string[] = [
   "queue retry of a delayed job",
   "queue delivers a delayed message",
   "queue gets a duplicate",
+  "queue finds a job by its id",
   "queue ingests a job early",
   "queue ack stale",
   "queue gives back a lost delivery",

@@ -31,7 +31,7 @@ export const picoAppendHeaders = compileFields(
     [PICO_HEADERS.contentType]: TextField("The content type of a stream that a batch creates."),
     [PICO_HEADERS.key]: TextField("Key of the record."),
     [PICO_HEADERS.delayMs]: U64Field("Queues deliver the record no sooner than this many milliseconds from now, at most 30 days."),
-    [PICO_HEADERS.messageId]: TextField("Queues drop the record if one with the same id was sent shortly before it."),
+    [PICO_HEADERS.messageId]: TextField("Queues drop the record if a job with the same id is unfinished, or has just ended."),
     [PICO_HEADERS.priority]: TextField("An integer from -100 to 100. Fair queues deliver records with a higher one first."),
   }),
 );

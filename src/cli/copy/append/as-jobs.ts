@@ -172,7 +172,7 @@ export function withoutRerunHeader(record: JsonRecord): JsonRecord {
   return record.headers === undefined ? record : { ...record, headers: record.headers.filter(({ name }) => name !== RERUN_HEADER) };
 }
 
-/** Makes a job's id count from its first send. With the copy's append time, jobs that used one id days apart would be duplicates. */
+/** Makes a job's id count from its first send. With the copy's append time, it would repeat a job that has just ended with that id. */
 export function withCreationTime(record: JsonRecord): JsonRecord {
   const { headers = [] } = record;
   const last = headers.findLast(({ name }) => name === MESSAGE_HEADERS.messageId || name === MESSAGE_HEADERS.createdAt);

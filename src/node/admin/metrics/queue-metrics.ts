@@ -32,6 +32,12 @@ export const QUEUE_METRICS: readonly MetricDefinition[] = [
   perQueue("pico_queue_lost_messages", "Messages that were removed from a queue's source before they were settled", ({ lost }) => lost),
   perQueue("pico_queue_sleepers", "Jobs of a queue that sleep or wait for a retry", ({ sleepers = 0 }) => sleepers),
   perQueue("pico_queue_sleepers_limit", "Number of sleepers at which a queue takes no new jobs", ({ sleepersMax = 0 }) => sleepersMax),
+  perQueue("pico_queue_unfinished_ids", "Unfinished jobs with an id that a queue has read", ({ unfinishedIds = 0 }) => unfinishedIds),
+  perQueue(
+    "pico_queue_unfinished_ids_limit",
+    "Number of unfinished jobs whose ids a queue can keep",
+    ({ unfinishedIdsMax = 0 }) => unfinishedIdsMax,
+  ),
   perQueue("pico_queue_stalled", "1 if a queue cannot take messages or store dead letters", ({ stalled }) => Number(stalled !== null)),
   perQueue(
     "pico_queue_held_bytes",

@@ -100,6 +100,8 @@ async function countJobs(core: Core, deadLetters: DeadLetters): Promise<Counts> 
     runnable: runnable === 0 && opensKeySoon(core) ? 1 : runnable,
     sleepers: state.entries.sleeperCount,
     sleepersMax: state.sleepersMax,
+    unfinishedIds: state.unfinishedIds.size,
+    unfinishedIdsMax: state.unfinishedIds.sizeMax,
     dead,
     lost: state.totals.lost,
     held: retainedJobs,

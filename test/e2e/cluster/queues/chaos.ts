@@ -158,7 +158,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     if (seconds >= UPKEEP_SECONDS_MIN) {
       await untilRecovered("the source is thinned", () => whileRecovering("the source is read", sleepers.isSourceThinned()));
     }
-    verdicts.judge("sleeping jobs keep their references and values", await whileRecovering("the sleepers wake", sleepers.wake()));
+    verdicts.judge("sleeping jobs keep their references, ids and values", await whileRecovering("the sleepers wake", sleepers.wake()));
     sent[sleepers.queueName]?.push(...sleepers.sent);
     const limitProblems = await whileRecovering("the tenants' limits are checked", tenants.checkLimits());
     console.log(`${TENANT_QUEUE}: ${tenants.deliveryCount} deliveries under the limit`);

@@ -12,6 +12,7 @@ const FINISHED_LEFT_PER_SLEEPER = 4;
 export class Sleepers {
   readonly sent: SentJob[] = [];
   readonly #queue: PicoQueue<Job>;
+  readonly #idProblems: string[] = [];
 
   constructor(
     private readonly client: PicoClient,
@@ -23,9 +24,18 @@ export class Sleepers {
   async send(stopping: AbortSignal): Promise<void> {
     while (!stopping.aborted) {
       const job = { key: `sleeper ${this.sent.length}`, number: 0 };
-      this.sent.push({ ...job, ref: await this.#queue.send(job, { delayMs: DELAY_MS }) });
+      this.sent.push({ ...job, ref: await this.#queue.send(job, { id: job.key, delayMs: DELAY_MS }) });
+      // The middle job is older each time, so its lookup follows more and more faults.
+      await this.#checkId(this.sent[Math.floor(this.sent.length / 2)]);
       await Bun.sleep(SEND_PAUSE_MS);
     }
+  }
+
+  async #checkId(sent: SentJob | undefined): Promise<void> {
+    if (sent === undefined) return;
+    const { state, message } = await this.#queue.job({ id: sent.key }).describe();
+    const key = message?.json().key;
+    if (state !== "delayed" || key !== sent.key) this.#idProblems.push(`the id of ${sent.key} leads to ${key}, which is ${state}`);
   }
 
   async isSourceThinned(): Promise<boolean> {
@@ -33,9 +43,10 @@ export class Sleepers {
     return records.length - this.sent.length <= Math.max(FINISHED_LEFT_MIN, FINISHED_LEFT_PER_SLEEPER * this.sent.length);
   }
 
-  /** Looks each job up by its reference, and lets it run. Returns the problems. */
+  /** Looks each job up by its reference and by its id, and lets it run. Returns the problems. */
   async wake(): Promise<string[]> {
-    const problems: string[] = [];
+    for (const sent of this.sent) await this.#checkId(sent);
+    const problems = [...this.#idProblems];
     for (const { ref, ...job } of this.sent) {
       const { state, message } = await this.#queue.job(ref).describe();
       const value = message?.json();

@@ -9,7 +9,7 @@ const LATE_MS = 600_000;
 const UNENDED = Number.POSITIVE_INFINITY;
 
 export class IdModel {
-  /** For each id that a sender has given, the `job` that took it last, with `endedAtMs`, `isDead` and `isFromOutbox`. */
+  /** For each id that a sender has given, the `job` that took it last, with `createdAtMs`, `endedAtMs`, `isDead` and `isFromOutbox`. */
   #taken = new Map();
   /** A copy also has an id of its own, which drops a repeat of the move for a window from its send. */
   #copies = new Map();
@@ -32,15 +32,18 @@ export class IdModel {
     }
     const taken = this.#taken.get(job.id);
     if (taken === undefined || this.#windowMs === 0) return undefined;
+    if (job.origin.timestamp < taken.endedAtMs) return taken.job;
     const untilMs = taken.endedAtMs + this.#windowMs;
-    return job.createdAtMs < untilMs && job.origin.timestamp < untilMs + (taken.isFromOutbox ? LATE_MS : 0) ? taken.job : undefined;
+    const isCreatedInTime = taken.createdAtMs - this.#windowMs < job.createdAtMs && job.createdAtMs < untilMs;
+    return isCreatedInTime && job.origin.timestamp < untilMs + (taken.isFromOutbox ? LATE_MS : 0) ? taken.job : undefined;
   }
 
   /** Call it for a new job that is no duplicate. */
   take(job) {
     const { headers, timestamp } = job.origin;
     if (!isCopy(job)) {
-      if (job.id !== null) this.#taken.set(job.id, { job, endedAtMs: UNENDED, isFromOutbox: "pico-created-at" in headers });
+      const isFromOutbox = "pico-created-at" in headers;
+      if (job.id !== null) this.#taken.set(job.id, { job, createdAtMs: job.createdAtMs, endedAtMs: UNENDED, isFromOutbox });
       return;
     }
     this.#copies.set(job.id, job);
@@ -56,7 +59,7 @@ export class IdModel {
     if (id === null) return;
     const taken = this.#taken.get(id);
     job.hasLostId = taken !== undefined && !isSameJob(taken.job) && atMs < taken.endedAtMs + this.#windowMs;
-    if (!job.hasLostId) this.#taken.set(id, { job, endedAtMs: UNENDED, isFromOutbox: false });
+    if (!job.hasLostId) this.#taken.set(id, { job, createdAtMs: job.origin.timestamp, endedAtMs: UNENDED, isFromOutbox: false });
   }
 
   /** A death is an end. Whatever happens to the dead letter later does not begin another window. */

@@ -46,13 +46,26 @@ test("jobs that are suspected of crashing their worker take turns with the other
 });
 
 test("the count of ids and names that were forgotten early goes on", async () => {
-  using stage = await Stage.start({ budgets: { ...AMPLE_BUDGETS, queueIds: 2 } });
+  using stage = await Stage.start({ budgets: { ...AMPLE_BUDGETS, queueIds: 2, queueUnfinishedIds: 2 } });
   const queue = await stage.create();
   for (const name of "abc") await queue.send({ id: name, unique: name });
-  // The third job displaces the oldest id, and both earlier names.
+  // The third job finds no room for its id, and displaces both earlier names.
   expect(await queue.call("GET", "")).toMatchObject({ forgottenIds: 3 });
   await stage.unloadAll();
   expect(await queue.call("GET", "")).toMatchObject({ forgottenIds: 3 });
+});
+
+test("a job keeps its id while its queue is unloaded", async () => {
+  using stage = await Stage.start();
+  const queue = await stage.create({ deduplicationMs: 1000 });
+  const job = await queue.start({ id: "a" });
+  await queue.snooze(job);
+  await stage.pass(3 * UPKEEP_MS);
+  await stage.unloadAll();
+  expect(await queue.call("GET", "/ref?id=a")).toEqual({ ref: job.ref });
+  const repeat = await queue.send({ id: "a" });
+  await stage.unloadAll();
+  expect(await queue.call("GET", `/messages/${repeat}`)).toMatchObject({ duplicateOf: job.ref });
 });
 
 test("a queue that records its finished jobs sets its must-run flag once, and not at each load", async () => {

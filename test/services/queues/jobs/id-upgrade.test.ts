@@ -1,0 +1,98 @@
+/** Ids while an older node is live, and at the switch to the new rule. `id-upgrade.long.test.ts` has data of the real release. */
+import { expect, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
+import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
+import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
+import { Records } from "../../../../src/services/queues/core/records.ts";
+import { queueStreamName } from "../../../../src/services/queues/definitions/queue-service.ts";
+import { patchMethod } from "../../../simulation/variants/patch-method.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
+import { JobRequests } from "../job-requests.ts";
+import { deadJob } from "../recovery/dead-jobs.ts";
+
+const WINDOW_MS = 1000;
+const DAY_MS = 24 * HOUR_MS;
+
+async function startBesideOlderNode(cluster: PayloadCluster): Promise<JobRequests> {
+  await cluster.start(2, FLOOR_VERSION);
+  return JobRequests.create(cluster, { deduplicationMs: WINDOW_MS, leaseMs: HOUR_MS });
+}
+
+async function upgrade({ cluster, node }: JobRequests): Promise<void> {
+  await cluster.clock.advance(10);
+  await cluster.start(2);
+  await cluster.during(eventually(async () => node.core.metadata.view.commandVersion === COMMAND_VERSION));
+}
+
+async function storedRecords({ node }: JobRequests) {
+  const { slices } = await node.core.streams.read({ name: queueStreamName("jobs"), from: "start", recordsMax: 0, bytesMax: 4_000_000 });
+  const bodies = slices.flatMap(({ batch, from, to }) => Array.from(batch.records(from).take(to - from), ({ body }) => body));
+  return bodies.map((body) => JSON.parse(Buffer.from(body).toString()));
+}
+
+test("jobs from before the switch keep the old rule, and then hold their ids", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await startBesideOlderNode(cluster);
+  const dead = await deadJob(queue, [], { id: "dead" });
+  await queue.post({ id: "running" });
+  const running = await queue.receiveOne();
+  const earlier = await queue.post({ id: "twice", delayMs: DAY_MS });
+  await cluster.clock.advance(25_000);
+  const later = await queue.post({ id: "twice", delayMs: DAY_MS });
+  expect(await queue.fates(earlier, later)).toEqual(["delayed", "delayed"]);
+  expect(await queue.errorOf("GET", "/ref?id=twice")).toStartWith("503 the lookup of a job by its id cannot be used yet: node 2");
+  const written = await storedRecords(queue);
+  expect(written.filter((record) => record.version !== 8 || record.unfinishedIds || record.config?.idIndex)).toEqual([]);
+
+  await cluster.clock.advance(2 * WINDOW_MS);
+  const unread = await queue.post({ id: "running" });
+  const invalid = await queue.post({ id: "corrected", headers: [{ name: "pico-deliver-at", value: "soon" }] });
+  const corrected = await queue.post({ id: "corrected" });
+  await upgrade(queue);
+  const repeat = await queue.post({ id: "twice" });
+  expect(await queue.fates(running.ref, unread, invalid, corrected, repeat)).toEqual(["leased", "ready", "dead", "ready", "duplicate"]);
+  expect((await storedRecords(queue)).at(-1).version).toBe(9);
+  queue = await queue.restart();
+  const refs = await Promise.all(["dead", "running", "twice", "unknown"].map((id) => queue.refOf(id)));
+  expect(refs).toEqual([dead.ref, unread, later, null]);
+  await queue.cancel(later);
+  expect(await queue.refOf("twice")).toBe(earlier);
+});
+
+test("while the ids cannot be read, the source waits and a lookup fails, and after a crash the queue reads only the rest", async () => {
+  const jobCount = 12_000;
+  await using cluster = new PayloadCluster();
+  let queue = await startBesideOlderNode(cluster);
+  const dueAt = { name: "pico-deliver-at", value: String(cluster.clock.nowMs() + DAY_MS) };
+  for (let first = 0; first < jobCount; first += 1000) {
+    const ids = Array.from({ length: 1000 }, (_, at) => ({ name: "pico-message-id", value: `job-${first + at}` }));
+    await queue.sendAll(ids.map((id) => ({ body: "a", headers: [dueAt, id] })));
+  }
+  expect(await queue.describe()).toMatchObject({ delayed: jobCount });
+
+  let readCount = 0;
+  let readableCount = 11_000;
+  using stack = new DisposableStack();
+  stack.defer(
+    patchMethod(Records.prototype, "loadForEntries", (load) => {
+      return async function (positions) {
+        if (positions.some(({ offset }) => offset >= readableCount)) throw unavailable("the store is down");
+        readCount += positions.length;
+        return load.call(this, positions);
+      };
+    }),
+  );
+  await upgrade(queue);
+  const repeat = await queue.post({ id: `job-${jobCount - 1}` });
+  expect((await cluster.during(queue.describe())).stalled).toContain("the store is down");
+  expect(await queue.errorOf("GET", `/ref?id=job-${jobCount - 1}`)).toStartWith("503 the queue starts no new jobs until it has read");
+  expect(await queue.refsReceived()).toEqual([]);
+
+  readCount = 0;
+  queue = await queue.restart();
+  readableCount = jobCount;
+  const last = await queue.refOf(`job-${jobCount - 1}`);
+  expect(await queue.job(repeat)).toMatchObject({ duplicateOf: last });
+  expect([await queue.job(await queue.refOf("job-0")), readCount]).toMatchObject([{ seq: 0 }, jobCount - 11_000]);
+});
