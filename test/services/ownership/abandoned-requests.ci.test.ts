@@ -13,6 +13,7 @@ import { buildSqsListener } from "../../../src/node/sqs.ts";
 import type { Route } from "../../../src/services/ownership/router.ts";
 import { queueStreamName } from "../../../src/services/queues/definitions/queue-service.ts";
 import { textHeader } from "../../../src/services/queues/definitions/record-headers.ts";
+import { retryTagOf } from "../../../src/services/queues/jobs/retry-tag.ts";
 import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../src/wire/jobs.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -32,6 +33,7 @@ interface Scene {
   readonly name: string;
   readonly receipt: string;
   readonly deadRef: string;
+  readonly deadTag: string;
   readonly leasedRef: string;
   readonly delayedRef: string;
   /** A time just after the scene was built. */
@@ -63,6 +65,10 @@ function addWait({ queues }: NodeCore, name: string, { leasedRef, receipt }: Pic
   return queues
     .jobs(name)
     .exchangeSteps(leasedRef, { receipt, from: 0, step: { type: "wait", name: "approval", value: null, ms: HOUR_MS } });
+}
+
+function redriveCursorOf(queue: string, ref: string, tag: string): string {
+  return JSON.stringify({ root: { ref, tag }, retries: [{ queue, jobs: [{ ref, tag }] }], walk: null });
 }
 
 function limitKeys({ queues }: NodeCore, name: string): Promise<unknown> {
@@ -100,6 +106,7 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/messages/{ref}/cancel`, query: "?state=delayed", ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/retry`, ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/redrive`, ref: "deadRef" },
+  { request: `POST ${QUEUE}/family-redrive`, input: ({ name, deadRef: ref, deadTag: tag }) => ({ cursor: redriveCursorOf(name, ref, tag) }) },
   { request: `POST ${QUEUE}/messages/{ref}/rerun`, ref: "deadRef", input: () => ({}) },
   { request: `POST ${QUEUE}/retries`, input: ({ delayedRef }) => ({ requests: [{ ref: delayedRef, tag: "delayed-0" }] }) },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
@@ -135,7 +142,7 @@ const ROWS: readonly Row[] = [
 ];
 
 /** They store nothing, except for `CreateQueue`, which waits for an owner only if the queue exists. */
-const HARMLESS = /^(GET |Get|List|AddPermission$|RemovePermission$|CreateQueue$)|\/(locate|results|withheld)$/;
+const HARMLESS = /^(GET |Get|List|AddPermission$|RemovePermission$|CreateQueue$)|\/(locate|results|withheld|abandoned)$/;
 
 async function createScene(core: NodeCore, name: string, { prepare }: Row): Promise<Scene> {
   const { queues } = core;
@@ -155,7 +162,9 @@ async function createScene(core: NodeCore, name: string, { prepare }: Row): Prom
   await send([]);
   const delayedRef = await send(queues.messageHeaders(HOUR_MS, null));
   await prepare?.(core, name, { leasedRef, receipt });
-  return { name, receipt, deadRef, leasedRef, delayedRef, builtByMs: Math.floor(core.metadata.databaseNowMs()) + 1000 };
+  await queues.deadLetters(name, null, 1);
+  const deadTag = retryTagOf(await queues.jobs(name).find(deadRef));
+  return { name, receipt, deadRef, deadTag, leasedRef, delayedRef, builtByMs: Math.floor(core.metadata.databaseNowMs()) + 1000 };
 }
 
 async function stateOf({ queues, metadata }: NodeCore, { name, leasedRef }: Scene): Promise<string> {

@@ -115,7 +115,7 @@ test("a parent that succeeds after its child's death cancels the redriven child 
   const child = await children.start({ output: true, headers: [{ name: "pico-parent", value: parent.ref }] });
   await parents.storeStep(parent, { type: "call", name: "work", value: { queue: "children", refs: [child.ref] } });
   await children.settle({ reject: [{ receipt: child.receipt, error: "bad" }] });
-  await children.call("POST", "/redrive");
+  await children.call("POST", `/messages/${child.ref}/retry`);
   await stage.pass(1000);
   await parents.settle({ ack: [parent.receipt] });
   expect(await children.call("GET", `/messages/${child.ref}`)).toMatchObject({ outcome: "cancelled" });

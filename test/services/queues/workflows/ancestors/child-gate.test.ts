@@ -229,7 +229,7 @@ test("if a dead parent is trimmed before a backlog, its redriven child starts at
   for (let count = 0; count < 20; count++) await parents.send();
   await stage.trim("/parents/dead", 1);
   await pass(UPKEEP_MS);
-  await children.call("POST", "/redrive");
+  await children.call("POST", `/messages/${refs[0]}/retry`);
   expect(await refsReceived(children)).toEqual([refs[0]]);
   await pass(1000);
   expect([await fateOf(children, refs[0]), await fateOf(children, refs[1])]).toEqual(["leased", "cancelled"]);

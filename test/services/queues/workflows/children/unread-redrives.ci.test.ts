@@ -1,6 +1,7 @@
 /** A redriven child has no entry while its queue has too many ready jobs to read ahead. The time of its redrive still decides its cancel. */
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { Intake } from "../../../../../src/services/queues/core/intake/intake.ts";
+import { AbandonedChildren } from "../../../../../src/services/queues/workflows/ancestors/abandoned-children.ts";
 import { ChildCanceller } from "../../../../../src/services/queues/workflows/children/child-canceller.ts";
 import { Family } from "./family.ts";
 
@@ -13,7 +14,7 @@ function stopReading(): Disposable {
 
 test("a child that was redriven before a restart is cancelled with its parent after it", async () => {
   await using family = await Family.create();
-  const parent = await family.calling();
+  const parent = await family.waiting();
   await family.children.rejectAll();
   await family.children.dead();
   using _ = stopReading();
@@ -36,6 +37,8 @@ test("of two redrives, only the one after the parent's end spares its child", as
   const parent = await family.calling([{}, {}]);
   const [first, second] = await children.receive({ max: 2 });
   using _ = stopReading();
+  // Stands for redrives that have asked about the parent just before its end.
+  using _asked = spyOn(AbandonedChildren.prototype, "check").mockImplementation(async (jobs) => jobs.map(() => false));
   async function redrive({ receipt }): Promise<void> {
     await children.settle({ reject: [{ receipt }] });
     expect(await children.call("POST", "/redrive", {})).toEqual({ redriven: 1 });
