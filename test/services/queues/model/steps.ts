@@ -142,6 +142,7 @@ export const STEPS = {
   },
 
   async redrive(session, { api, queue }) {
+    if (await hasAbandonedChildren(api, queue)) return;
     const response = await session.send(() => api.call("POST", "/redrive"));
     const count = queue.redrive();
     if (response !== null) expectEqual("the response to a redrive", queue.name, response.redriven, count);
@@ -187,6 +188,7 @@ export const STEPS = {
     if (world.queues.get("jobs").deadLetterQueue !== letters || session.setUp.letters !== "policy") return;
     // A message that has died a second time, in the dead-letter queue, no longer names its first queue.
     if (letters.unfinished.some(({ record, origin }) => record !== origin)) return;
+    if (await hasAbandonedChildren(session.api("jobs"), world.queues.get("jobs"))) return;
     await session.readWhatDependsOnReading();
     await session.api("letters").sqs("StartMessageMoveTask", { SourceArn: session.api("letters").arn });
     await node.jump(1000);
@@ -353,4 +355,10 @@ function reporting(membersOf) {
     expectEqual("the status of a report", job.name, response.status, status);
     if (status === "running") job.reportCount += 1;
   };
+}
+
+/** A bulk redrive skips those. The model has no rule for that, which `recovery/bulk-redrive.test.ts` covers. */
+async function hasAbandonedChildren(api, queue) {
+  const children = queue.inState("dead").filter(({ origin }) => origin.headers["pico-parent"] !== undefined);
+  return children.length > 0 && (await api.call("POST", "/abandoned", { refs: children.map(({ ref }) => ref) })).refs.length > 0;
 }
