@@ -91,6 +91,18 @@ def test_an_async_on_error_gets_the_errors_of_an_async_step(queue, job):
     assert reports == [(CarrierError, 1), (CarrierError, 2), (StepError, 1)]
 
 
+def test_a_step_does_not_wait_for_on_error_which_may_need_what_the_hook_holds(queue, job):
+    connection = threading.Lock()
+    reports = []
+
+    def on_error(error, job):
+        with connection:
+            reports.append(type(error))
+
+    queue.work(lambda job: job.step("ship", refuse), around=lambda job: connection, until_empty=True, on_error=on_error)
+    assert reports == [PermanentError, StepError]
+
+
 def test_the_log_has_a_warning_for_each_attempt_and_one_error_with_the_original_exception(queue, job, caplog):
     queue.work(lambda job: job.with_options(attempts_max=2).step("ship", fail), until_empty=True)
     assert [(record.levelname, record.exc_info[0]) for record in caplog.records] == [
@@ -467,6 +479,18 @@ def test_a_step_is_retried_beside_a_branch_that_goes_from_wait_to_wait(queue, jo
 
     queue.work(handler, until_empty=True)
     assert job.result() == [True, "yes"]
+
+
+def test_a_step_is_retried_if_the_handler_waits_for_it_again_after_a_reminder(queue, job):
+    async def handler(job):
+        shipping = asyncio.create_task(job.with_options(backoff=0.5).step_async("ship", lambda: job.attempt > 1 or fail()))
+        for name, seconds in [("reminder", 0), ("deadline", HOUR)]:
+            timer = asyncio.create_task(job.sleep_async(name, seconds))
+            await asyncio.wait([shipping, timer], return_when=asyncio.FIRST_COMPLETED)
+        return await shipping
+
+    queue.work(handler, until_empty=True)
+    assert job.result() is True
 
 
 def test_a_stop_event_ends_the_retries_with_a_stored_failure(queue, job):

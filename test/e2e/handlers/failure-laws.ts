@@ -63,7 +63,13 @@ export function forgottenFailures(history: History): string[] {
   const { events, succeededIn } = history;
   if (!currentOf(events).some(({ delivery }) => delivery === succeededIn)) return [];
   const hasValue = (name: string) => [...ofType(events, "effect"), ...(history.rerun?.kept ?? [])].some((each) => each.name === name);
-  const forgotten = stepsOf(history).filter(({ name, isForgotten }) => isForgotten && !hasValue(name));
+  // Python cannot tell whether anything has looked at the future of a thread, so a failure from before the handler's end counts as handled.
+  const hasThreads = events.some(({ ordering }) => ordering === "head start");
+  const endIndex = events.findIndex(({ type, delivery }) => type === "end" && delivery === succeededIn);
+  const earlierRuns = hasThreads ? ofType(events.slice(0, endIndex), "run") : [];
+  const hasFailedOnThread = ({ name, isPermanent, options }: Step) =>
+    earlierRuns.some((run) => run.name === name && (isPermanent || run.attempt >= options?.attemptsMax));
+  const forgotten = stepsOf(history).filter((step) => step.isForgotten && !hasValue(step.name) && !hasFailedOnThread(step));
   return forgotten.map(({ name }) => `the job succeeded although ${name} never did`);
 }
 

@@ -133,6 +133,11 @@ class Handling:
         if self._steps is not None and self._abandoned_for is None:
             self._steps.reopen_failures(error)
 
+    def wait_for_step_reports(self) -> None:
+        """Call it outside the hook. An `on_error` that raises for a step's error then stops the worker before the job's next delivery."""
+        if self._steps is not None:
+            self._steps.failure_reports.wait()
+
     def prepare_snooze(self) -> None:
         if self._steps is not None:
             self._steps.prepare_snooze()

@@ -6,20 +6,18 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
-import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
-from ..._concurrency.loops import Ending, in_thread
+from ..._concurrency.loops import Ending
 from ..._concurrency.variables import set_variable
 from ..._durations import Seconds
-from ..._errors import Halted, JobError, PermanentError, StepError
+from ..._errors import Halted, JobError, PermanentError
 from ..children.new_children import NewChildren
 from ..outcomes import only_error_of
-from . import checks, task_cancels, warnings
+from . import checks, retries, task_cancels, warnings
 from .attempts import StepAttempt, StepOptions, current_attempt
 from .calls import Call, CallType, ChildCall, Reply, Result, current_caller
 from .delivery import Delivery
@@ -34,70 +32,8 @@ class StepContext:
     delivery: Delivery
     guard: StepGuard
     options: StepOptions
-    #: Passes what a step's function has raised to `on_error`, and blocks until that has ended.
+    #: Passes what a step's function has raised to `on_error`.
     report_failure: Callable[[BaseException, StepAttempt], None]
-
-
-class _FunctionRun:
-    """Is entered around one attempt of a step. If the block raises, the call's next reply says what its caller gets."""
-
-    def __init__(self, context: StepContext, call: Call, attempt: StepAttempt) -> None:
-        self._context = context
-        self._call = call
-        self._attempt = attempt
-        self._outer = (current_step.get(), current_attempt.get())
-        #: What the function has raised, if that must be reported and stored.
-        self._error: BaseException | None = None
-
-    def __enter__(self) -> None:
-        set_variable(current_step, self._call)
-        set_variable(current_attempt, self._attempt)
-
-    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
-        outer_step, outer_attempt = self._outer
-        set_variable(current_step, outer_step)
-        set_variable(current_attempt, outer_attempt)
-        delivery = self._context.delivery
-        if isinstance(error, asyncio.CancelledError | GeneratorExit):
-            delivery.cancel(self._call)
-            return False
-        if isinstance(error, StepRefused):
-            delivery.refuse(self._call, error)
-        elif error is not None and (failed := delivery.note_failure(self._call, self._attempt, only_error_of(error))) is not None:
-            self._attempt = failed
-            self._error = only_error_of(error)
-        return True
-
-    def end(self) -> None:
-        if self._error is None:
-            return
-        # On this thread, `on_error` would share the handler's database connections.
-        reporting = threading.Thread(target=contextvars.copy_context().run, args=(self._report, self._error), daemon=True)
-        try:
-            reporting.start()
-            reporting.join()
-        finally:
-            self._store_failure()
-
-    async def end_async(self) -> None:
-        if self._error is not None:
-            try:
-                # A cancel must not abort the requests of `on_error`.
-                await asyncio.shield(in_thread(partial(self._report, self._error)))
-            except asyncio.CancelledError:
-                self._context.delivery.cancel(self._call)
-                raise
-            self._store_failure()
-
-    def _report(self, error: BaseException) -> None:
-        """The error of an inner step has been reported already."""
-        if not isinstance(error, StepError) and not self._call.options.is_stopped():
-            self._context.report_failure(error, self._attempt)
-
-    def _store_failure(self) -> None:
-        assert self._error is not None
-        self._context.delivery.store_failure(self._call, self._attempt, self._error)
-        self._error = None
 
 
 def step(context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
@@ -108,12 +44,10 @@ def step(context: StepContext, name: str, function: Callable[..., object], args:
         with _halting_if_refused(delivery, call):
             context.guard.check_inner_replay(name)
     while isinstance(reply, StepAttempt):
-        run = _FunctionRun(context, call, reply)
-        with run:
+        with _running_function(context, call, reply):
             with _guard_of(call, context.guard).around_step(name):
                 value = function(*args, **kwargs)
             _store_unless_awaitable(delivery, call, value)
-        run.end()
         reply = _next_reply(delivery, call)
     return _unwrap(reply)
 
@@ -123,21 +57,19 @@ async def step_async(
 ) -> Any:
     delivery = context.delivery
     call = _admit_step(context, name, asyncio.get_running_loop(), function)
-    with _watching_cancels(delivery, call):
+    with _watching_cancels(delivery, call), retries.watching_awaits(call, lambda: delivery.note_awaited(call)):
         reply = await _next_reply_async(delivery, call)
         if call.ancestors and _is_value(reply):
             with _halting_if_refused(delivery, call):
                 await context.guard.check_inner_replay_async(name)
         while isinstance(reply, StepAttempt):
-            run = _FunctionRun(context, call, reply)
-            with run:
+            with _running_function(context, call, reply):
                 async with _guard_of(call, context.guard).around_async_step(name):
                     if await _confirm_start(delivery, call):
                         value = _call_and_warn_if_slow(delivery, call, function, args, kwargs)
                         while inspect.isawaitable(value):
                             value = await value
                         delivery.store_value(call, value)
-            await run.end_async()
             reply = await _next_reply_async(delivery, call)
     return _unwrap(reply)
 
@@ -260,6 +192,27 @@ def _call_and_warn_if_slow(
         seconds = time.monotonic() - started_at
         if seconds >= warnings.BLOCKING_SECONDS and not inspect.iscoroutinefunction(function):
             delivery.note_blocked_loop(call, function, seconds)
+
+
+@contextlib.contextmanager
+def _running_function(context: StepContext, call: Call, attempt: StepAttempt) -> Iterator[None]:
+    """If the block raises, the call's next reply says what its caller gets."""
+    outer_step = current_step.get()
+    outer_attempt = current_attempt.get()
+    set_variable(current_step, call)
+    set_variable(current_attempt, attempt)
+    try:
+        yield
+    except (asyncio.CancelledError, GeneratorExit):
+        context.delivery.cancel(call)
+        raise
+    except StepRefused as refusal:
+        context.delivery.refuse(call, refusal)
+    except BaseException as error:
+        context.delivery.fail(call, attempt, only_error_of(error), context.report_failure)
+    finally:
+        set_variable(current_step, outer_step)
+        set_variable(current_attempt, outer_attempt)
 
 
 def _next_reply(delivery: Delivery, call: Call) -> Reply:

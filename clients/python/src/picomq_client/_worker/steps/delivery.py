@@ -24,13 +24,15 @@ import math
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 
-from ..._errors import Halted, PermanentError, PicoError, Snooze
+from ..._errors import Halted, PermanentError, PicoError, Snooze, StepError
 from ..._json import encode_json
 from ..outcomes import is_final, only_error_of
 from . import checks, phases, task_cancels
 from .attempts import StepAttempt
 from .calls import Call, ChildCall, current_caller
+from .failure_reports import FailureReports
 from .failures import find_unawaited
 from .scheduler import Scheduler
 from .state import DeliveryDeps, DeliveryState
@@ -38,6 +40,7 @@ from .state import DeliveryDeps, DeliveryState
 
 class Delivery:
     def __init__(self, deps: DeliveryDeps) -> None:
+        self.failure_reports = FailureReports()
         self._state = DeliveryState(deps, self._tick, self._end_request, self._end_calling)
         self._scheduler = Scheduler(self._state, self._tick)
         self._used_names: set[str] = set()
@@ -127,8 +130,8 @@ class Delivery:
                 state.warnings.note_value(call)
                 phases.store(state, call, "step", value=encoded, used=encode_json(state.used_by(call)))
 
-    def note_failure(self, call: Call, attempt: StepAttempt, error: BaseException) -> StepAttempt | None:
-        """Call it if a step's function has raised. Returns the failed attempt if the caller must pass that to `store_failure`."""
+    def fail(self, call: Call, attempt: StepAttempt, error: BaseException, report: Callable[[BaseException, StepAttempt], None]) -> None:
+        """Call it if a step's function has raised."""
         state = self._state
         with self._event():
             self._end_function(call)
@@ -148,17 +151,14 @@ class Delivery:
                 self._give_up(call)
                 call.reply(checks.handler_ended())
             else:
-                return replace(attempt, is_last=attempt.is_last or is_final(error) or call.options.is_stopped())
-            return None
-
-    def store_failure(self, call: Call, attempt: StepAttempt, error: BaseException) -> None:
-        with self._event():
-            # Its next attempt makes these calls again.
-            self._used_names.difference_update(call.inner_names)
-            if self._state.records.outcome_of(call.name) is None:
-                phases.store_failure(self._state, call, error, attempt.number, is_last=attempt.is_last)
-            else:
-                phases.look_up(self._state, call)
+                is_stopped = call.options.is_stopped()
+                attempt = replace(attempt, is_last=attempt.is_last or is_final(error) or is_stopped)
+                # The error of an inner step has been reported already.
+                if not isinstance(error, StepError) and not is_stopped:
+                    self.failure_reports.start(partial(report, error, attempt))
+                # Its next attempt makes these calls again.
+                self._used_names.difference_update(call.inner_names)
+                phases.store_failure(state, call, error, attempt.number, is_last=attempt.is_last)
 
     def refuse(self, call: Call, reason: BaseException) -> None:
         """Call it if a step's function must not run, or its stored value must not be used."""
@@ -194,6 +194,11 @@ class Delivery:
                 phases.send_although_cancelled(state, call)
             self._give_up(call)
             state.turns.note_awake(call)
+
+    def note_awaited(self, step: Call) -> None:
+        """Call it if the handler waits again for a step that was overtaken."""
+        with self._event():
+            step.overtaking = None
 
     def note_awake(self, call: Call) -> None:
         """Call it when a thread has taken its result. On a busy machine that can take long, which must not count as quiet."""

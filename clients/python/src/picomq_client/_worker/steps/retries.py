@@ -3,12 +3,16 @@
 A step that has lost a race must not be retried, or an order would be shipped after its refund. A task that is cancelled ends its retries.
 But threads cannot be cancelled, and `gather` leaves the siblings of a failed step running. So a step is *overtaken* by each wait, call or
 failure that ends beside it. If code outside the branches of that moment then goes on, the handler seems to have stopped waiting for the
-step, which is *held back* while that code has open calls.
+step, which is *held back* while that code has open calls. That ends if the handler waits for the step's task again.
 """
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import math
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from .calls import Call
 from .quiet import TICK_SECONDS
@@ -16,6 +20,27 @@ from .state import DeliveryState
 
 #: An overtaken step runs again only after this much quiet, which shows that the handler is still waiting for it.
 OVERTAKEN_QUIET_SECONDS = 0.25
+
+
+@contextlib.contextmanager
+def watching_awaits(step: Call, on_await: Callable[[], None]) -> Iterator[None]:
+    """Calls `on_await` whenever `asyncio.wait` or `gather` begins to wait for the step's task. asyncio has no hook for that."""
+    task = step.caller
+    if not isinstance(task, asyncio.Task) or step.ancestors or step.is_from_handler:
+        yield
+        return
+    original = task.add_done_callback
+
+    def add_done_callback(*args: Any, **kwargs: Any) -> None:
+        if step.overtaking is not None:
+            on_await()
+        original(*args, **kwargs)
+
+    task.add_done_callback = add_done_callback  # type: ignore[method-assign]
+    try:
+        yield
+    finally:
+        del task.add_done_callback
 
 
 def is_held_back(state: DeliveryState, step: Call) -> bool:

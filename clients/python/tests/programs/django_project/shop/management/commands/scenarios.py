@@ -112,7 +112,7 @@ async def fail_beside_step(job):
         await started.wait()
         raise ValueError("declined")
 
-    await asyncio.gather(job.step_async("count", count_later), job.step_async("fail", fail))
+    await asyncio.gather(job.step_async("count", count_later), job.with_options(attempts_max=1).step_async("fail", fail))
 
 
 async def report_forever(job):
