@@ -106,7 +106,11 @@ export class JobDriver {
       await this.#job.retry();
       return;
     }
-    const mayHaveGoneOn = flatten(history.case.program).some((each) => each.undoneBy || each.isForgotten || each.op === "start");
+    // A pool of threads waits for a failed step's siblings, so its handler raises too late to show that they have not used the failure.
+    const hasThreads = history.events.some(({ ordering }) => ordering === "head start");
+    const mayHaveGoneOn = flatten(history.case.program).some(
+      (each) => each.undoneBy || each.isForgotten || each.op === "start" || (hasThreads && each.op === "all"),
+    );
     if (mayHaveGoneOn) this.#isOver = true;
     else this.#giveUp(22, `redrives have not repeated ${failedStep}`);
   }
