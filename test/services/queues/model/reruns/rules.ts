@@ -61,7 +61,7 @@ function positionOfCut(records, from) {
   return records.findIndex((record) => record.type !== "signal" && !isOfAttempts(records, record) && isWithin(record));
 }
 
-/** Whether the record only leads to another attempt of a step. A rerun keeps none of these. */
+/** Whether the record only leads to another attempt of a step. */
 function isOfAttempts(records, { type, name }) {
   return type === "retry" || type === "reopened" || (type === "elapsed" && positionOf(records, STARTS, name) === -1);
 }
@@ -70,14 +70,21 @@ function isOfAttempts(records, { type, name }) {
 export function keptRecords(records, from) {
   const cut = from === undefined ? 0 : positionOfCut(records, from);
   const earlierCalls = records.slice(0, cut).filter(isOfCall).map(nameOf);
-  return records.filter((record, position) => {
+  const isKept = (record, position) => {
     if (record.type === "step") return position < cut;
     if (record.type === "failed") return position < cut && positionOf(records.slice(position), ["reopened"], record.name) === -1;
     if (isOfAttempts(records, record)) return false;
     if (isOfCall(record)) return earlierCalls.includes(nameOf(record));
     const isReached = positionOf(records, STARTS, record.name) >= 0;
     return !isReached || positionOfWake(records, record.name) < cut;
-  });
+  };
+  // A step that may have lost a race keeps the record of its first attempt.
+  const isOvertaken = ({ name }, position) =>
+    position < cut &&
+    position === positionOf(records, ["retry"], name) &&
+    !records.some((other, at) => other.name === name && isKept(other, at)) &&
+    records.some((other, at) => at > position && [...ENDS, "ended", "failed"].includes(other.type) && isKept(other, at));
+  return records.filter((record, position) => isKept(record, position) || isOvertaken(record, position));
 }
 
 /** Returns the records with which the new job starts. `seen` is a position, so it must still come after the same records. */

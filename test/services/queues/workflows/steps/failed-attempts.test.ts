@@ -130,6 +130,32 @@ describe("reopening a failure", () => {
   });
 });
 
+describe("a rerun", () => {
+  const DEADLINE = [
+    { type: "sleep", name: "deadline", ms: 0 },
+    { type: "elapsed", name: "deadline" },
+  ];
+  const MAIL = { type: "step", name: "mail" };
+
+  test.each([
+    ["a failure above its step", [failure("retry", 1), failure("failed", 2), REFUND, MAIL], ["failed", "step"]],
+    ["no failure that was reopened", [failure("failed", 1), REOPENED, MAIL], []],
+    ["no attempt of a step that only ran beside others", [failure("retry", 1), REFUND, MAIL], ["step"]],
+    [
+      "the first attempt of a step that may have lost a race",
+      [failure("retry", 1), failure("retry", 2), ...DEADLINE, REFUND, MAIL],
+      ["retry", "sleep", "elapsed", "step"],
+    ],
+  ])("keeps %s", async (_case, records, keptTypes) => {
+    await using cluster = new PayloadCluster();
+    const { queue, job } = await leasedJob(cluster);
+    await storeAll(queue, job, records);
+    await queue.settle({ reject: [{ receipt: job.receipt, error: "bad" }] });
+    const { ref } = await queue.call("POST", `/messages/${job.ref}/rerun`, { from: "mail" });
+    expect((await queue.call("GET", `/messages/${ref}/steps`)).steps.map(({ type }) => type)).toEqual(keptTypes);
+  });
+});
+
 test("a failure needs a current lease", async () => {
   await using cluster = new PayloadCluster();
   const { queue, job } = await leasedJob(cluster);
