@@ -92,6 +92,11 @@ export async function readJobSteps(name, ref, from, signal) {
   return { ...page, steps };
 }
 
+/** Returns the parent's calls that lack this child's result. */
+export async function listCallsOfChild(name, parentRef, child) {
+  return (await sendForJson(`${jobPath(name, parentRef)}/calls${encodeQuery({ child })}`)).value.calls;
+}
+
 /** `valueJson` must be one JSON value, and is sent as it is written. Returns false if the signal is too late. */
 export async function signalJob(name, ref, signalName, valueJson) {
   const body = `{"name":${JSON.stringify(signalName)},"value":${valueJson}}`;

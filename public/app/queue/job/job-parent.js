@@ -1,11 +1,10 @@
 /** Looks up the parent of a child job, for the child's page and before its redrive. */
 import { errorMessage, RequestError, UnreachableError } from "../../requests.js";
-import { findJob, findJobOrAbsence, readJobSteps } from "../api.js";
+import { findJob, findJobOrAbsence, listCallsOfChild } from "../api.js";
 import { findQueueOf, parseRef } from "../refs.js";
 import { describeLateRedrive } from "./late-redrive.js";
 
 const MOVES_MAX = 5;
-const STEP_PAGES_MAX = 20;
 
 /** Returns `{ poll(ref), current() }`, and calls `render` after each lookup. The parent is null until it is known. */
 export function makeParentLookup(childQueue, render, signal) {
@@ -34,8 +33,8 @@ export async function findLateRedriveReason(name, listed) {
   if (parseRef(child.parent ?? "") === null) return null;
   try {
     const { queue, parent } = await findParent(child.parent, name);
-    const records = parent.state === "done" ? [] : await readRecords(queue, parent.ref);
-    return describeLateRedrive(child.ref, parent, records);
+    const calls = parent.state === "done" ? [] : await listCallsOfChild(queue, parent.ref, child.ref);
+    return describeLateRedrive(parent, calls);
   } catch (error) {
     return `Its parent may have ended, or gone on without it. That could not be checked: ${errorMessage(error)}`;
   }
@@ -51,19 +50,4 @@ async function findParent(firstRef, likelyQueue, signal) {
     if (parent.movedTo === undefined || moves === MOVES_MAX) return { queue, parent };
     ref = parent.movedTo;
   }
-}
-
-/** Leaves out the results of steps and children, which may be large. */
-async function readRecords(queue, ref) {
-  const records = [];
-  let from = 0;
-  for (let pages = 0; pages < STEP_PAGES_MAX; pages += 1) {
-    const { steps, next, more } = await readJobSteps(queue, ref, from);
-    for (const { type, name, value } of steps) {
-      records.push({ type, name, refs: type === "call" ? value.refs : undefined, index: type === "ended" ? value.index : undefined });
-    }
-    if (!more) return records;
-    from = next;
-  }
-  throw new Error("it has too many steps");
 }

@@ -7,18 +7,16 @@
 import { type Static, Type as t } from "@sinclair/typebox";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { KIB } from "../../../lib/units.ts";
 import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
 import type { Job, QueueService } from "../definitions/queue-service.ts";
 import { originOf } from "../definitions/record-headers.ts";
 import { ignoreMissingJob } from "../jobs/jobs.ts";
 import { retryTagOf } from "../jobs/retry-tag.ts";
-import { type FailedCall, FailedCalls, type FailedChild } from "../workflows/children/failed-calls.ts";
-import { fromStepRecord } from "../workflows/steps/step-format.ts";
+import type { FailedCall, FailedChild } from "../workflows/children/failed-calls.ts";
+import { readFailedCalls } from "./read-failed-calls.ts";
 
 /** Each lookup holds a job's record. */
 const CONCURRENT_LOOKUPS_MAX = 32;
-const STEP_PAGE_BYTES = 256 * KIB;
 const LETTERS_PER_PAGE = 200;
 
 export const WalkPosition = t.Object({
@@ -218,13 +216,7 @@ export class FamilyWalk {
   async #failedCallsOf({ queue, ref }: JobName): Promise<FailedCall[]> {
     if (!this.#hasStepsByQueue.has(queue)) this.#hasStepsByQueue.set(queue, await this.queues.hasSteps(queue));
     if (this.#hasStepsByQueue.get(queue) === false) return [];
-    const calls = new FailedCalls();
-    for (let from = 0; ; ) {
-      const { steps, next, more } = await this.queues.jobs(queue).listSteps(ref, from, STEP_PAGE_BYTES, { withMarks: true });
-      for (const text of steps) calls.add(fromStepRecord({ text, timestampMs: 0 }));
-      if (!more) return calls.list();
-      from = next;
-    }
+    return readFailedCalls(this.queues.jobs(queue), ref);
   }
 }
 

@@ -44,6 +44,22 @@ test("children stay dead if their parent has stored a step after their death", a
   expect(await family.children.fates(...parent.refs)).toEqual(["dead", "dead"]);
 });
 
+test("the list of a job's calls says by the same rule whether it can still take a child's result", async () => {
+  await using family = await Family.create();
+  const parent = await family.calling([{}, {}]);
+  const callsOf = async (child: string) => (await family.parents.call("GET", `/messages/${parent.ref}/calls?child=${child}`)).calls;
+  await family.finishChild(1);
+  await family.untilOpen(parent, 1);
+  expect(await callsOf(parent.refs[0])).toEqual([]);
+  expect(await callsOf(parent.refs[1])).toEqual([{ name: "work", failed: false, final: false }]);
+  await rejectAll(family.children, parent.refs[1]);
+  await family.untilOpen(parent, 0);
+  await family.store(parent, { type: "step", name: "sibling", seen: 0, used: 0 });
+  expect(await callsOf(parent.refs[1])).toEqual([{ name: "work", failed: true, final: false }]);
+  await family.store(parent, { type: "step", name: "refund" });
+  expect(await callsOf(parent.refs[1])).toEqual([{ name: "work", failed: true, final: true }]);
+});
+
 test("a child that is listed twice under one id is redriven once", async () => {
   await using family = await Family.create();
   const parent = await family.calling([{ id: "same" }, { id: "same" }]);
