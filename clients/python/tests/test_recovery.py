@@ -247,3 +247,28 @@ def test_a_parent_reports_the_latest_error_of_a_child_that_has_died_again(pico, 
     run_parent_until_dead()
     assert second_error[:9] in parent.describe().error
     assert [step.name for step in parent.steps(calls=True) if step.type == "call"] == ["bill", *rounds]
+
+
+def test_a_rerun_does_not_start_a_step_that_has_lost_against_a_kept_sleep(queue, start_worker):
+    shipments = []
+
+    async def give_up_on_shipment(job):
+        await job.step_async("charge", int)
+        await job.sleep_async("deadline", 0)
+        await job.step_async("refund", int)
+        fail(await job.step_async("mail", int))
+
+    async def race(job):
+        await job.step_async("charge", int)
+        branches = [asyncio.create_task(job.step_async("ship", shipments.append, 1)), asyncio.create_task(job.sleep_async("deadline", 0))]
+        await asyncio.wait(branches, return_when=asyncio.FIRST_COMPLETED)
+        await job.step_async("refund", int)
+        return await job.step_async("mail", str, "sent")
+
+    job = queue.job(queue.send("order", output=True))
+    worker = start_worker(queue, give_up_on_shipment)
+    wait_until(lambda: job.describe().state == "dead")
+    worker.stop()
+    job.rerun(from_step="mail")
+    start_worker(queue, race)
+    assert (job.result(), shipments) == ("sent", [])

@@ -108,7 +108,7 @@ def _mistake_if_in_step(state: DeliveryState, call: Call) -> Exception | None:
 
 def _begin_attempt(state: DeliveryState, step: Call) -> None:
     failed_count = state.records.failed_attempt_count(step.name)
-    may_be_repeat = failed_count > 0 or not state.lease.is_first_delivery
+    may_be_repeat = failed_count > 0 or not state.lease.is_first_delivery or state.replay.has_earlier_calls
     if step.options.is_stopped():
         store_failure(state, step, checks.stopped(), max(failed_count, 1), is_last=True)
     elif step.overtaking is not None and step.options.stop is None and may_be_repeat:

@@ -17,11 +17,14 @@ class Replay:
         self._order = order
         #: The place of the last step that an earlier delivery has stored, or -1. None until the first response.
         self._last_earlier_step_place: int | None = None
+        #: Whether the job had stored any call before this delivery. A rerun has, even in its first.
+        self.has_earlier_calls = False
 
     def note_response(self) -> None:
         """A delivery stores nothing before its first response, so that has exactly the earlier records."""
         if self._last_earlier_step_place is None:
             self._last_earlier_step_place = self._records.last_step_place()
+            self.has_earlier_calls = bool(self._records.calls)
 
     def is_replaying(self) -> bool:
         last_place = self._last_earlier_step_place
