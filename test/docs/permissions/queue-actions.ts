@@ -286,6 +286,10 @@ export const QUEUE_ACTIONS: Actions = {
       pico: command("steps", "{ref}"),
     },
   },
+  "list a job's calls": {
+    prepare: sendJob(),
+    ways: { HTTP: request("GET", "/messages/{ref}/calls") },
+  },
   "send a signal to a job": {
     prepare: sendJob(),
     ways: {
