@@ -106,7 +106,10 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/messages/{ref}/cancel`, query: "?state=delayed", ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/retry`, ref: "delayedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/redrive`, ref: "deadRef" },
-  { request: `POST ${QUEUE}/family-redrive`, input: ({ name, deadRef: ref, deadTag: tag }) => ({ cursor: redriveCursorOf(name, ref, tag) }) },
+  {
+    request: `POST ${QUEUE}/family-redrive`,
+    input: ({ name, deadRef: ref, deadTag: tag }) => ({ cursor: redriveCursorOf(name, ref, tag) }),
+  },
   { request: `POST ${QUEUE}/messages/{ref}/rerun`, ref: "deadRef", input: () => ({}) },
   { request: `POST ${QUEUE}/retries`, input: ({ delayedRef }) => ({ requests: [{ ref: delayedRef, tag: "delayed-0" }] }) },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
