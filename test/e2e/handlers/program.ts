@@ -123,7 +123,7 @@ export interface Rerun {
   readonly diesAfterResults: number;
   /** From 0 to 1. It chooses the top, or one of the job's listed steps. */
   readonly fromShare: number;
-  /** The new job has a new body, which is the program with one more step. */
+  /** Unless it starts at the top, the new job has a new body, which is the program with one more step. */
   readonly edits: boolean;
 }
 

@@ -35,7 +35,9 @@ export async function planRerun(jobUrl: string, dead: History, children: Childre
   await eventually(describeWait, haveEarlierCallsEnded, CHILDREN_END_MS_MAX, POLL_MS);
 
   const { seed, program } = dead.case;
-  const value: Block | undefined = edits ? [...program, { op: "step", name: `added step ${program.length}`, ms: 0 }] : undefined;
+  // A new body is refused without a step to run it from.
+  const isEdited = edits && from !== undefined;
+  const value: Block | undefined = isEdited ? [...program, { op: "step", name: `added step ${program.length}`, ms: 0 }] : undefined;
   const history = new History({ seed, program: value ?? program, reruns: laterReruns }, { of: dead, from, kept, atMs: Date.now() });
   for (const { name } of kept.filter(({ type }) => type === "signal")) history.signals.set(name, dead.signals.get(name));
   for (const child of history.children) child.mayEnd = isKept(history, child.call);
