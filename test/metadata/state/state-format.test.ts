@@ -23,6 +23,14 @@ const golden: readonly (readonly [string, StateRow, string])[] = [
     },
     "02ac02020280 01018101".replaceAll(" ", ""),
   ],
+  [
+    "c",
+    {
+      kind: "counters",
+      entry: { nextStreamId: 300, nextObjectId: 2, commandVersion: 17, appliedAtMs: 128, gcHeldUntilMs: null, version17AtMs: 127 },
+    },
+    "03ac0202118001007f",
+  ],
   ["n-7", { kind: "node", entry: { nodeId: -7, lastEpoch: 300, slots: 4, isRemoved: true } }, "01ac020401"],
   [
     "r-7@300",
@@ -146,7 +154,7 @@ for (const [key, row, bytes] of golden) {
 
   test(`a ${row.kind} row of a newer version is incompatible`, () => {
     const value = encodeRowValue(row);
-    value[0] = row.kind === "stream" ? 7 : row.kind === "counters" ? 3 : 2;
+    value[0] = row.kind === "stream" ? 7 : row.kind === "counters" ? 4 : 2;
     expect(codeOf(() => decodeRow(key, value))).toBe("incompatible");
   });
 }

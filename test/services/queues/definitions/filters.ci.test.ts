@@ -184,7 +184,7 @@ test("an empty or mistyped filter is refused", async () => {
   for (const [query, problem] of Object.entries(problems)) {
     for (const list of ["/messages", "/dead"]) expect(await queue.errorOf("GET", `${list}?${query}`)).toStartWith(`400 ${problem}`);
   }
-  expect(await queue.errorOf("GET", "/messages?state=done&id=a")).toMatch(/^400 .* if the queue has .* finishedJobs.* pico queue jobs/);
+  expect(await queue.errorOf("GET", "/messages?state=done&id=a")).toMatch(/^400 .* use GET \/finished/);
 });
 
 test("a token needs view, and pays for the jobs that do not match", async () => {

@@ -77,6 +77,10 @@ export class IdModel {
     for (const [id, { isDead }] of this.#taken) if (!isDead) this.#taken.delete(id);
   }
 
+  noteDeadLettersPurged() {
+    for (const [id, { isDead }] of this.#taken) if (isDead) this.#taken.delete(id);
+  }
+
   /** A longer window does not bring back the ids that have expired. */
   noteLongerWindow() {
     for (const [id, { endedAtMs }] of this.#taken) if (this.#nowMs >= endedAtMs + this.#windowMs) this.#taken.delete(id);

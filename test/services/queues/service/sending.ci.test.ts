@@ -183,7 +183,7 @@ describe("a unique name", () => {
     state.apply({ config: { settings: { deduplicationMs: 0 } } });
     const name = Buffer.from("sync");
     const recordAt = (offset, more) => ({ offset, timestampMs: 1000, headers: [{ name: "pico-unique", value: name }], ...more });
-    const isDropped = (record) => dropIfDuplicate(state, { streamId: 1, isCompacted: false }, record, 9000);
+    const isDropped = (record) => dropIfDuplicate({ state, queue: "jobs" }, { streamId: 1, isCompacted: false }, record, 9000);
     isDropped(recordAt(0));
     state.uniques.noteLease(name, 1, 0, 5000);
     expect([isDropped(recordAt(1)), isDropped(recordAt(2, { eventTimeMs: 1000 }))]).toEqual([true, false]);

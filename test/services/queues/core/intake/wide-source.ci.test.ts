@@ -88,13 +88,13 @@ describe("a queue that is behind in many partitions", () => {
     expect((await finishJobs(topic)).length).toBe(pairs * 300);
   });
 
-  test("drops duplicates from other partitions, although their ids are used again after the window", async () => {
+  test("drops duplicates of SQS messages from other partitions, although their ids are used again after the window", async () => {
     using topic = await WideTopic.of(PARTITIONS);
     const pairs = PARTITIONS / 2;
     for (let use = 0; use < 3; use++) {
       await fillWith(topic, 100, (partition, offset) => ({
         ...record(""),
-        headers: [textHeader("pico-message-id", `${partition % pairs}-${offset}`)],
+        headers: [textHeader("pico-message-id", `${partition % pairs}-${offset}`), textHeader("sqs:id", "m")],
       }));
       await topic.clock.advance(2000);
     }
