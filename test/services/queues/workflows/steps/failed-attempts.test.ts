@@ -164,22 +164,26 @@ test("a failure needs a current lease", async () => {
     expect(await exchange(queue, job, 0, failure(type, 1))).toMatchObject({ stored: false, status: "stale" });
 });
 
-test("while a node of the floor release is live, a failed step is repeated later, and uses no attempt", async () => {
+test.each([
+  ["retry", "delayed"],
+  ["failed", "dead"],
+])("while a node of the floor release is live, a step's %s record fails the job's attempt instead", async (type, state) => {
   await using cluster = new PayloadCluster();
   const older = new JobRequests(cluster, await cluster.start(1, FLOOR_VERSION));
-  await older.call("PUT", "", { attemptsMax: 1 });
+  await older.call("PUT", "", { attemptsMax: 3 });
   const ref = await older.post();
-  for (const type of ["retry", "failed"]) {
-    const job = await older.receiveOne(NEW_WORKER);
-    const requests = [{ ref, receipt: job.receipt, from: 0, step: failure(type, 1) }];
-    expect((await older.call("POST", "/steps", { requests })).responses).toEqual([{ status: "alone" }]);
-    expect(await exchange(older, job, 0, failure(type, 1))).toMatchObject({ status: "stale", stored: false });
-    expect(await older.job(ref)).toMatchObject({ state: "delayed", attempts: 0 });
-    await cluster.clock.advance(5000);
-  }
+  const job = await older.receiveOne(NEW_WORKER);
+  const step = failure(type, 1);
+  expect((await older.call("POST", "/steps", { requests: [{ ref, receipt: job.receipt, from: 0, step }] })).responses).toEqual([
+    { status: "alone" },
+  ]);
+  expect(await exchange(older, job, 0, step)).toMatchObject({ status: "stale", stored: false });
+  const error = expect.stringContaining("until every node is upgraded");
+  expect(await older.job(ref)).toMatchObject({ state, attempts: 1, failedStep: step.name, error });
   expect((await older.call("GET", `/messages/${ref}/steps`)).steps).toEqual([]);
 
   const upgraded = await older.restart();
+  await upgraded.call("POST", `/messages/${ref}/retry`);
   await storeAll(upgraded, await upgraded.receiveOne(NEW_WORKER), [failure("failed", 1)]);
 });
 
