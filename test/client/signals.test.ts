@@ -117,7 +117,9 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   for (const method of ["create", "ensure", "describe", "keys", "receive", "redrive", "purge", "delete"] as const) {
     calls[`PicoQueue.${method}`] = () => queue[method](options);
   }
-  for (const method of ["jobs", "schedules", "deadLetters"] as const) calls[`PicoQueue.${method}`] = () => queue[method](options).next();
+  for (const method of ["jobs", "schedules", "deadLetters", "finishedJobs"] as const) {
+    calls[`PicoQueue.${method}`] = () => queue[method](options).next();
+  }
   for (const method of [
     "describe",
     "cancel",
@@ -136,6 +138,10 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   calls["PicoQueue.resumeKey"] = () => queue.resumeKey("a", options);
   calls["PicoQueue.withhold"] = () => queue.withhold({ id: "a", refs: [] }, options);
   calls["PicoQueue.releaseWithheld"] = () => queue.releaseWithheld("a", options);
+  calls["PicoQueue.findAbandoned"] = () => queue.findAbandoned([REF], options);
+  calls["PicoJob.findRef"] = () => open(queue.job({ id: "a" })).findRef(options);
+  calls["PicoJob.sendSignal"] = () => job.sendSignal("approval", null, options);
+  calls["PicoJob.timeOut"] = () => job.timeOut("approval", options);
   calls["PicoJob.cancelIf"] = () => job.cancelIf("ready", options);
   for (const [name, producer] of Object.entries(producers)) {
     calls[`${name}.append`] = () => producer.append("a", options);
@@ -162,6 +168,8 @@ const NEVER_WAITING = [
   "PicoQueue.linkForChildren",
   ...["PicoStream", "PicoTopic", "PicoQueue"].map((name) => `${name}.outboxStatement`),
   "PicoQueue.outboxBatchStatement",
+  "PicoJob.relative",
+  "QueueMessage.defer",
   "StreamError.with",
 ];
 /** The methods of records and pages that only decode what has arrived. */

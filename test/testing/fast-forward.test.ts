@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { PermanentError, route, unchecked } from "../../src/client/index.ts";
+import { PermanentError, route, SnoozeError, unchecked } from "../../src/client/index.ts";
 import { fastForward } from "../../src/testing/index.ts";
 import { QUIETLY, useSharedNode } from "../client/queue/typed/shared-node.ts";
 import { eventually } from "../support/eventually.ts";
@@ -57,7 +57,7 @@ test("it rejects a name that the job does not reach, and one that is not in a li
   await working;
 });
 
-test("the deadline of a call is not skipped", async () => {
+test("the deadline of a call is not skipped while its child runs", async () => {
   const parents = await newQueue(SCHEMAS);
   const children = await newQueue(SCHEMAS);
   const job = parents.job(await parents.send(null));
@@ -69,4 +69,61 @@ test("the deadline of a call is not skipped", async () => {
   });
   await client().work(...route(parent, child), { ...AT_ONCE, concurrency: 2 });
   expect(await job.result()).toBe("packed");
+});
+
+test("daily reminders are sent until a named wait times out", async () => {
+  const { job, working } = await start(async (order) => {
+    const isOver = order.waitFor("approval", 3.5 * DAY_MS).then(() => true);
+    let reminderCount = 0;
+    while (!(await Promise.race([isOver, order.sleep(`day ${reminderCount}`, DAY_MS)]))) reminderCount += 1;
+    return reminderCount;
+  });
+  await fastForward(job, { timeOut: ["approval"] });
+  expect(await job.result()).toBe(3);
+  await working;
+});
+
+test.each([
+  [2 * DAY_MS, "shipped"],
+  [DAY_MS / 2, "too late"],
+])("a backoff of a day races a deadline of %d ms", async (deadlineMs, expected) => {
+  const { job, working } = await start((order) => {
+    const ship = () => (order.attempt === 1 ? Promise.reject(new Error("the carrier is down")) : "shipped");
+    return Promise.race([order.step("ship", ship), order.sleep("deadline", deadlineMs).then(() => "too late")]);
+  });
+  await fastForward(job);
+  expect(await job.result()).toBe(expected);
+  await working;
+});
+
+test.each([
+  [2 * DAY_MS, "packed"],
+  [DAY_MS / 2, "too late"],
+])("a child that sleeps for a day races a deadline of %d ms", async (deadlineMs, expected) => {
+  const parents = await newQueue(SCHEMAS);
+  const children = await newQueue(SCHEMAS);
+  const job = parents.job(await parents.send(null));
+  const parent = parents.handler((order) =>
+    Promise.race([order.call("pack", children, null), order.sleep("deadline", deadlineMs).then(() => "too late")]),
+  );
+  const child = children.handler((parcel) => parcel.sleep("night", DAY_MS).then(() => "packed"));
+  await Promise.all([client().work(...route(parent, child), AT_ONCE), fastForward(job)]);
+  expect(await job.result()).toBe(expected);
+});
+
+test("a job's own snooze is skipped, although a wait that has lost a race is open", async () => {
+  let runCount = 0;
+  const { job, working } = await start(async (order) => {
+    await Promise.race([order.waitFor("approval", 3 * DAY_MS), order.sleep("deadline", DAY_MS)]);
+    throw ++runCount === 1 ? new SnoozeError(DAY_MS) : new PermanentError("no stock");
+  });
+  await expect(fastForward(job)).rejects.toThrow("no stock");
+  await working;
+});
+
+test("it returns at a wait without a timeout", async () => {
+  const { job, working } = await start((order) => order.waitFor("approval", Number.POSITIVE_INFINITY));
+  expect((await fastForward(job)).wait?.name).toBe("approval");
+  await job.cancel();
+  await working;
 });

@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
 import { JobRequests } from "../../services/queues/job-requests.ts";
-import { DAY_MS, Scene } from "./step-scene.ts";
+import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
 const AT_ONCE = { sleepAfterMs: 0 };
 const withOutput = () => Scene.withJob({}, { output: true });
@@ -68,7 +68,7 @@ test("timeOut changes nothing for a sleep, a wait that has not started or has it
   expect(await job.timeOut("approval")).toBe(false);
   await job.signal("address", "Main Street");
   await scene.deliver(waitForAll);
-  expect([await job.timeOut("night"), await job.timeOut("address"), await job.timeOut("other")]).toEqual([false, false, false]);
+  expect([await job.timeOut("address"), await job.timeOut("other")]).toEqual([false, false]);
   expect(await openWaitsOf(scene)).toEqual(["approval", "night"]);
   await job.cancel();
   expect(await job.timeOut("approval")).toBe(false);
@@ -91,4 +91,23 @@ test("while an older node is live, the retry of a job that waits for a signal is
     expect(await queue.errorOf("POST", `/messages/${waiting}/retry${query}`)).toMatch(/^503 .*node 2 runs an older version/);
   }
   expect(await queue.call("POST", `/messages/${await snooze("sleep")}/retry`)).toMatchObject({ changed: true });
+});
+
+test("a retry ends a step's backoff, and not the deadline that the step races", async () => {
+  await using scene = await Scene.withJob();
+  const handler = async (job) => {
+    const ship = () => (job.attempt === 1 ? fail() : scene.does("ship")());
+    const parcel = await Promise.race([job.step("ship", ship, { backoffMs: 60_000 }), job.sleep("deadline", DAY_MS)]);
+    if (parcel === undefined) await job.step("refund", scene.does("refund"));
+  };
+  expect(await scene.deliver(handler)).toBe("delayed");
+  await scene.job.retry();
+  expect([await scene.deliver(handler), scene.ran]).toEqual(["succeeded", ["ship"]]);
+});
+
+test("a timeout ends only the sleep that it names", async () => {
+  await using scene = await Scene.withJob();
+  await scene.deliver((job) => Promise.all([job.sleep("night", DAY_MS), job.sleep("weekend", 2 * DAY_MS)]));
+  expect(await scene.job.timeOut("weekend")).toBe(true);
+  expect(await scene.records()).toEqual(["sleep night", "sleep weekend", "elapsed weekend"]);
 });

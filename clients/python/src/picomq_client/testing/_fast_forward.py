@@ -4,30 +4,39 @@ from __future__ import annotations
 
 import contextlib
 import threading
+import time
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 
+from .._durations import DAY, DELAY_MAX
 from .._errors import JobError
-from .._job_handle import JobHandle, read_job_status
+from .._job_handle import JobHandle, JobStatus, Wait, read_job_status
+from .._json import Document
 
 POLL_INTERVAL_SECONDS = 0.01
+#: A job that sleeps for a wait is due within this time of the wait's end.
+SNOOZE_TOLERANCE_SECONDS = 1
+#: A longer snooze is taken for a part of a wait that exceeds the longest delay.
+OWN_SNOOZE_SECONDS_MAX = DELAY_MAX - DAY
 
 
 @contextlib.contextmanager
 def fast_forward(job: JobHandle, *, time_out: Collection[str] = ()) -> Iterator[None]:
-    """Ends each delay, sleep and backoff of a job from another thread, while the block runs its worker.
+    """Ends the delays, sleeps and backoffs of a job and its descendants, in the order in which they would pass, while the block runs.
 
-    The block is left once the job is done, or waits only for a signal that `time_out` does not name. While the job waits for children,
-    its sleeps are left alone, because one may be their deadline.
+    The block is left once the job is done, or waits only for a signal that `time_out` does not name.
 
     Args:
-        time_out: The names of the waits for signals that time out, each as soon as the job is in it.
+        time_out: The names of the waits for signals that time out.
 
     Raises:
         JobError: The job has become a dead letter.
+        ValueError: The job has stopped at a wait before it has reached all that `time_out` names. It is then cancelled.
     """
     if isinstance(time_out, str) or not all(isinstance(name, str) for name in time_out):
         raise TypeError(f"time_out is {time_out!r}; pass a list of the names of waits, such as ['approval']")
+    forwarder = _Forwarder(job, time_out)
     has_block_ended = threading.Event()
     is_abandoned = threading.Event()
 
@@ -35,7 +44,7 @@ def fast_forward(job: JobHandle, *, time_out: Collection[str] = ()) -> Iterator[
         while not is_abandoned.is_set():
             # The block may still send a signal or a redrive, so only a lookup after its end is the last.
             is_last = has_block_ended.is_set()
-            if not _advance(job, time_out) and is_last:
+            if not forwarder.advance() and is_last:
                 return
             is_abandoned.wait(POLL_INTERVAL_SECONDS)
 
@@ -52,18 +61,101 @@ def fast_forward(job: JobHandle, *, time_out: Collection[str] = ()) -> Iterator[
         raise JobError(f"job {job.ref} has died: {status.error}", reason="dead", outcome=None)
 
 
-def _advance(job: JobHandle, time_out: Collection[str]) -> bool:
-    """Ends what the job waits for now. Returns False if it has ended, or needs a signal."""
-    found = job._find_latest()
-    status = read_job_status(found)
-    named = next((wait.name for wait in status.waits if wait.type == "wait" and wait.name in time_out), None)
-    if status.state in ("done", "dead"):
-        return False
-    if named is not None:
-        job.time_out(named)
-    elif status.state == "delayed" and status.call is None:
-        if status.waits and all(wait.type == "wait" for wait in status.waits):
+@dataclass(frozen=True)
+class _Found:
+    job: JobHandle
+    document: Document
+    status: JobStatus
+
+
+class _Forwarder:
+    def __init__(self, job: JobHandle, time_out: Collection[str]) -> None:
+        self._job = job
+        self._time_out = time_out
+        self._unreached = set(time_out)
+        self._skipped_seconds = 0.0
+        #: For each deadline, how much time had been skipped when it was set. The server's clock does not move, so it is early by that.
+        self._skipped_by_deadline: dict[tuple[str, Wait], float] = {}
+
+    def advance(self) -> bool:
+        """Ends the deadline that would pass first. Returns False if the job has ended, or needs a signal."""
+        found = _find(self._job)
+        if found.status.state in ("done", "dead"):
             return False
-        # A plain retry would redrive the job if it has died since the lookup.
-        job._retry_as_found(found)
-    return True
+        family = _find_delayed_family(found)
+        if family is None:
+            return True
+        deadlines = [(self._time_of(member, wait), member, wait) for member in family for wait in self._deadlines_of(member.status)]
+        if not deadlines:
+            self._check_all_reached(family)
+            return False
+        at, member, wait = min(deadlines, key=lambda deadline: deadline[0])
+        self._skipped_seconds = max(self._skipped_seconds, at - time.time())
+        if wait.type == "retry":
+            # A plain retry would redrive the job if it has died since the lookup.
+            member.job._retry_as_found(member.document)
+        else:
+            member.job.time_out(wait.name)
+            self._unreached.discard(wait.name)
+        return True
+
+    def _deadlines_of(self, status: JobStatus) -> list[Wait]:
+        """A job's own delay has the type `retry`, as a step's backoff has, because a retry of the job ends both."""
+        skippable = [wait for wait in status.waits if wait.type != "wait" or wait.name in self._time_out]
+        if not skippable and status.due_at is not None and _has_own_delay(status, status.due_at):
+            return [Wait("retry", "", status.due_at)]
+        return skippable
+
+    def _time_of(self, member: _Found, wait: Wait) -> float:
+        return wait.until + self._skipped_by_deadline.setdefault((member.document["ref"], wait), self._skipped_seconds)
+
+    def _check_all_reached(self, family: list[_Found]) -> None:
+        if not self._unreached:
+            return
+        # Nothing else can end a worker that waits for an empty queue.
+        self._job.cancel()
+        awaited = next((wait.name for member in family for wait in member.status.waits), None)
+        problem = f"job {self._job.ref} waits for the signal {awaited!r}, and has not reached {sorted(self._unreached)}"
+        raise ValueError(f"{problem}; send that signal first, or correct time_out")
+
+
+def _find(job: JobHandle) -> _Found:
+    document = job._find_latest()
+    return _Found(job, document, read_job_status(document))
+
+
+def _find_delayed_family(parent: _Found) -> list[_Found] | None:
+    """Returns the job with its unfinished descendants, or None if any of them can go on by itself."""
+    if parent.status.state != "delayed":
+        return None
+    if parent.status.call is None:
+        return [parent]
+    family = [parent]
+    open_refs = set()
+    calls = [step.value for step in parent.job.steps(calls=True) if step.type == "call"]
+    for queue, ref in [(call["queue"], ref) for call in calls for ref in call["refs"]]:
+        child = _find_original(parent.job, queue, ref)
+        if child.status.state in ("done", "dead"):
+            continue
+        members = _find_delayed_family(child)
+        if members is None:
+            return None
+        family += members
+        open_refs.add(ref)
+    # Otherwise the parent has yet to hear of a child's end.
+    children = parent.status.children
+    return family if open_refs and (children is None or len(open_refs) >= children.open) else None
+
+
+def _find_original(parent: JobHandle, queue: str, ref: str) -> _Found:
+    """A child that is a duplicate stands for its original."""
+    child = _find(JobHandle(parent._transport, parent._result_waits, queue, ref))
+    return child if child.status.duplicate_of is None else _find_original(parent, queue, child.status.duplicate_of)
+
+
+def _has_own_delay(status: JobStatus, due_at: float) -> bool:
+    """Whether the job is delayed by its send, an error or its own snooze. A wait that has lost a race may be open meanwhile."""
+    if not status.waits and status.call is None:
+        return True
+    is_apart_from_waits = all(abs(due_at - wait.until) > SNOOZE_TOLERANCE_SECONDS for wait in status.waits)
+    return is_apart_from_waits and due_at - time.time() < OWN_SNOOZE_SECONDS_MAX

@@ -15,10 +15,10 @@ export const timeOut = routeOf(FAMILY)({
   audit: "handler",
   permission: onQueue("redrive"),
   isDestructive: true,
-  summary: "Time out a job's wait for a signal",
-  description: "Ends the open wait of this name as if its time were up. It is safe to repeat.",
+  summary: "Time out a job's wait or sleep",
+  description: "Ends the open wait or sleep of this name as if its time were up. It is safe to repeat.",
   body: {
-    description: "The job's other waits and its sleeps stay as they are.",
+    description: "The job's other waits and sleeps stay as they are.",
     schema: t.Object({ name: Name }, { $id: "JobTimeout", additionalProperties: false }),
     example: { name: "approval" },
   },
