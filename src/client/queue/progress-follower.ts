@@ -2,7 +2,7 @@
  * Passes the events of a job's output to the callbacks of `PicoJob.result`.
  *
  * `onAttempt` tells the caller to discard what it has collected. But only a part of the job then runs again: the code outside steps after
- * a new start, or one step at its next attempt. So the other reports are passed on again from memory. Each goes to its old position, as
+ * a new start, or one step after it has failed. So the other reports are passed on again from memory. Each goes to its old position, as
  * the part that runs again gets there. For example, a handler reports "Title", and its step reports "Text". In the next delivery, "Text" is
  * held back until the handler has made one report.
  */
@@ -44,6 +44,8 @@ export class ProgressFollower {
       if (type === '"started"') {
         this.#startCount += 1;
         await this.#startOver(null, attempt);
+      } else if (type === '"step_failed"') {
+        await this.#startOver(JSON.parse(members.get("step") ?? "null"), attempt);
       } else if (type === '"progress"') {
         const json = members.get("value") ?? "null";
         if (onAttempt === undefined) await this.#notify(json);

@@ -1,7 +1,7 @@
 """Passes the events of a job's output to the callbacks of `JobHandle.result`.
 
 `on_attempt` tells the caller to discard what it has collected. But only a part of the job then runs again: the code outside steps after a
-new start, or one step at its next attempt. So the other reports are passed on again from memory. Each goes to its old position, as the
+new start, or one step after it has failed. So the other reports are passed on again from memory. Each goes to its old position, as the
 part that runs again gets there. For example, a handler reports "Title", and its step reports "Text". In the next delivery, "Text" is held
 back until the handler has made one report.
 """
@@ -49,6 +49,8 @@ class ProgressFollower:
         if event["type"] == "started":
             self._start_count += 1
             self._start_over(None, event["attempt"])
+        elif event["type"] == "step_failed":
+            self._start_over(event["step"], event["attempt"])
         elif event["type"] == "progress" and self._on_attempt is None:
             _call(self._on_progress, event.get("value"))
         elif event["type"] == "progress":

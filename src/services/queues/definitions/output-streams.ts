@@ -151,9 +151,9 @@ export function valuesOfReport(text: string): Pick<Report, "progress" | "result"
 }
 
 /** Encodes a report for the call to the coordinator. Keep this layout, since the coordinator may run the previous release. */
-export function encodeReport({ receipt, seq, isStart, progress, replayed, steps, result }: Report): string {
+export function encodeReport({ receipt, seq, isStart, progress, replayed, steps, failedStep, result }: Report): string {
   // Cut off the closing brace, and add the values as they are, because they are JSON text already.
-  const head = JSON.stringify({ receipt, seq, isStart, replayed, steps }).slice(0, -1);
+  const head = JSON.stringify({ receipt, seq, isStart, replayed, steps, failedStep }).slice(0, -1);
   return `${head},"progress":[${progress.join(",")}]${result === null ? "" : `,"result":${result}`}}`;
 }
 
@@ -166,6 +166,7 @@ export function decodeReport(text: string): Report {
     progress: elementsOf(members.get("progress") ?? "[]"),
     replayed: JSON.parse(members.get("replayed") ?? "[]"),
     steps: JSON.parse(members.get("steps") ?? "[]"),
+    failedStep: JSON.parse(members.get("failedStep") ?? "null") ?? undefined,
     result: members.get("result") ?? null,
   };
 }
