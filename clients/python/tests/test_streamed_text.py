@@ -2,6 +2,7 @@
 
 import pytest
 
+from picomq_client import StepError
 from picomq_client._progress_follower import ProgressFollower
 from picomq_client.testing import fast_forward
 
@@ -46,6 +47,27 @@ def test_the_text_of_several_steps_is_right_after_retries_and_a_sleep(queue, bac
     words = []
     job.result(on_attempt=lambda _: words.clear(), on_progress=words.append)
     assert "".join(words) == "Q: The capital? A: Paris."
+
+
+@pytest.mark.parametrize(("attempts_max", "expected"), [(1, "Q: Hello"), (2, "Q: ")])
+def test_the_text_of_a_failed_attempt_is_dropped_before_a_fallback_or_a_silent_retry(queue, attempts_max, expected):
+    def primary(job):
+        if job.attempt == 1:
+            job.report("Hel")
+            raise ConnectionError
+
+    def handle(job):
+        job.report("Q: ")
+        try:
+            job.with_options(attempts_max=attempts_max).step("primary", primary, job)
+        except StepError:
+            job.step("fallback", job.report, "Hello")
+
+    job = queue.job(queue.send(None, output=True))
+    queue.work(handle, until_empty=True)
+    words = []
+    job.result(on_attempt=lambda _: words.clear(), on_progress=words.append)
+    assert "".join(words) == expected
 
 
 @pytest.mark.parametrize(

@@ -314,8 +314,9 @@ class Handling:
         deps = self._deps
         with self._lock:
             if self._steps is None:
+                sleep_after, stop = deps.settings.sleep_after, deps.settings.stop
                 self._steps = Delivery(
-                    DeliveryDeps(deps.routes, deps.leases, self._lease, self._cancellation, handler_thread, deps.settings.sleep_after)
+                    DeliveryDeps(deps.routes, deps.leases, self._lease, self._cancellation, handler_thread, sleep_after, stop)
                 )
                 if self._halt is not None:
                     self._steps.interrupt(self._halt)

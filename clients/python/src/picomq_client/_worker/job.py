@@ -153,12 +153,18 @@ class Job(Record[Body_co], StepRunner):
             attempts_max: The step fails for good after this many attempts. `math.inf` sets no limit. The default is the job's limit.
             backoff: The wait before the step's first retry, which doubles with each attempt. The default is the queue's.
             stop: A `threading.Event` or an `asyncio.Event`. The step is retried until that is set, even if it seems to have lost a race.
-                It then fails for good, and `on_error` gets nothing. A function that is running is not interrupted.
+                It then fails for good, and `on_error` gets nothing. A function that is running is not interrupted. The worker's own stop
+                event fails no step, and hands the job to the next worker instead.
         """
         return _StepsWithOptions(self, StepOptions(attempts_max, backoff, stop, unknown))
 
     def _step_context(self, options: StepOptions = NO_OPTIONS) -> calling.StepContext:
-        return calling.StepContext(self._open_steps(), self._step_guard, options, partial(self._report_step_failure, job=self))
+        report_failure = partial(self._report_step_failure, job=self)
+        return calling.StepContext(self._open_steps(), self._step_guard, options, report_failure, self._discard_reports)
+
+    def _discard_reports(self, step: str) -> None:
+        if self._output is not None:
+            self._output.note_step_failed(step)
 
     def sleep(self, name: str, seconds: Seconds) -> None:
         """Gives the job back to the queue for this long, by raising `Snooze`. That uses no attempt and no worker.

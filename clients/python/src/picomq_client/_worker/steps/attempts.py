@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextvars
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from ..._durations import DELAY_MAX, Seconds, to_milliseconds, to_seconds
@@ -25,6 +25,8 @@ class StepOptions:
     backoff: Seconds | None = None
     stop: StopEvent | None = None
     unknown: Mapping[str, object] = field(default_factory=dict)
+    #: The worker's stop event, if the handler has passed that as `stop`.
+    worker_stop: StopEvent | None = None
 
     def check(self, name: str) -> None:
         if self.unknown:
@@ -46,6 +48,16 @@ class StepOptions:
 
     def is_stopped(self) -> bool:
         return self.stop is not None and self.stop.is_set()
+
+    def without_stops_of_worker(self, worker_stop: StopEvent | None, cancellation: StopEvent) -> StepOptions:
+        """These two events end a delivery. They neither fail a step, nor say that it has lost a race."""
+        if self.stop is cancellation:
+            return replace(self, stop=None)
+        return replace(self, stop=None, worker_stop=worker_stop) if self.stop is not None and self.stop is worker_stop else self
+
+    def is_handed_over(self) -> bool:
+        """Whether the step is left to the next worker."""
+        return self.worker_stop is not None and self.worker_stop.is_set()
 
 
 NO_OPTIONS = StepOptions()

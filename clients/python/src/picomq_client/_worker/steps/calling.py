@@ -34,11 +34,13 @@ class StepContext:
     options: StepOptions
     #: Passes what a step's function has raised to `on_error`.
     report_failure: Callable[[BaseException, StepAttempt], None]
+    #: Tells the readers of the job's output that the attempt of this step has failed.
+    discard_reports: Callable[[str], None]
 
 
 def step(context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
     delivery = context.delivery
-    call = _admit_step(context, name, None, function)
+    call = _admit_step(context, name, None, function, args, kwargs)
     reply = _next_reply(delivery, call)
     if call.ancestors and _is_value(reply):
         with _halting_if_refused(delivery, call):
@@ -56,7 +58,7 @@ async def step_async(
     context: StepContext, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
 ) -> Any:
     delivery = context.delivery
-    call = _admit_step(context, name, asyncio.get_running_loop(), function)
+    call = _admit_step(context, name, asyncio.get_running_loop(), function, args, kwargs)
     with _watching_cancels(delivery, call), retries.watching_awaits(call, lambda: delivery.note_awaited(call)):
         reply = await _next_reply_async(delivery, call)
         if call.ancestors and _is_value(reply):
@@ -112,13 +114,22 @@ def only_result(ends: list[Any]) -> Any:
     raise end
 
 
-def _admit_step(context: StepContext, name: str, loop: asyncio.AbstractEventLoop | None, function: object) -> Call:
+def _admit_step(
+    context: StepContext,
+    name: str,
+    loop: asyncio.AbstractEventLoop | None,
+    function: object,
+    args: tuple[object, ...],
+    kwargs: dict[str, object],
+) -> Call:
     call = Call("step", name, loop)
 
     def take_options() -> None:
         checks.check_function(name, function)
+        checks.check_arguments(name, function, args, kwargs)
         context.options.check(name)
-        call.options = context.options
+        deps = context.delivery.deps
+        call.options = context.options.without_stops_of_worker(deps.worker_stop, deps.cancellation)
 
     context.delivery.admit(call, current_step.get(), take_options)
     return call
@@ -209,6 +220,9 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
     except StepRefused as refusal:
         context.delivery.refuse(call, refusal)
     except BaseException as error:
+        # A user who has stopped a step keeps what it has reported.
+        if isinstance(error, Exception) and not call.options.is_stopped():
+            context.discard_reports(call.name)
         context.delivery.fail(call, attempt, only_error_of(error), context.report_failure)
     finally:
         set_variable(current_step, outer_step)

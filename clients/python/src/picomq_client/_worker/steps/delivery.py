@@ -142,6 +142,8 @@ class Delivery:
                 state.refuse(call, state.halt or state.lease_lost())
             elif not isinstance(error, Exception):
                 state.refuse(call, error)
+            elif call.options.is_handed_over():
+                state.refuse(call, Snooze(0))
             # The function has turned its cancel into another error.
             elif call.cancelled_as is not None:
                 self._give_up(call)
@@ -159,6 +161,10 @@ class Delivery:
                 # Its next attempt makes these calls again.
                 self._used_names.difference_update(call.inner_names)
                 phases.store_failure(state, call, error, attempt.number, is_last=attempt.is_last)
+
+    @property
+    def deps(self) -> DeliveryDeps:
+        return self._state.deps
 
     def refuse(self, call: Call, reason: BaseException) -> None:
         """Call it if a step's function must not run, or its stored value must not be used."""

@@ -9,7 +9,7 @@ import math
 import time
 
 from ..._durations import to_milliseconds
-from ..._errors import RetryLater
+from ..._errors import RetryLater, Snooze
 from ..._json import Document, encode_json
 from . import checks, stored_errors
 from .attempts import StepAttempt
@@ -109,7 +109,9 @@ def _mistake_if_in_step(state: DeliveryState, call: Call) -> Exception | None:
 def _begin_attempt(state: DeliveryState, step: Call) -> None:
     failed_count = state.records.failed_attempt_count(step.name)
     may_be_repeat = failed_count > 0 or not state.lease.is_first_delivery or state.replay.has_earlier_calls
-    if step.options.is_stopped():
+    if step.options.is_handed_over():
+        state.refuse(step, Snooze(0))
+    elif step.options.is_stopped():
         store_failure(state, step, checks.stopped(), max(failed_count, 1), is_last=True)
     elif step.overtaking is not None and step.options.stop is None and may_be_repeat:
         _park_step(state, step)

@@ -14,6 +14,7 @@ from ..cancellation import Cancellation
 from ..leases import Lease, Leases
 from ..routes import Routes
 from . import checks
+from .attempts import StopEvent
 from .calls import Call, ChildCall, OpenCalls
 from .child_calls import ChildCalls
 from .failures import Failures
@@ -38,6 +39,7 @@ class DeliveryDeps:
     #: The thread that has called the handler.
     handler_thread: threading.Thread
     sleep_after: float | None
+    worker_stop: StopEvent | None
 
 
 class DeliveryState:
