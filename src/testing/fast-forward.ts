@@ -9,6 +9,8 @@ import { realClock } from "./real-clock.ts";
 const POLL_INTERVAL_MS = 10;
 /** A job that sleeps for a wait is due within this time of the wait's end. */
 const SNOOZE_TOLERANCE_MS = 1000;
+/** A job that still sleeps this long after a step's backoff no longer waits for that step. */
+const HELD_BACKOFF_AGE_MS = 3000;
 /** A longer snooze is taken for a part of a wait that exceeds the longest delay. */
 const OWN_SNOOZE_MS_MAX = QUEUE_DELAY_MS_MAX - 86_400_000;
 
@@ -100,7 +102,9 @@ async function findOriginal(parent: AnyJob, queue: string, ref: string, options:
 
 function deadlinesOf({ job, status }: DelayedJob, timeOut: readonly string[]): Deadline[] {
   const { ref, waits = [], dueAtMs } = status;
-  const skippable = waits.filter(({ type, name }) => type !== "wait" || timeOut.includes(name));
+  const skippable = waits.filter(({ type, name, untilMs }) =>
+    type === "retry" ? untilMs > realClock.nowMs() - HELD_BACKOFF_AGE_MS : type === "sleep" || timeOut.includes(name),
+  );
   if (skippable.length === 0 && dueAtMs !== null && hasOwnDelay(status, dueAtMs))
     return [{ job, ref, type: "retry", name: "", untilMs: dueAtMs }];
   return skippable.map((wait) => ({ job, ref, ...wait }));

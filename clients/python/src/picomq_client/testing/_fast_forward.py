@@ -17,6 +17,8 @@ from .._json import Document
 POLL_INTERVAL_SECONDS = 0.01
 #: A job that sleeps for a wait is due within this time of the wait's end.
 SNOOZE_TOLERANCE_SECONDS = 1
+#: A job that still sleeps this long after a step's backoff no longer waits for that step.
+HELD_BACKOFF_AGE_SECONDS = 3
 #: A longer snooze is taken for a part of a wait that exceeds the longest delay.
 OWN_SNOOZE_SECONDS_MAX = DELAY_MAX - DAY
 
@@ -101,10 +103,15 @@ class _Forwarder:
 
     def _deadlines_of(self, status: JobStatus) -> list[Wait]:
         """A job's own delay has the type `retry`, as a step's backoff has, because a retry of the job ends both."""
-        skippable = [wait for wait in status.waits if wait.type != "wait" or wait.name in self._time_out]
+        skippable = [wait for wait in status.waits if self._is_skippable(wait)]
         if not skippable and status.due_at is not None and _has_own_delay(status, status.due_at):
             return [Wait("retry", "", status.due_at)]
         return skippable
+
+    def _is_skippable(self, wait: Wait) -> bool:
+        if wait.type == "retry":
+            return wait.until > time.time() - HELD_BACKOFF_AGE_SECONDS
+        return wait.type == "sleep" or wait.name in self._time_out
 
     def _time_of(self, member: _Found, wait: Wait) -> float:
         return wait.until + self._skipped_by_deadline.setdefault((member.document["ref"], wait), self._skipped_seconds)
