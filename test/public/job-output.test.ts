@@ -21,3 +21,7 @@ test("a new attempt has no bar until it reports", () => {
 test("the output names the repeats", () => {
   expect(describeOutput([report(5), STARTED, repeat(5)])).toBe("progress: 5\nstarted: attempt 1\nprogress (repeated): 5");
 });
+
+test("a step's failed attempt is shown with its name", () => {
+  expect(describeOutput([{ type: "step_failed", step: "ship", attempt: 2 }])).toBe("step failed: ship, attempt 2");
+});

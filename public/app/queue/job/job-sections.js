@@ -95,8 +95,9 @@ export function describeOutput(events, lastError = "") {
     shownStacks.add(stackOf(text));
     return text;
   };
-  const lines = events.map(({ type, attempt, valueJson = "null", error, outcome, repeat }) => {
+  const lines = events.map(({ type, step, attempt, valueJson = "null", error, outcome, repeat }) => {
     if (type === "started") return `started: attempt ${attempt}`;
+    if (type === "step_failed") return `step failed: ${step}, attempt ${attempt}`;
     if (repeat === true) return `progress (repeated): ${valueJson}`;
     return `${outcome ?? type}: ${typeof error === "string" ? describeError(error) : valueJson}`;
   });
