@@ -4,9 +4,11 @@
  *
  * `session.send` returns null if the node crashed before it responded. It has then repeated the request, as a client would.
  */
+
 import { Intake } from "../../../../src/services/queues/core/intake/intake.ts";
 import { patchMethod } from "../../../simulation/variants/patch-method.ts";
 import { succeeded } from "./api.ts";
+import { isAbandoned } from "./calls/abandoned.ts";
 import { CALL_STEPS, followCalls } from "./calls/steps.ts";
 import { checkCounts, checkEverything, checkList, checkLookup, checkPage, checkWaiter } from "./checks.ts";
 import { expectEqual } from "./difference.ts";
@@ -142,10 +144,9 @@ export const STEPS = {
   },
 
   async redrive(session, { api, queue }) {
-    if (await hasAbandonedChildren(api, queue)) return;
     const response = await session.send(() => api.call("POST", "/redrive"));
-    const count = queue.redrive();
-    if (response !== null) expectEqual("the response to a redrive", queue.name, response.redriven, count);
+    const counts = queue.redrive();
+    if (response !== null) expectEqual("the response to a redrive", queue.name, response, counts);
   },
 
   async purge(session, { api, queue }, { via }) {
@@ -188,7 +189,9 @@ export const STEPS = {
     if (world.queues.get("jobs").deadLetterQueue !== letters || session.setUp.letters !== "policy") return;
     // A message that has died a second time, in the dead-letter queue, no longer names its first queue.
     if (letters.unfinished.some(({ record, origin }) => record !== origin)) return;
-    if (await hasAbandonedChildren(session.api("jobs"), world.queues.get("jobs"))) return;
+    // The task leases an abandoned child and releases it again, which the model leaves out.
+    const jobs = world.queues.get("jobs");
+    if (jobs.inState("dead").some((job) => isAbandoned(jobs, job))) return;
     await session.readWhatDependsOnReading();
     await session.api("letters").sqs("StartMessageMoveTask", { SourceArn: session.api("letters").arn });
     await node.jump(1000);
@@ -355,10 +358,4 @@ function reporting(membersOf) {
     expectEqual("the status of a report", job.name, response.status, status);
     if (status === "running") job.reportCount += 1;
   };
-}
-
-/** A bulk redrive skips those. The model has no rule for that, which `recovery/bulk-redrive.test.ts` covers. */
-async function hasAbandonedChildren(api, queue) {
-  const children = queue.inState("dead").filter(({ origin }) => origin.headers["pico-parent"] !== undefined);
-  return children.length > 0 && (await api.call("POST", "/abandoned", { refs: children.map(({ ref }) => ref) })).refs.length > 0;
 }
