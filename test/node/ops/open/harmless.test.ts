@@ -76,7 +76,7 @@ test("it listens only on loopback, and not for SQS", () => {
 /** They store nothing, and their credentials can do no more than the token. */
 const DERIVING_PATHS = /\/_sys\/(sign|sqs-keys)$/;
 /** Reads whose positions or references would not fit into a URL. */
-const WAITING_PATHS = /\/_sys\/(wait|queues\/\w+\/results)$/;
+const READING_PATHS = /\/_sys\/(wait|queues\/\w+\/(results|abandoned))$/;
 
 test("every writing route of the Pico, Durable Streams and admin listeners is refused", async () => {
   const statuses = new Map<string, number>();
@@ -86,7 +86,7 @@ test("every writing route of the Pico, Durable Streams and admin listeners is re
       const path = template.replace("{ref}", jobRef).replaceAll(/\{\w+\}/g, NAME);
       for (const method of ["put", "post", "patch", "delete"]) {
         const operation = operations[method];
-        if (operation === undefined || DERIVING_PATHS.test(path) || WAITING_PATHS.test(path)) continue;
+        if (operation === undefined || DERIVING_PATHS.test(path) || READING_PATHS.test(path)) continue;
         const [{ url }] = operation.servers ?? operations.servers ?? document.servers;
         const [type = "application/json", { example = {} } = {}] =
           Object.entries<typeof document>(operation.requestBody?.content ?? {})[0] ?? [];

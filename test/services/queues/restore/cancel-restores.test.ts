@@ -70,7 +70,8 @@ test("a worker does not get the child before it is cancelled again", async () =>
 
 test("a child that was redriven after its parent's end is still spared", async () => {
   const death = [RECEIVE_CHILD, { do: "reject", job: "c" }];
-  const redrive = { do: "redrive", queue: "children" };
+  // A redrive of all letters would skip it.
+  const redrive = { do: "retry", job: "c" };
   const child = await childAfter([...START, ...CALL, ...death, CANCEL, UPKEEP, redrive, ...BACKUP, RESTORE, UPKEEP]);
   expect(child.state).toBe("ready");
 });

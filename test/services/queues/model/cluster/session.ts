@@ -145,6 +145,7 @@ const STEPS = {
 
   purge: (_session, { api }) => api.call("POST", "/purge"),
   redrive: (_session, { api }) => api.call("POST", "/redrive"),
+  retry: (_session, { api, job }) => api.call("POST", `/messages/${job.ref}/retry`),
   pass: ({ node }, _subjects, { forMs }) => node.pass(forMs),
 
   failOver: ({ node }, _subjects, { name }) => node.failOver(node.ownerIdOf(PARTS[name].stream)),

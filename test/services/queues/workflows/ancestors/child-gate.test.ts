@@ -10,6 +10,7 @@ import { KnownParents } from "../../../../../src/services/queues/workflows/ances
 import { ParentFates } from "../../../../../src/services/queues/workflows/ancestors/parent-fates.ts";
 import { ChildCanceller } from "../../../../../src/services/queues/workflows/children/child-canceller.ts";
 import { refPrefixOf } from "../../../../../src/wire/jobs.ts";
+import { succeeded } from "../../model/api.ts";
 import { Stage } from "../../service/hosting/stage.ts";
 import { callAndSleep, cancel, failCleanups, fateOf, refsReceived, sendChild } from "./lineage.ts";
 
@@ -25,6 +26,19 @@ async function start(settings = {}) {
     for (let leftMs = durationMs; leftMs > 0; leftMs -= 500) await stage.node.jump(500);
   };
   return { stage, parents, children, pass, [Symbol.dispose]: () => stage[Symbol.dispose]() };
+}
+
+/** Like `callAndSleep`, but the child's record names no queue, as in 0.10.0. So it is a job of every queue of its source. */
+async function callUnaddressed(parents, parent, children) {
+  const headers = Object.entries({ "pico-parent": parent.ref, "pico-message-id": `${parent.ref} work 0`, "pico-output": "true" });
+  const records = [{ body: "a", headers: headers.map(([name, value]) => ({ name, value })) }];
+  succeeded(
+    "append",
+    await children.node.request("POST", "/children", { records }, { "content-type": "application/vnd.picomq.batch+json" }),
+  );
+  const refs = (await children.call("GET", "/messages?state=ready")).messages.map(({ ref }) => ref);
+  await parents.storeStep(parent, { type: "call", name: "work", value: { queue: children.name, refs } });
+  await parents.snooze(parent);
 }
 
 test("children wait for as long as their parent's cleanup is pending, and other jobs pass them", async () => {
@@ -134,7 +148,7 @@ describe("a job that only has a child's headers", () => {
     const { stage, parents, children } = scene;
     const audit = await stage.create({ source: "/children" }, "audit");
     const parent = await parents.start();
-    await callAndSleep(parents, parent, children);
+    await callUnaddressed(parents, parent, children);
     await cancel(parents, parent.ref);
     expect(await refsReceived(audit)).toHaveLength(1);
   });
@@ -143,7 +157,7 @@ describe("a job that only has a child's headers", () => {
     using scene = await start();
     const { stage, parents, children } = scene;
     const audit = await stage.create({ source: "/children" }, "audit");
-    await callAndSleep(parents, await parents.start(), children);
+    await callUnaddressed(parents, await parents.start(), children);
     await children.finish((await children.receive())[0], 7);
     await parents.settle({ ack: [(await parents.receive())[0].receipt] });
     expect(await stage.node.storedSteps()).toHaveLength(1);

@@ -14,7 +14,7 @@ import { formatCall, parseCall, parseEndedStep, toEndedStep } from "../../../../
 import { CallTable } from "../../../../../src/services/queues/workflows/steps/call-table.ts";
 import { fromStepRecord, toStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
 import { StepSummaries, StepSummary } from "../../../../../src/services/queues/workflows/steps/step-summaries.ts";
-import { CALL_RESULTS_BYTES_MAX, refPrefixOf } from "../../../../../src/wire/jobs.ts";
+import { CALL_RESULTS_BYTES_MAX, refPrefixOf, STEPS_VERSION } from "../../../../../src/wire/jobs.ts";
 import { FakeProcess } from "../../../../cli/fake-process.ts";
 import { MemoryNode } from "../../../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../../../auth/secure-cluster.ts";
@@ -131,7 +131,8 @@ describe("limits", () => {
     using _ = spyOn(StepSummaries.prototype, "of").mockImplementation(() => new StepSummary());
     using add = spyOn(CallTable.prototype, "add");
     for (let index = 0; index < 10; index++) await family.finishChild(index);
-    await family.parents.receiveOne({ waitMs: 20_000 });
+    // For an older worker, the receive itself would read the steps, to see whether any has failed.
+    await family.parents.receiveOne({ waitMs: 20_000, stepsVersion: STEPS_VERSION });
     expect(add).toHaveBeenCalledTimes(10);
   });
 
