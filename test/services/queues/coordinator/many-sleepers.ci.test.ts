@@ -16,7 +16,11 @@ const COUNT = SLEEPERS_PER_RECORD_MAX + 1000;
 
 async function openLog({ node }: JobRequests) {
   const records: QueueRecord[] = [];
-  const log = await openQueueLog({ streams: node.core.streams, log: collectedLog }, queueStreamName("jobs"), (each) => records.push(each));
+  const log = await openQueueLog(
+    { streams: node.core.streams, metadata: node.core.metadata, log: collectedLog },
+    queueStreamName("jobs"),
+    (each) => records.push(each),
+  );
   return { log, records };
 }
 

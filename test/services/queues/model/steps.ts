@@ -146,7 +146,7 @@ export const STEPS = {
   async redrive(session, { api, queue }) {
     const response = await session.send(() => api.call("POST", "/redrive"));
     const counts = queue.redrive();
-    if (response !== null) expectEqual("the response to a redrive", queue.name, response, counts);
+    if (response !== null) expectEqual("the response to a redrive", queue.name, { skipped: 0, ...response }, counts);
   },
 
   async purge(session, { api, queue }, { via }) {
