@@ -29,11 +29,12 @@ describeOnPostgres("a worker whose handlers hold connections", (server) => {
       copyFileSync(join(import.meta.dir, "held-connections.mjs"), join(folder.path, "main.mjs"));
 
       const env = { PATH: process.env.PATH, PICO_ENDPOINT: node.pico, DATABASE_URL: server().url() };
-      const warning = expect.stringMatching(/blocked for 8000 ms outside steps.*finally blocks have not run.*job\.defer/);
+      const warning = expect.stringMatching(/ s outside steps.*finally blocks have not run.*job\.defer/);
       expect(await Bun.$`node main.mjs`.cwd(folder.path).env(env).json()).toEqual({
         withDefer: "succeeded",
         transactionInStep: "succeeded",
         withFinally: warning,
+        withTimeout: warning,
         transactionAroundStep: warning,
       });
     },

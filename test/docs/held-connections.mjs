@@ -4,8 +4,6 @@ import pg from "pg";
 import { JobWarning, PicoClient } from "./client.mjs";
 import { withDefer } from "./example.mjs";
 
-const client = new PicoClient({ url: process.env.PICO_ENDPOINT });
-
 async function withFinally({ job, pool, ship }) {
   const connection = await pool.connect();
   try {
@@ -15,13 +13,14 @@ async function withFinally({ job, pool, ship }) {
   }
 }
 
+const withTimeout = (parts) => withFinally(parts);
 const transactionAroundStep = ({ job, pool, ship }) => drizzle(pool).transaction(() => job.step("ship", ship));
 const transactionInStep = ({ job, pool, ship }) => job.step("ship", () => drizzle(pool).transaction(ship));
 
 async function outcomeOf(handle) {
-  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 1 });
-  // A slow first connection would make the worker take the handler's start for a slow place.
-  await pool.query("select 1");
+  const connectionTimeoutMillis = handle === withTimeout ? 5000 : 0;
+  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 1, connectionTimeoutMillis });
+  const client = new PicoClient({ url: process.env.PICO_ENDPOINT });
   const queue = client.queue(handle.name);
   await queue.create({ backoffMs: 2000 });
   await queue.send("order");
@@ -37,7 +36,7 @@ async function outcomeOf(handle) {
   });
 }
 
-const handlers = [withDefer, withFinally, transactionAroundStep, transactionInStep];
+const handlers = [withDefer, withFinally, withTimeout, transactionAroundStep, transactionInStep];
 const outcomes = await Promise.all(handlers.map(async (handle) => [handle.name, await outcomeOf(handle)]));
 console.log(JSON.stringify(Object.fromEntries(outcomes)));
 // The blocked workers never end.

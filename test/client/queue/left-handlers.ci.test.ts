@@ -86,6 +86,7 @@ describe("the warning of blocked handlers", () => {
     const warnings = [];
     let nowMs = 0;
     let due = null;
+    const client = {};
     const clock = {
       monotonicMs: () => nowMs,
       schedule: (_delayMs, run) => {
@@ -104,44 +105,64 @@ describe("the warning of blocked handlers", () => {
     return {
       warnings,
       passSeconds,
-      handlers: new LeftHandlers(clock),
+      handlers: new LeftHandlers(clock, client),
+      otherWorker: new LeftHandlers(clock, client),
       delivery: { job: { queue: "jobs" }, warn: (text) => warnings.push(text) },
     };
   }
 
-  test.each([
-    ["outside steps", (handlers, delivery) => handlers.enterGap(delivery, 0)],
-    ['in the step "load"', (handlers, delivery) => handlers.enterStep(delivery, "load")],
-  ])("comes once, within ten seconds, for a handler that is blocked %s", (where, enter) => {
+  const PLACES = [
+    ["outside steps", null],
+    ['in the step "load"', "load"],
+  ];
+  const warningOf = (symptom) => expect.stringMatching(new RegExp(`${symptom}.*finally blocks have not run.*job\\.defer`));
+
+  test.each(PLACES)("comes once, within ten seconds, for a handler that is blocked %s, however others get through", (where, step) => {
     const { warnings, passSeconds, handlers, delivery } = setUp();
-    enter(handlers, delivery)();
+    const endQueuing = handlers.enter(delivery, step);
+    passSeconds(3);
+    endQueuing({ hasFailed: false });
     handlers.noteLeft();
-    enter(handlers, delivery);
-    enter(handlers, delivery);
-    passSeconds(9);
-    expect(warnings).toEqual([expect.stringMatching(new RegExp(`${where}.*finally blocks have not run.*job\\.defer`))]);
+    handlers.enter(delivery, step);
+    handlers.enter(delivery, step);
+    for (let second = 0; second < 9; second++) {
+      passSeconds(1);
+      handlers.enter(delivery, step)({ hasFailed: false });
+    }
+    expect(warnings).toEqual([warningOf(`has spent 8 s ${where}`)]);
     passSeconds(60);
     expect(warnings).toHaveLength(1);
   });
 
-  test.each([
-    ["no handler was left", { isLeft: false }],
-    ["the step runs for the first time", { earlierSeconds: null }],
-    ["the step has been slow before", { earlierSeconds: 3 }],
-    ["other jobs get through the step", { hasOthers: true }],
-  ])("does not come for a slow step if %s", (_why, { isLeft = true, earlierSeconds = 0, hasOthers = false }) => {
+  test.each(PLACES)("comes if a pool gives up %s, even in another worker of the client", (where, step) => {
+    const { warnings, passSeconds, handlers, otherWorker, delivery } = setUp();
+    otherWorker.noteLeft();
+    const endStay = handlers.enter(delivery, step);
+    passSeconds(2);
+    endStay({ hasFailed: true });
+    expect(warnings).toEqual([warningOf(`has failed after 2 s ${where}`)]);
+  });
+
+  test("still comes for the code between steps after one for a slow step", () => {
     const { warnings, passSeconds, handlers, delivery } = setUp();
-    if (earlierSeconds !== null) {
-      const leave = handlers.enterStep(delivery, "render");
-      passSeconds(earlierSeconds);
-      leave();
+    handlers.noteLeft();
+    for (const step of ["render", null]) {
+      handlers.enter(delivery, step);
+      passSeconds(9);
     }
+    expect(warnings).toEqual([warningOf('"render"; ignore this if that work is just slow'), warningOf("outside steps")]);
+  });
+
+  test.each([
+    ["no handler was left", { isLeft: false, seconds: 60, hasFailed: true }],
+    ["a step succeeds within a few seconds", { isLeft: true, seconds: 7, hasFailed: false }],
+    ["a step fails at once", { isLeft: true, seconds: 0, hasFailed: true }],
+  ])("does not come if %s", (_why, { isLeft, seconds, hasFailed }) => {
+    const { warnings, passSeconds, handlers, delivery } = setUp();
     if (isLeft) handlers.noteLeft();
-    handlers.enterStep(delivery, "render");
-    for (let round = 0; round < 10; round++) {
-      passSeconds(5);
-      if (hasOthers) handlers.enterStep(delivery, "render")();
-    }
+    const endStay = handlers.enter(delivery, "render");
+    passSeconds(seconds);
+    endStay({ hasFailed });
     expect(warnings).toEqual([]);
   });
 });

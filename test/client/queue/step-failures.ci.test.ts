@@ -171,7 +171,15 @@ describe("a step in its backoff", () => {
     const handler = (job) => Promise.all([job.step("ship", ship, BACKOFF), remind(job)]);
     await scene.deliver(handler);
     await scene.cluster.clock.advance(11_000);
-    expect([await scene.deliver(handler), scene.ran, scene.errors]).toEqual(["succeeded", ["remind", "ship"], ["no luck"]]);
+    // A stopping worker does not wait that long.
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", ["remind"]]);
+    scene.timerScale = 0.02;
+    await scene.workToEnd(handler, { onError: (error) => scene.errors.push(error.message) });
+    const warning = expect.stringContaining("runs again only after the handler has been idle for 30000 ms");
+    expect([scene.ran, scene.errors]).toEqual([
+      ["remind", "ship"],
+      ["no luck", warning],
+    ]);
   });
 
   test.each([
@@ -268,4 +276,14 @@ test("a tracer gets the error of a step that waits for its retry, and a snooze f
   await scene.deliver(handler);
   await scene.deliver(handler);
   expect([ends, scene.errors]).toEqual([["Error: no luck", "SnoozeError: the job"], ["no luck"]]);
+});
+
+test("a tracer can read the errors of steps that a retry or a catch has dealt with", async () => {
+  await using scene = await Scene.withJob();
+  const traced = [];
+  const attempt = ({ stepErrors }, run) => run().finally(() => traced.push(...stepErrors().map(({ message }) => message)));
+  scene.queue = new PicoClient({ url: scene.node.url, tracing: { attempt } }).queue("jobs");
+  const ship = failsOnce(scene, "ship");
+  await scene.workToEnd((job) => job.step("ship", ship).then(() => job.step("mail", refuse).catch(() => {})), { onError() {} });
+  expect(traced).toEqual(["no luck", "refused"]);
 });

@@ -15,6 +15,8 @@ export class Scene {
   pausedMs = 0;
   /** The latest timer of each long delay. It runs only if a test calls it. */
   readonly longTimers = new Map();
+  /** The workers' short timers take this share of their time. */
+  timerScale = 1;
   intercept = (_url, _body, send) => send();
 
   static withJob(settings = {}, sendOptions = {}) {
@@ -29,7 +31,7 @@ export class Scene {
       monotonicMs: () => this.pausedMs,
       schedule: (delayMs, run) => {
         // Only the pauses for retries and branches are this short. No lease or request of these tests may time out.
-        const handle = delayMs <= 1000 ? setTimeout(run, delayMs) : undefined;
+        const handle = delayMs <= 1000 ? setTimeout(run, delayMs * this.timerScale) : undefined;
         if (handle === undefined) this.longTimers.set(delayMs, run);
         return { cancel: () => clearTimeout(handle) };
       },

@@ -162,15 +162,15 @@ describe.each([
 
   test("an error that is left when the handler returns becomes a warning", async () => {
     const { queue, job } = await newJob();
-    const handler = 'void (async () => job.waitFor("third", 1))(); return 1;';
+    const handler = 'void (async () => job.report(1, { signal: "stop" }))(); return 1;';
     const ended = await runWorker(runtime, { queue: queue.name, handler });
-    expect(ended).toEqual({ exitCode: 0, stdout: expect.stringMatching(/^JobWarning: .*has no signal "third"/), stderr: "" });
+    expect(ended).toEqual({ exitCode: 0, stdout: expect.stringMatching(/^JobWarning: .*signal/), stderr: "" });
     expect(await job.result()).toBe(1);
   });
 
   test("the handler's own error still ends the process, also after one of the client", async () => {
     const { queue } = await newJob();
-    const handler = `try { job.waitFor("third", 1); } catch {} ${inTurn('Promise.reject(new Error("mistake"))')}`;
+    const handler = `try { await job.report(1, { signal: "stop" }); } catch {} ${inTurn('Promise.reject(new Error("mistake"))')}`;
     expect(await runWorker(runtime, { queue: queue.name, handler })).toMatchObject({
       exitCode: 1,
       stderr: expect.stringContaining("mistake"),

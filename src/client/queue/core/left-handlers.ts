@@ -1,44 +1,52 @@
 /**
- * Warns once if a worker's handlers seem to wait for something that a handler which was left behind still holds, such as a connection of a
- * pool. The worker cannot see such a resource, but it can see the symptom.
+ * Warns if a worker's handlers may be waiting for something that a handler which was left behind still holds, such as a connection of a
+ * pool. The worker cannot see such a resource, but it can see the symptom: a handler stays in one place for long, or fails there after a
+ * while, as it does when a pool gives up.
  *
- * A handler is always at some place: in the function of a step, or in the code between two operations. A place is blocked if a handler has
- * been there for `BLOCKED_MS`, no other has got past it meanwhile, and it was quick whenever a handler has passed it. So a step that is
- * just slow causes no warning.
+ * Work that is merely slow looks the same. So the warning says that, and comes only once for steps and once for the code between them.
  */
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { Delivery } from "./delivery.ts";
+import { PermanentError, RetryLaterError, SnoozeError } from "./message.ts";
+import { isStoredFailure } from "./step-error.ts";
 
 const BLOCKED_MS = 8000;
-const QUICK_MS_MAX = 2000;
+/** An error after this long may be the timeout of a pool or a lock. */
+const SLOW_FAILURE_MS = 1000;
 const CHECK_MS = 1000;
-/** The names of steps may include ids, so there is no natural bound. */
-const PLACES_MAX = 10_000;
 
-interface Passages {
-  readonly longestMs: number;
-  readonly lastAtMs: number;
-}
+/** The clients whose workers have left a handler. The workers of one program often share their pools. */
+const clientsWithLeftHandlers = new WeakSet<object>();
+
+/** Call it when the handler has got past the place, or has failed there. */
+export type EndStay = (how: { readonly hasFailed: boolean }) => void;
 
 interface Stay {
-  readonly place: string;
   readonly delivery: Delivery;
   /** The step whose function is running, or null between operations. */
   readonly step: string | null;
   readonly sinceMs: number;
 }
 
+/** Whether this error can come from a pool or a lock, as opposed to the handler's own decisions. */
+export function mayBeTimeout(error: unknown): boolean {
+  return !(error instanceof PermanentError || error instanceof RetryLaterError || error instanceof SnoozeError || isStoredFailure(error));
+}
+
 export class LeftHandlers {
-  readonly #passages = new Map<string, Passages>();
   readonly #stays = new Set<Stay>();
-  #leftCount = 0;
-  #hasWarned = false;
+  readonly #warnedPlaces = new Set<"step" | "gap">();
+  #isClosed = false;
   #timer: ClientTimer | null = null;
 
-  constructor(private readonly clock: ClientClock) {}
+  /** `client` is any object that the workers of one client share. */
+  constructor(
+    private readonly clock: ClientClock,
+    private readonly client: object,
+  ) {}
 
   noteLeft(): void {
-    this.#leftCount += 1;
+    clientsWithLeftHandlers.add(this.client);
     this.#watch();
   }
 
@@ -50,58 +58,42 @@ export class LeftHandlers {
     }
   }
 
-  /** Call it when a step's function starts, and call the returned function when that ends. */
-  enterStep(delivery: Delivery, name: string): () => void {
-    return this.#enter(delivery, `in ${name}`, name);
-  }
-
-  /** Like `enterStep`, for a handler that has no open operation, and has started this many so far. */
-  enterGap(delivery: Delivery, operationCount: number): () => void {
-    return this.#enter(delivery, `after ${operationCount}`, null);
+  /** Call it when a step's function starts. `step` is null when a handler has no open operation. */
+  enter(delivery: Delivery, step: string | null): EndStay {
+    const stay = { delivery, step, sinceMs: this.clock.monotonicMs() };
+    this.#stays.add(stay);
+    this.#watch();
+    return ({ hasFailed }) => {
+      if (this.#stays.delete(stay) && hasFailed) this.#warnAfter(SLOW_FAILURE_MS, stay, "has failed after");
+    };
   }
 
   close(): void {
     this.#timer?.cancel();
-    this.#leftCount = 0;
+    this.#isClosed = true;
   }
 
-  #enter(delivery: Delivery, placeInHandler: string, step: string | null): () => void {
-    const stay = { place: `${delivery.job.queue} ${placeInHandler}`, delivery, step, sinceMs: this.clock.monotonicMs() };
-    this.#stays.add(stay);
-    this.#watch();
-    return () => {
-      if (this.#stays.delete(stay)) this.#notePassage(stay);
-    };
-  }
-
-  #notePassage({ place, sinceMs }: Stay): void {
-    const nowMs = this.clock.monotonicMs();
-    const longestMs = Math.max(nowMs - sinceMs, this.#passages.get(place)?.longestMs ?? 0);
-    if (this.#passages.size >= PLACES_MAX) this.#passages.clear();
-    this.#passages.set(place, { longestMs, lastAtMs: nowMs });
+  get #mayWarn(): boolean {
+    return !this.#isClosed && clientsWithLeftHandlers.has(this.client);
   }
 
   #watch(): void {
-    if (this.#leftCount === 0 || this.#hasWarned || this.#stays.size === 0) return;
+    if (!this.#mayWarn || this.#stays.size === 0) return;
     this.#timer ??= this.clock.schedule(CHECK_MS, () => {
       this.#timer = null;
-      const blocked = [...this.#stays].find((stay) => this.#isBlocked(stay));
-      if (blocked === undefined) this.#watch();
-      else this.#warn(blocked);
+      for (const stay of this.#stays) this.#warnAfter(BLOCKED_MS, stay, "has spent");
+      this.#watch();
     });
   }
 
-  #isBlocked({ place, sinceMs }: Stay): boolean {
-    const passages = this.#passages.get(place);
-    if (passages === undefined || passages.longestMs > QUICK_MS_MAX) return false;
-    return this.clock.monotonicMs() - Math.max(sinceMs, passages.lastAtMs) >= BLOCKED_MS;
-  }
-
-  #warn({ delivery, step }: Stay): void {
-    this.#hasWarned = true;
+  #warnAfter(limitMs: number, { delivery, step, sinceMs }: Stay, symptom: string): void {
+    const place = step === null ? "gap" : "step";
+    const elapsedMs = this.clock.monotonicMs() - sinceMs;
+    if (elapsedMs < limitMs || !this.#mayWarn || this.#warnedPlaces.has(place)) return;
+    this.#warnedPlaces.add(place);
     const where = step === null ? "outside steps" : `in the step ${JSON.stringify(step)}`;
-    const problem = `the handler has been blocked for ${BLOCKED_MS} ms ${where}, where it used to be quick`;
-    const cause = `this worker has left ${this.#leftCount} of its handlers at a sleep or a retry, and their finally blocks have not run`;
+    const problem = `the handler ${symptom} ${Math.floor(elapsedMs / 1000)} s ${where}; ignore this if that work is just slow`;
+    const cause = "otherwise, earlier handlers were left at a sleep or a retry, and their finally blocks have not run";
     delivery.warn(`${problem}; ${cause}; if they hold a connection, a lock or a slot around steps, release it with job.defer`);
   }
 }

@@ -42,6 +42,15 @@ export interface TracedAttempt {
   readonly message: QueueMessage;
   /** The job's headers that are text. Of several with one name, the last counts. */
   readonly headers: Record<string, string>;
+  /** Returns the last ten errors that the functions of steps have thrown in this run, even if a retry or a `catch` has dealt with them. */
+  stepErrors(): unknown[];
+}
+
+/** What the tracer reads from an attempt. */
+export interface TraceSource {
+  /** Returns the error that the hook gets if the attempt fails with this one. */
+  toTraced(error: unknown): unknown;
+  stepErrors(): unknown[];
 }
 
 export interface AttemptTracerDeps {
@@ -80,12 +89,12 @@ export class AttemptTracer {
 
   /**
    * Calls `start` exactly once, inside the `attempt` hook if there is one. The returned promise settles like that of `start`. `start` must
-   * not throw synchronously. If it rejects, the hook gets the error that `toTraced` returns.
+   * not throw synchronously.
    */
-  trace(message: QueueMessage, start: () => Promise<unknown>, toTraced: (error: unknown) => unknown): Promise<unknown> {
+  trace(message: QueueMessage, start: () => Promise<unknown>, { toTraced, stepErrors }: TraceSource): Promise<unknown> {
     if (this.deps.tracing.attempt === undefined) return start();
     return new Promise((resolve) => {
-      void this.#callHook(message, () => {
+      void this.#callHook({ message, stepErrors }, () => {
         const outcome = start();
         resolve(outcome);
         return outcome.catch((error: unknown) => Promise.reject(toTraced(error)));
@@ -94,7 +103,7 @@ export class AttemptTracer {
   }
 
   /** Calls the `attempt` hook, and calls `start` itself if the hook throws, returns or hangs without doing so. It never rejects. */
-  async #callHook(message: QueueMessage, start: () => Promise<unknown>): Promise<void> {
+  async #callHook({ message, stepErrors }: Pick<TracedAttempt, "message" | "stepErrors">, start: () => Promise<unknown>): Promise<void> {
     const { clock, tracing, queueOf, onWarning } = this.deps;
     let running: Promise<void> | undefined;
     let failure: { readonly reason: unknown } | undefined;
@@ -114,7 +123,7 @@ export class AttemptTracer {
       void run();
     };
     try {
-      const hooked = tracing.attempt?.({ queue: queueOf(message), message, headers: textHeadersOf(message) }, run);
+      const hooked = tracing.attempt?.({ queue: queueOf(message), message, headers: textHeadersOf(message), stepErrors }, run);
       if (running === undefined) timer = clock.schedule(RUN_WAIT_MS, () => runWithoutHook(`has not called run within ${RUN_WAIT_MS} ms`));
       await hooked;
       if (running === undefined) runWithoutHook("has ended without calling run");

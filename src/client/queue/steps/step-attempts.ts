@@ -8,7 +8,7 @@
  */
 import type { FailedAttempt } from "../../../wire/jobs.ts";
 import { errorText } from "../core/error-text.ts";
-import type { LeftHandlers } from "../core/left-handlers.ts";
+import { type LeftHandlers, mayBeTimeout } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, RetryLaterError, SnoozeError, toRetryDelayMs } from "../core/message.ts";
 import { isStoredFailure } from "../core/step-error.ts";
 import type { StepOptions } from "../core/step-methods.ts";
@@ -21,6 +21,8 @@ import { toStoredError, toStoredText } from "./records/stored-error.ts";
 import type { ScheduledSteps, StepScheduler } from "./scheduling/step-scheduler.ts";
 import { checkFunction, checkStepOptions, handlerEndedBefore, permanentIfRefused, recordLimitError } from "./step-checks.ts";
 import { unawaitedFailureWarning } from "./step-warnings.ts";
+
+const STEP_ERRORS_MAX = 10;
 
 export interface StepAttemptsDeps {
   readonly stepValues: StepValues;
@@ -36,23 +38,37 @@ export interface AttemptHost extends ScheduledSteps {
 export class StepAttempts {
   /** The error of the latest failed attempt of each step that has failed in this delivery, and is to be retried. */
   readonly #errorsToRetry = new Map<string, unknown>();
+  readonly #stepErrors: unknown[] = [];
   /** The most records that a step's function can have used. See `#usedBy`. */
   #usedCountMax = Number.POSITIVE_INFINITY;
+  #seenByFunctions = 0;
 
   constructor(
     private readonly deps: StepAttemptsDeps,
     private readonly host: AttemptHost,
   ) {}
 
+  /** See `TracedAttempt.stepErrors`. */
+  get stepErrors(): unknown[] {
+    return [...this.#stepErrors];
+  }
+
   /** The errors that steps have thrown in this delivery, if those steps have no outcome yet. */
   get errorsToRetry(): unknown[] {
     return [...this.#errorsToRetry].flatMap(([name, error]) => (this.host.records.outcomeOf(name) === undefined ? [error] : []));
   }
 
+  /** The highest `seen` of the steps whose functions have run in this delivery. */
+  get seenByFunctions(): number {
+    return this.#seenByFunctions;
+  }
+
   /** Call it when the handler has thrown. */
-  noteHandlerThrew(): void {
-    const { order } = this.host;
-    if (order.isHandlerReacting) this.#usedCountMax = order.seen - 1;
+  noteHandlerThrew(error: unknown): void {
+    const { order, failedSteps } = this.host;
+    const failure = failedSteps.recordBehind(error) ?? failedSteps.recordBehind((error as Error | null)?.cause);
+    if (failure !== undefined) this.#usedCountMax = failure.index;
+    else if (order.isHandlerReacting) this.#usedCountMax = order.seen - 1;
   }
 
   async run(step: Operation, run: () => unknown, options: StepOptions): Promise<StepResult> {
@@ -95,9 +111,10 @@ export class StepAttempts {
 
     const number = failedCount + 1;
     step.attempt = { number, isLast: number >= (options.attemptsMax ?? QueueMessage.attemptsMaxOf(delivery.job)) };
-    const leave = this.deps.leftHandlers.enterStep(delivery, name);
+    this.#seenByFunctions = Math.max(this.#seenByFunctions, step.seen);
+    const endStay = this.deps.leftHandlers.enter(delivery, name);
     const outcome = await step.runFunction(run);
-    leave();
+    endStay({ hasFailed: outcome?.status === "rejected" && !step.signal?.aborted && mayBeTimeout(outcome.reason) });
     // Another delivery has stored a value.
     if (records.outcomeOf(name) !== undefined) return;
     // A function that has obeyed the job's signal may have returned early, and half a value would be replayed in every later delivery.
@@ -136,6 +153,8 @@ export class StepAttempts {
     const isLast = step.attempt.isLast || error instanceof PermanentError || isStoredFailure(error);
     step.attempt = { number: attempt, isLast };
     step.inContext(() => delivery.reportError(error));
+    this.#stepErrors.push(error);
+    if (this.#stepErrors.length > STEP_ERRORS_MAX) this.#stepErrors.shift();
     if (isLast) return this.#storeFailure(step, "failed", { attempt, error: toStoredError(error) }, this.#usedBy(step));
     this.#errorsToRetry.set(step.name, error);
     const delayMs = error instanceof RetryLaterError ? toRetryDelayMs(error.delayMs) : undefined;
@@ -154,9 +173,9 @@ export class StepAttempts {
 
   /**
    * Returns how many records a step's function can have used by now. It may have awaited any result that the handler has got. The exception
-   * is a result that has made the handler throw at once, as in a `Promise.all`: the running siblings have not acted on that.
+   * is a result that has made the handler throw, as in a `Promise.all`: the running siblings have not acted on that.
    */
-  #usedBy({ seen }: Operation): number {
-    return Math.max(seen, Math.min(this.host.order.seen, this.#usedCountMax));
+  #usedBy({ seen, seenAtInnerFailure }: Operation): number {
+    return Math.max(seen, seenAtInnerFailure, Math.min(this.host.order.seen, this.#usedCountMax));
   }
 }

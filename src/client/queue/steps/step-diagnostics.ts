@@ -6,7 +6,7 @@
  * - A replay had to skip operations of an earlier delivery (`result-order.ts`), so a race may have another winner now.
  * - The handler gave up on a slow step after a timer of its own, and ran another step as a fallback. Both steps then have their effects.
  * - The handler returned without awaiting a `call` or `callEach`, or a step that is to be retried.
- * - The job went to sleep without retrying a step that may have lost a race (`retry-timing.ts`).
+ * - The worker has held back the retry of a step that may have lost a race (`retry-timing.ts`).
  */
 import type { Delivery } from "../core/delivery.ts";
 import type { Operation } from "./operation.ts";
@@ -16,6 +16,7 @@ import {
   fallbackWarning,
   heldRetryWarning,
   interruptedWorkWarning,
+  lateRetryWarning,
   skippedOperationsWarning,
   unawaitedCallWarning,
 } from "./step-warnings.ts";
@@ -77,6 +78,10 @@ export class StepDiagnostics {
     this.#warningIfStillWorking = interruptedWorkWarning(pendingWaits, sleepAfterMs);
   }
 
+  noteLateRetries(steps: readonly Operation[], delayMs: number): void {
+    for (const { name } of steps) this.delivery.warn(lateRetryWarning(name, delayMs));
+  }
+
   /** Call it at any sign that the handler is working. It warns if the job has already gone to sleep. */
   noteHandlerWorking(): void {
     if (this.#warningIfStillWorking !== null) this.delivery.warn(this.#warningIfStillWorking);
@@ -85,14 +90,14 @@ export class StepDiagnostics {
 
   /**
    * Warns of a `call` or `callEach` that the handler never awaited. If the handler has received any result since it made the call, there is
-   * no warning, because the call may have lost a race. It also warns of a failed step whose retry is dropped, unless that was overtaken.
+   * no warning, because the call may have lost a race. It also warns of a failed step whose retry is dropped, unless that has lost a race.
    */
   noteSuccess(callsWithoutResult: Iterable<Operation>, openOperations: Iterable<Operation>): void {
     const unawaited = [...callsWithoutResult].find(({ seen, enclosingSteps }) => seen === this.order.seen && enclosingSteps.length === 0);
     if (unawaited !== undefined) this.delivery.warn(unawaitedCallWarning(unawaited.name));
-    for (const { name, hasFailedBefore, isRunning, hasResult, overtakenAt, signal } of openOperations) {
+    for (const { name, hasFailedBefore, isRunning, hasResult, isAwaited, overtakenAt, signal } of openOperations) {
       const isInBackoff = hasFailedBefore && !isRunning && !hasResult;
-      if (isInBackoff && overtakenAt === null && !signal?.aborted) this.delivery.warn(droppedRetryWarning(name));
+      if (isInBackoff && (overtakenAt === null || !isAwaited) && !signal?.aborted) this.delivery.warn(droppedRetryWarning(name));
     }
   }
 

@@ -7,6 +7,7 @@
  */
 import type { Delivery } from "../core/delivery.ts";
 import { errorText } from "../core/error-text.ts";
+import { type EndStay, mayBeTimeout } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
 import { runAsParent } from "../core/parent-jobs.ts";
 import { isStoredFailure } from "../core/step-error.ts";
@@ -18,11 +19,10 @@ export class HandlerRun {
   #steps: JobSteps | null = null;
   readonly #cleanups: (() => unknown)[] = [];
   #cleanupState: "due" | "running" | "done" = "due";
-  #operationCount = 0;
   /** Stops waiting for the handler. */
   #leave: () => void = () => {};
   /** Tells `LeftHandlers` that the handler has got past the code between two operations. */
-  #endGap: () => void = () => {};
+  #endGap: EndStay = () => {};
 
   constructor(
     private readonly deps: JobStepsDeps,
@@ -36,10 +36,7 @@ export class HandlerRun {
   openSteps(): JobSteps {
     this.#steps ??= new JobSteps(this.deps, this.delivery, {
       leave: () => this.#leave(),
-      noteOperation: () => {
-        this.#operationCount += 1;
-        this.#endGap();
-      },
+      noteOperation: () => this.#endGap({ hasFailed: false }),
       noteNoneOpen: () => this.#beginGap(),
       isCleaningUp: () => this.#cleanupState === "running",
     });
@@ -66,7 +63,7 @@ export class HandlerRun {
     } catch (reason) {
       failure = { reason };
     }
-    this.#endGap();
+    this.#endGap({ hasFailed: failure !== null && mayBeTimeout(failure.reason) });
 
     // From here on, a halt does not decide the outcome. It only ends the steps and waits that the handler has left open, such as a `waitFor`
     // that has lost a `Promise.race`.
@@ -75,6 +72,7 @@ export class HandlerRun {
     const steps = this.#steps;
     if (wasLeft) this.deps.leftHandlers.noteLeft();
     if (steps !== null) {
+      if (!wasLeft && failure !== null) steps.noteHandlerThrew(failure.reason);
       const draining = steps.drain(wasLeft ? "left" : failure === null ? "returned" : "threw");
       if (!wasLeft && failure === null && steps.hasThrownStepError) failure = await steps.findUnhandledFailure();
       if (!wasLeft && failure === null && delivery.abortReason === null && steps.haveRunningStepsLostRaces) onEarlyResult(result);
@@ -114,7 +112,7 @@ export class HandlerRun {
   }
 
   #beginGap(): void {
-    if (this.delivery.state === "running") this.#endGap = this.deps.leftHandlers.enterGap(this.delivery, this.#operationCount);
+    if (this.delivery.state === "running") this.#endGap = this.deps.leftHandlers.enter(this.delivery, null);
   }
 
   /** Whether this error of the handler makes the job a dead letter. */

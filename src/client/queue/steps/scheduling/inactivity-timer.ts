@@ -37,16 +37,16 @@ export class InactivityTimer {
 
   /**
    * Calls `run` once the handler has been inactive for `inactiveMs`, unless `cancel` or another `start` comes first. If reports have
-   * delayed that by `REPORTS_MS_MAX`, it calls `run` anyway, with `isReporting` set.
+   * delayed that by `REPORTS_MS_MAX`, it calls `run` anyway, with `isReporting` set. It also does so as soon as `endsEarly` returns true.
    */
-  start(inactiveMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
+  start(inactiveMs: number, run: (handler: { readonly isReporting: boolean }) => void, endsEarly: () => boolean = () => false): void {
     this.#leftMs = inactiveMs;
     let totalMs = 0;
     const tick = (): void => {
       const hasReported = this.#openReportCount > 0 || this.#hasReportEndedInTick;
       this.#leftMs = hasReported ? Math.max(inactiveMs, TICK_MS) : this.#leftMs - TICK_MS;
       totalMs += TICK_MS;
-      if (this.#leftMs <= 0 || totalMs >= inactiveMs + REPORTS_MS_MAX) run({ isReporting: this.#leftMs > 0 });
+      if (this.#leftMs <= 0 || totalMs >= inactiveMs + REPORTS_MS_MAX || endsEarly()) run({ isReporting: this.#leftMs > 0 });
       else scheduleTick();
     };
     const scheduleTick = (): void => {

@@ -9,6 +9,8 @@ export interface HandlerSituation {
   readonly openOperations: readonly Operation[];
   /** The sleeps, waits, calls and backoffs that are not over. */
   readonly pendingWaits: readonly Operation[];
+  /** The steps among those that are retried once their backoff is over. */
+  readonly stepsToRetry: readonly Operation[];
   /** Whether results are held back until the handler starts operations that an earlier delivery had started (`result-order.ts`). */
   readonly hasMissingOperations: boolean;
   readonly isAborted: boolean;
@@ -20,9 +22,10 @@ export interface HandlerSituation {
  * - `haltForAbort`: end the waits, because the lease is lost or the handler has timed out.
  * - `haltForHandlerEnd`: end the waits that the handler has left open at its end.
  * - `awaitMissingOperations`: give the handler some time to start the missing operations, and then skip them.
+ * - `waitInPlace`: keep the job during the backoff of a step inside another. A sleep would cut the outer function off, with whatever it holds.
  * - `sleep`: give the job back to the queue, unless the handler does something soon.
  */
-export type NextAction = "none" | "haltForAbort" | "haltForHandlerEnd" | "awaitMissingOperations" | "sleep";
+export type NextAction = "none" | "haltForAbort" | "haltForHandlerEnd" | "awaitMissingOperations" | "waitInPlace" | "sleep";
 
 export function nextAction(situation: HandlerSituation): NextAction {
   if (situation.pendingWaits.length === 0 && !situation.hasMissingOperations) return "none";
@@ -30,6 +33,7 @@ export function nextAction(situation: HandlerSituation): NextAction {
   const isBlocked = areAllBlocked(situation);
   if (isBlocked && situation.hasHandlerEnded) return "haltForHandlerEnd";
   if (situation.hasMissingOperations) return "awaitMissingOperations";
+  if (isBlocked && situation.stepsToRetry.some(({ blockedSteps }) => blockedSteps.some(({ isRunning }) => isRunning))) return "waitInPlace";
   // A handler that has awaited none of its waits is busy with other work. If it were left behind, that could overlap the next delivery.
   return isBlocked && situation.openOperations.some(({ isAwaited }) => isAwaited) ? "sleep" : "none";
 }

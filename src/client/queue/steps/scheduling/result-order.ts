@@ -113,6 +113,19 @@ export class ResultOrder {
     return this.records.operations.some((operation) => operation.outer === undefined && this.#isAhead(operation));
   }
 
+  /**
+   * Whether the handler has yet to get the result of a wait, a call or a failed step, and an earlier delivery has gone on beyond that. It
+   * may overtake a step that starts now.
+   */
+  get hasOvertakingAhead(): boolean {
+    const { operations } = this.records;
+    const seenMax = operations.reduce((most, { seen = 0 }) => Math.max(most, seen), 0);
+    return operations.some(({ type, name, index, outer }) => {
+      const canOvertake = type !== "step" || this.records.failures.failureIndexOf(name) === index;
+      return canOvertake && outer === undefined && index < seenMax && !this.#returnedNames.has(name);
+    });
+  }
+
   #isAhead(operation: KnownStep): boolean {
     return seenBy(operation) >= this.#seen && !this.#startedNames.has(operation.name);
   }

@@ -33,7 +33,9 @@ import { type RetryTiming, retryTimingOf } from "./retry-timing.ts";
  */
 const SHORT_WAITS_MAX = 4;
 /** The least inactivity before a step that may have lost a race runs again, even if `sleepAfterMs` is less. */
-const RETRY_INACTIVITY_MS_MIN = 250;
+const RETRY_INACTIVITY_MS_MIN = 1000;
+/** The same, if the handler may have compensated the step. A needless wait costs only time, while a wrong retry ships a refunded order. */
+const LONG_RETRY_INACTIVITY_MS_MIN = 30_000;
 
 export interface StepSchedulerDeps {
   readonly clock: ClientClock;
@@ -68,7 +70,7 @@ export class StepScheduler {
   /** The total time of the finished periods of `#isWaiting`, and the monotonic time at which the latest period began. */
   #totalWaitingMs = 0;
   #waitingSinceMs = 0;
-  /** True while the worker waits for the handler to stay inactive, before it puts the job to sleep, retries a step or skips operations. */
+  /** True while the handler is blocked, and the worker waits to put the job to sleep, to retry a step or to skip operations. */
   #isWaiting = false;
   /** The monotonic time at which `#isWaiting` last ended through a timer, a deadline or a signal. The timeout restarts from it. */
   #waitedUntilMs = Number.NEGATIVE_INFINITY;
@@ -143,6 +145,7 @@ export class StepScheduler {
     const action = nextAction({
       openOperations: this.steps.openOperations(),
       pendingWaits: this.#pendingWaits.operations,
+      stepsToRetry: this.#pendingWaits.operations.filter((step) => step.kind === "step" && this.#timingOf(step) !== "held"),
       hasMissingOperations: order.isHoldingBack,
       isAborted: delivery.abortReason !== null,
       hasHandlerEnded: delivery.hasReached("draining"),
@@ -154,6 +157,7 @@ export class StepScheduler {
     if (action === "haltForAbort") this.halt(delivery.abortReason);
     else if (action === "haltForHandlerEnd") this.halt(handlerEndedBefore("wait"));
     else if (action === "awaitMissingOperations") this.#awaitMissingOperations();
+    else if (action === "waitInPlace") this.#beginWaiting();
     else if (action === "sleep") this.#sleepAfterInactivity();
   }
 
@@ -161,7 +165,13 @@ export class StepScheduler {
   #retryDueSteps(): boolean {
     const { delivery } = this.steps;
     const pendingWaits = this.#pendingWaits;
-    const due = pendingWaits.dueSteps.filter((step) => this.#timingOf(step) !== "held");
+    const dueWith = (timing: RetryTiming): Operation[] => pendingWaits.dueSteps.filter((step) => this.#timingOf(step) === timing);
+    const immediate = dueWith("now");
+    const soon = dueWith("afterInactivity");
+    // A stopping worker leaves that long wait to the next delivery, unless a sleep would cut an enclosing step off.
+    const mayWaitLong = ({ outer }: Operation): boolean => !this.deps.worker.isStopped || outer?.isRunning === true;
+    const late = dueWith("afterLongInactivity").filter(mayWaitLong);
+    const due = [...immediate, ...soon, ...late];
     if (due.length === 0) return false;
     if (delivery.hasReached("draining") && due.some(({ outer }) => !outer?.isRunning)) {
       this.halt(handlerEndedBefore("step"));
@@ -170,16 +180,33 @@ export class StepScheduler {
     // A wait or a call that is storing a record may be about to win a race against these steps. It causes another decision soon.
     const pending = new Set(pendingWaits.operations);
     if (this.steps.openOperations().some((other) => other.kind !== "step" && !other.hasResult && !pending.has(other))) return true;
-    const immediate = due.filter((step) => this.#timingOf(step) === "now");
+    const { sleepAfterMs } = this.deps;
     if (immediate.length > 0) pendingWaits.resume(immediate);
-    else this.#afterInactivity(Math.max(this.deps.sleepAfterMs, RETRY_INACTIVITY_MS_MIN), () => pendingWaits.resume(due));
+    else if (soon.length > 0) this.#afterInactivity(Math.max(sleepAfterMs, RETRY_INACTIVITY_MS_MIN), () => pendingWaits.resume(soon));
+    else this.#retryAfterLongInactivity(late, () => !late.every(mayWaitLong));
     return true;
   }
 
+  #retryAfterLongInactivity(steps: readonly Operation[], givesUp: () => boolean): void {
+    const { delivery, diagnostics } = this.steps;
+    const inactiveMs = Math.max(this.deps.sleepAfterMs, LONG_RETRY_INACTIVITY_MS_MIN);
+    const endsEarly = (): boolean => givesUp() || delivery.abortReason !== null;
+    const retry = ({ isReporting }: { readonly isReporting: boolean }): void => {
+      if (isReporting || endsEarly()) {
+        this.noteActivity();
+        return;
+      }
+      diagnostics.noteLateRetries(steps, inactiveMs);
+      this.#pendingWaits.resume(steps);
+    };
+    this.#afterInactivity(inactiveMs, retry, endsEarly);
+  }
+
   #timingOf(step: Operation): RetryTiming {
-    const { order } = this.steps;
+    const { order, records } = this.steps;
     const isReplayBehind = order.isHoldingBack || order.hasOuterOperationsAhead;
-    return retryTimingOf(step, { openOperations: this.steps.openOperations(), isReplayBehind });
+    const hasOvertakingAhead = isReplayBehind && order.hasOvertakingAhead;
+    return retryTimingOf(step, { openOperations: this.steps.openOperations(), records, isReplayBehind, hasOvertakingAhead });
   }
 
   #sleepAfterInactivity(): void {
@@ -205,13 +232,18 @@ export class StepScheduler {
   }
 
   /** Calls `run` once the handler has been inactive for this long, unless `noteActivity` comes first. */
-  #afterInactivity(inactiveMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
-    if (!this.#isWaiting) this.#waitingSinceMs = this.deps.clock.monotonicMs();
-    this.#isWaiting = true;
-    this.#inactivity.start(inactiveMs, (handler) => {
+  #afterInactivity(inactiveMs: number, run: (handler: { readonly isReporting: boolean }) => void, endsEarly?: () => boolean): void {
+    this.#beginWaiting();
+    const end = (handler: { readonly isReporting: boolean }): void => {
       this.#noteEndOfWaiting();
       run(handler);
-    });
+    };
+    this.#inactivity.start(inactiveMs, end, endsEarly);
+  }
+
+  #beginWaiting(): void {
+    if (!this.#isWaiting) this.#waitingSinceMs = this.deps.clock.monotonicMs();
+    this.#isWaiting = true;
   }
 
   #noteEndOfWaiting(): void {
