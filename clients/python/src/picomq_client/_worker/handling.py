@@ -101,6 +101,7 @@ class Handling:
             self._output,
             lambda: self._open_steps(thread),
             self._deps.reporter.report_step_failure,
+            self._step_errors,
         )
         if command_defaults.create_step_guard is not None and self._deps.settings.around is not None:
             job._step_guard = command_defaults.create_step_guard(job)
@@ -141,6 +142,9 @@ class Handling:
     def prepare_snooze(self) -> None:
         if self._steps is not None:
             self._steps.prepare_snooze()
+
+    def _step_errors(self) -> list[BaseException]:
+        return [] if self._steps is None else self._steps.step_errors()
 
     def take_step_errors(self) -> list[BaseException]:
         """Call it once the outcome is known. It also returns the errors that the handler has caught."""

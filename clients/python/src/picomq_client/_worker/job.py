@@ -61,6 +61,7 @@ class Job(Record[Body_co], StepRunner):
         output: Output | None,
         open_steps: Callable[[], Delivery],
         report_step_failure: StepFailureReporter,
+        get_step_errors: Callable[[], list[BaseException]] = list,
     ) -> None:
         super().__init__(transport, message)
         self.queue = lease.queue
@@ -75,6 +76,7 @@ class Job(Record[Body_co], StepRunner):
         self._output = output
         self._open_steps = open_steps
         self._report_step_failure = report_step_failure
+        self._get_step_errors = get_step_errors
         #: A hook may replace it.
         self._step_guard = NO_GUARD
         self._outer_atomic_blocks = count_atomic_blocks()
@@ -109,6 +111,14 @@ class Job(Record[Body_co], StepRunner):
         """
         step = step_attempt_of(self._lease)
         return self._lease.is_last_attempt() if step is None else step.is_last and not is_in_error_listener.get()
+
+    @property
+    def step_errors(self) -> list[BaseException]:
+        """The last ten exceptions of its steps' functions in this delivery, even if a retry or an `except` has dealt with them.
+
+        It is meant for the hook `around`, which can add them to a span.
+        """
+        return self._get_step_errors()
 
     def report(self, value: object) -> None:
         """Adds a value to the job's progress, if the job was sent with `output=True`.

@@ -81,6 +81,12 @@ class Call:
         #: It may have lost a race: the handler has got a wait's result since the call, or any result since its function ended.
         self.is_overtaken = False
         self.overtaking: Overtaking | None = None
+        #: Whether code outside the branches of `overtaking` has made a call since.
+        self.is_passed = False
+        #: The `overtaking` despite which `retries.py` has allowed its latest attempt.
+        self.excused_overtaking: Overtaking | None = None
+        #: What `Order.seen` was after the latest failure of a step within this one. Its function may have compensated that.
+        self.seen_at_inner_failure = 0
         #: Whether another branch has got any result while this step was open.
         self.has_rival = False
         #: The number of the last attempt that the step's backoff and `retries.py` have allowed.

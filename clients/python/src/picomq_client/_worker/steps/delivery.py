@@ -29,7 +29,7 @@ from functools import partial
 from ..._errors import Halted, PermanentError, PicoError, Snooze, StepError
 from ..._json import encode_json
 from ..outcomes import is_final, only_error_of
-from . import checks, phases, task_cancels
+from . import checks, phases, retries, task_cancels
 from .attempts import StepAttempt
 from .calls import Call, ChildCall, current_caller
 from .failure_reports import FailureReports
@@ -84,6 +84,7 @@ class Delivery:
             if len(state.calls) > len(call.ancestors):
                 state.warnings.note_concurrent_calls()
             call.seen = state.order.seen
+            retries.note_call(state, call)
             # The threads of a pool reach their steps one after another, even if they have started together.
             if follows_own_work and (call.loop is not None or call.caller is state.deps.handler_thread):
                 state.warnings.note_possible_fallback(call, state.calls.that_are("running"))
@@ -205,6 +206,7 @@ class Delivery:
         """Call it if the handler waits again for a step that was overtaken."""
         with self._event():
             step.overtaking = None
+            step.is_passed = False
 
     def note_awake(self, call: Call) -> None:
         """Call it when a thread has taken its result. On a busy machine that can take long, which must not count as quiet."""
@@ -268,12 +270,13 @@ class Delivery:
     def reopen_failures(self, error: BaseException) -> None:
         """Call it if the job is about to die of this error. A redrive then runs those failed steps again on which nothing depends.
 
-        The server decides that from the records. A function that has run after a failure may be its compensation even without a record,
-        and so may whatever a halt has interrupted.
+        The server decides that from the records. But a compensation may have had its effect without a record: in an earlier delivery, if
+        this one has not reached the failure, in a step that began after the failure, or in whatever a halt has interrupted.
         """
         state = self._state
         with state.changed:
-            names = [record["name"] for record in state.records.failures() if record["index"] >= state.seen_by_functions]
+            reached = [each for each in state.records.failures() if each["index"] < state.order.seen or each["name"] in state.failed_names]
+            names = [record["name"] for record in reached if record["index"] >= state.seen_by_functions]
             if error is state.halt or state.lease.loss is not None:
                 return
         try:
@@ -356,6 +359,10 @@ class Delivery:
             # The handler has caught a failure, and raised without starting another step.
             unhandled = (each.error._origin for each in reversed(state.failures.given) if each.call.place >= state.seen_by_functions)
             return next(iter(state.cancelled_names), None) or next(unhandled, None)
+
+    def step_errors(self) -> list[BaseException]:
+        with self._state.changed:
+            return self._state.failures.own_errors()
 
     def take_errors(self) -> list[BaseException]:
         """Call it when the attempt is over. Returns what the handler's calls have raised, and forgets all but the halt."""

@@ -38,6 +38,10 @@ class Failures:
     def last_raised_by(self, name: str) -> BaseException | None:
         return next((error for raiser, error in reversed(self._raised) if raiser == name), None)
 
+    def own_errors(self) -> list[BaseException]:
+        """Leaves out the halts, and the failures that functions have only passed on."""
+        return [error for _, error in self._raised if isinstance(error, Exception) and not isinstance(error, StepError)]
+
     def note_given(self, error: StepError, call: Call, *, is_after_return: bool) -> None:
         error._raised = self.last_raised_by(error._origin)
         self.given.append(GivenFailure(error, call, is_after_return))

@@ -63,7 +63,7 @@ def _park_step(state: DeliveryState, step: Call) -> None:
 
 def end_backoff(state: DeliveryState, step: Call) -> None:
     step.allowed_attempt = state.records.failed_attempt_count(step.name) + 1
-    step.overtaking = None
+    step.excused_overtaking = step.overtaking
     look_up(state, step)
 
 
@@ -109,11 +109,12 @@ def _mistake_if_in_step(state: DeliveryState, call: Call) -> Exception | None:
 def _begin_attempt(state: DeliveryState, step: Call) -> None:
     failed_count = state.records.failed_attempt_count(step.name)
     may_be_repeat = failed_count > 0 or not state.lease.is_first_delivery or state.replay.has_earlier_calls
+    is_newly_overtaken = step.overtaking is not None and step.overtaking is not step.excused_overtaking
     if step.options.is_handed_over():
         state.refuse(step, Snooze(0))
     elif step.options.is_stopped():
         store_failure(state, step, checks.stopped(), max(failed_count, 1), is_last=True)
-    elif step.overtaking is not None and step.options.stop is None and may_be_repeat:
+    elif (is_newly_overtaken and step.options.stop is None and may_be_repeat) or _may_lose_in_replay(state, step):
         _park_step(state, step)
     else:
         limit = step.options.attempts_max or state.lease.attempts_max or math.inf
@@ -123,12 +124,19 @@ def _begin_attempt(state: DeliveryState, step: Call) -> None:
         step.reply(StepAttempt(state.lease, step.name, failed_count + 1, is_last=failed_count + 1 >= limit))
 
 
+def _may_lose_in_replay(state: DeliveryState, step: Call) -> bool:
+    """A step that was cancelled, or cut off by a crash, has no record. So the branch that has won against it must catch up first."""
+    is_first_try = step.allowed_attempt == 0 and not step.is_from_handler and not step.ancestors
+    return is_first_try and state.order.is_replaying() and state.order.has_calls_ahead() and state.order.has_overtaking_ahead()
+
+
 def store_failure(state: DeliveryState, step: Call, error: BaseException, attempt: int, *, is_last: bool) -> None:
     used = state.used_by(step)
     # A function that only passes another step's failure on has not acted on it.
     if (passed := state.failures.behind(error)) is not None and passed.error is error:
         used = min(used, max(step.seen, passed.call.place))
     if is_last:
+        state.failed_names.add(step.name)
         store(state, step, "failed", value=encode_json(stored_errors.failed_value(attempt, error)), used=encode_json(used))
         return
     value = stored_errors.retry_value(attempt, error, step.options.backoff_milliseconds())
@@ -158,6 +166,8 @@ def give(state: DeliveryState, call: Call) -> None:
     state.quiet.note_activity()
     if call.result.error is not None:
         state.failures.note_given(call.result.error, call, is_after_return=call in state.left_to_worker)
+        for ancestor in call.ancestors:
+            ancestor.seen_at_inner_failure = state.order.seen
     if not call.ancestors:
         _note_winner(state, call)
     call.reply(call.result)

@@ -3,7 +3,8 @@
 A step that has lost a race must not be retried, or an order would be shipped after its refund. A task that is cancelled ends its retries.
 But threads cannot be cancelled, and `gather` leaves the siblings of a failed step running. So a step is *overtaken* by each wait, call or
 failure that ends beside it. If code outside the branches of that moment then goes on, the handler seems to have stopped waiting for the
-step, which is *held back* while that code has open calls. That ends if the handler waits for the step's task again.
+step, which is *held back* while that code has open calls. Those may have compensated it, so it is then held back by every other call too,
+and needs a long quiet. All that ends if the handler waits for the step's task again.
 """
 
 from __future__ import annotations
@@ -18,8 +19,10 @@ from .calls import Call
 from .quiet import TICK_SECONDS
 from .state import DeliveryState
 
-#: An overtaken step runs again only after this much quiet, which shows that the handler is still waiting for it.
-OVERTAKEN_QUIET_SECONDS = 0.25
+#: An overtaken step runs again only after this much quiet, which suggests that the handler is still waiting for it.
+OVERTAKEN_QUIET_SECONDS = 1.0
+#: The same, if the handler may have compensated the step. A needless wait costs only time, while a wrong retry ships a refunded order.
+COMPENSATED_QUIET_SECONDS = 30.0
 
 
 @contextlib.contextmanager
@@ -54,11 +57,38 @@ def is_held_back(state: DeliveryState, step: Call) -> bool:
     return seems_to_have_lost(step, open_calls)
 
 
-def seems_to_have_lost(step: Call, open_calls: list[Call]) -> bool:
-    overtaking = step.overtaking
-    if overtaking is None or step.options.stop is not None:
+def note_call(state: DeliveryState, call: Call) -> None:
+    """Call it when the handler makes a call."""
+    if call.ancestors:
+        return
+    for step in state.calls.every():
+        if step.overtaking is not None and call.caller not in step.overtaking.branches:
+            step.is_passed = True
+
+
+def may_be_compensated(state: DeliveryState, step: Call) -> bool:
+    """A record does not say which branch has made its call, so each counts until the replay has reached it."""
+    if step.overtaking is None or step.options.stop is not None:
         return False
-    return any(other.seen > overtaking.place and not other.ancestors and other.caller not in overtaking.branches for other in open_calls)
+    return step.is_passed or state.order.has_call_ahead_of(step.overtaking.place)
+
+
+def seems_to_have_lost(step: Call, open_calls: list[Call]) -> bool:
+    if not step.is_passed or not _is_overtaken(step):
+        return False
+    others = (other for other in open_calls if other is not step and not other.ancestors and other not in step.ancestors)
+    return any(_goes_before(other, step) for other in others)
+
+
+def _goes_before(other: Call, step: Call) -> bool:
+    """Two overtaken steps that wait for their retries must not hold each other back, and neither must the steps around them."""
+    if step.overtaking is not None and other.seen > step.overtaking.place:
+        return True
+    return other.type != "step" or not _is_overtaken(other) or (other.phase != "parked" and not other.inner_names)
+
+
+def _is_overtaken(step: Call) -> bool:
+    return step.overtaking is not None and step.options.stop is None
 
 
 def seconds_before_attempt(state: DeliveryState, step: Call) -> float:
@@ -72,8 +102,9 @@ def seconds_before_attempt(state: DeliveryState, step: Call) -> float:
     if has_result_ahead or any(other.type != "step" for other in state.calls.that_are("reading", "ready", "storing")):
         return math.inf
     quiet_seconds = 0.0
-    if step.overtaking is not None and step.options.stop is None:
-        quiet_seconds = max(OVERTAKEN_QUIET_SECONDS, state.deps.sleep_after or 0)
+    if _is_overtaken(step):
+        least_seconds = COMPENSATED_QUIET_SECONDS if may_be_compensated(state, step) else OVERTAKEN_QUIET_SECONDS
+        quiet_seconds = max(least_seconds, state.deps.sleep_after or 0)
     if state.order.expects_call():
         quiet_seconds = max(quiet_seconds, state.order.skip_quiet_seconds())
     return 0 if quiet_seconds == 0 or state.quiet.has_lasted(quiet_seconds) else TICK_SECONDS

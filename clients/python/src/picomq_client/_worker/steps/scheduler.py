@@ -127,11 +127,13 @@ class Scheduler:
             return seconds
         for step in self._steps_in_backoff():
             if step.options.is_stopped():
-                phases.store_failure(state, step, checks.stopped(), state.records.failed_attempt_count(step.name), is_last=True)
+                phases.store_failure(state, step, checks.stopped(), max(state.records.failed_attempt_count(step.name), 1), is_last=True)
             elif (seconds_left := retries.seconds_before_attempt(state, step)) > 0:
                 # Nothing announces that a stop event is set.
                 seconds = min(seconds, seconds_left, state.log.poll(), math.inf if step.options.stop is None else TICK_SECONDS)
             elif self._may_end_backoff(step):
+                if retries.may_be_compensated(state, step):
+                    state.warnings.late_retry(step.name, retries.COMPENSATED_QUIET_SECONDS)
                 state.note_end_of_waiting()
                 # Each attempt has the worker's whole timeout, even if other branches have run during its backoff.
                 state.waited_until = time.monotonic()
@@ -160,8 +162,10 @@ class Scheduler:
             return math.inf
         parked = state.calls.that_are("parked")
         steps = self._steps_in_backoff()
-        # The next delivery would have to wait for the same quiet.
-        is_retry_due = any(step.parked_until <= state.log.server_time() and retries.seconds_before_attempt(state, step) for step in steps)
+        # The next delivery would have to wait for the same quiet. A stopping worker still leaves the long one to it.
+        is_stopping = state.deps.routes.retries.stopped_at is not None
+        awaited = (step for step in steps if not (is_stopping and retries.may_be_compensated(state, step)))
+        is_retry_due = any(step.parked_until <= state.log.server_time() and retries.seconds_before_attempt(state, step) for step in awaited)
         if state.handler_state == "draining" and not steps:
             state.halt_with(checks.handler_ended())
         elif is_retry_due or state.turns.seconds_before(parked[0]) > 0 or not state.quiet.has_lasted(self._sleep_after()):

@@ -77,6 +77,8 @@ class DeliveryState:
         self.left_to_worker: set[Call] = set()
         #: The highest `seen` of the steps whose functions have run in this delivery.
         self.seen_by_functions = 0
+        #: The steps whose final failures this delivery has stored.
+        self.failed_names: set[str] = set()
         #: The most records that a step's function can have used. It is finite once the handler has raised because of a result.
         self.used_count_max = math.inf
         #: Whether a task, or a thread other than the handler's own, has used the job.
@@ -102,7 +104,7 @@ class DeliveryState:
 
         The exception is a result that has made the handler raise, as in a `gather`. Its running siblings have not acted on that.
         """
-        return int(max(step.seen, min(self.order.seen, self.used_count_max)))
+        return int(max(step.seen, step.seen_at_inner_failure, min(self.order.seen, self.used_count_max)))
 
     def has_news_for(self, call: Call) -> bool:
         """Whether the records have ended this parked call's wait or backoff."""

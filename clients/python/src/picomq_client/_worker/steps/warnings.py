@@ -41,6 +41,10 @@ class Warnings:
         problem = f"does not retry its step {name!r} for now, because that seems to have lost a race"
         self._warn(f"{problem}; cancel its task if it has, or else pass a stop event to job.with_options")
 
+    def late_retry(self, name: str, seconds: float) -> None:
+        problem = f"retries its step {name!r} only after {seconds:g} s without a call, because that seems to have lost a race"
+        self._warn(f"{problem}; cancel its task if it has, or else pass a stop event to job.with_options")
+
     def dropped_step(self, name: str, error: BaseException | None) -> None:
         text = f"job {self._lease.ref} has returned without waiting for its step {name!r}, which has failed and is not retried"
         self._lease.warn(f"{text}; wait for each step, or cancel its task", cause=error)
