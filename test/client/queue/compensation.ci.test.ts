@@ -144,7 +144,7 @@ test("the backoff of an inner step does not cut the outer step's function off", 
   await hasRecord(scene, "retry notify");
   // This gives the job time to go to sleep.
   await pause(300);
-  await scene.cluster.clock.advance(2000);
+  scene.pausedMs += 2000;
   expect([await delivering, scene.ran]).toEqual(["succeeded", ["begin", "commit"]]);
 });
 

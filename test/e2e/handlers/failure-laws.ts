@@ -30,8 +30,8 @@ export function changedCatches(history: History): string[] {
  */
 export function undoneSteps(history: History): string[] {
   const { events, rerun } = history;
-  const undone = stepsOf(history).filter(({ undoneBy }) => undoneBy !== undefined);
-  return undone.flatMap(({ name, undoneBy }) => {
+  const undone = stepsOf(history).filter(({ undoneBy, droppedFor }) => (undoneBy ?? droppedFor) !== undefined);
+  return undone.flatMap(({ name, droppedFor, undoneBy = droppedFor }) => {
     const refund = ofType(events, "run").find((event) => event.name === undoneBy);
     const isKept = rerun?.kept.some((record) => record.type === "step" && record.name === undoneBy) === true;
     if (refund === undefined && !isKept) return [];
@@ -40,7 +40,7 @@ export function undoneSteps(history: History): string[] {
     const own = currentOf(events).filter((event) => event.name === name);
     if (ofType(own, "run").some(isAfterRefund)) return [`${name} started after ${undoneBy}`];
     const isInCatch = [...history.instructions.values()].some(({ handler }) => handler?.[0]?.name === undoneBy);
-    return isInCatch && ofType(own, "result").length > 0 ? [`${name} returned a value, and ${undoneBy} ran`] : [];
+    return isInCatch && droppedFor === undefined && ofType(own, "result").length > 0 ? [`${name} returned a value, and ${undoneBy} ran`] : [];
   });
 }
 

@@ -103,7 +103,8 @@ class Generator {
   }
 
   #shipment(): { readonly block: Block; readonly mayDie: boolean } {
-    const kind = this.#random.pick(["caught", "caught", "caught", "uncaught", "late", "forgotten"]);
+    const kind = this.#random.pick(["caught", "caught", "caught", "uncaught", "late", "sibling", "forgotten"]);
+    if (kind === "sibling") return { block: this.#shipmentBesideFailure(), mayDie: false };
     if (kind === "late") return { block: [this.#lateShipment()], mayDie: false };
     const ship = this.#failingStep();
     if (kind === "uncaught") return { block: this.#around(ship), mayDie: true };
@@ -152,6 +153,17 @@ class Generator {
     const deadline: Leaf = { op: "sleep", name: this.#name("sleep"), ms: this.#between(200, 1200) };
     const sequels = [[this.#plainStep("step")], [refund]];
     return { op: "race", name: this.#name("race"), branches: [[ship], [deadline]], sequels, abortsLoser: this.#chance(0.5) };
+  }
+
+  /** Another step fails for good while the shipment is being retried. After the refund, the handler has slow work outside steps. */
+  #shipmentBesideFailure(): Block {
+    const refund = this.#plainStep("refund");
+    const reserve: Step = { ...this.#plainStep("reserve"), failureCount: 1000, isPermanent: true };
+    const options = { backoffMs: this.#random.pick([50, 200, 500]) };
+    const ship: Step = { ...this.#plainStep("ship"), failureCount: this.#between(1, 4), options, droppedFor: refund.name };
+    const group: Group = this.#chance(0.5) ? { op: "all", branches: [[reserve], [ship]] } : { op: "start", started: [ship], meanwhile: [reserve] };
+    const mail: Leaf = { op: "pause", name: this.#name("pause"), ms: this.#random.pick([0, 1500]) };
+    return [{ op: "catch", name: this.#name("catch"), body: [group], handler: [refund, mail], rethrows: false }];
   }
 
   #plainStep(kind: string): Step {

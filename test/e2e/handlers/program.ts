@@ -27,6 +27,8 @@ export interface Step {
   readonly options?: { readonly attemptsMax?: number; readonly backoffMs?: number };
   /** The step that compensates this one's failure or delay, as a refund does for a shipment. */
   readonly undoneBy?: string;
+  /** Like `undoneBy`, for the compensation of a sibling's failure. This step may have succeeded before that, but must not start after it. */
+  readonly droppedFor?: string;
   /** The handler starts it, and never awaits it. */
   readonly isForgotten?: boolean;
   /** A run that would throw hangs instead, until its caller cancels it, or times it out. A thread still throws. */
