@@ -150,3 +150,30 @@ def test_a_hook_can_read_the_errors_of_steps_that_a_retry_or_an_except_has_dealt
 
     queue.work(handler, around=around, until_empty=True)
     assert traced == [ZeroDivisionError, PermanentError]
+
+
+@pytest.mark.parametrize("record", [("failed", "reserve"), ("elapsed", "approval")])
+def test_a_step_that_the_handler_would_have_awaited_next_is_dropped_after_its_refund(queue, job, record):
+    effects = []
+    warnings = []
+
+    async def handler(running):
+        started = asyncio.Event()
+
+        async def ship():
+            if running.attempt == 1:
+                started.set()
+                await has_record(job, record)
+                raise OSError("no route")
+            effects.append("ship")
+
+        shipping = asyncio.create_task(running.with_options(backoff=0).step_async("ship", ship))
+        await started.wait()
+        with contextlib.suppress(StepError):
+            if await (running.step_async("reserve", refuse) if record[0] == "failed" else running.wait_for_async("approval", 0)):
+                return await shipping
+        return await running.step_async("refund", has_record, job, ("retry", "ship"))
+
+    queue.work(handler, until_empty=True, on_error=lambda error, job: isinstance(error, JobWarning) and warnings.append(str(error)))
+    assert (job.describe().outcome, effects) == ("succeeded", [])
+    assert "without waiting for its step 'ship'" in warnings[0]

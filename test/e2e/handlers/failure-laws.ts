@@ -40,7 +40,9 @@ export function undoneSteps(history: History): string[] {
     const own = currentOf(events).filter((event) => event.name === name);
     if (ofType(own, "run").some(isAfterRefund)) return [`${name} started after ${undoneBy}`];
     const isInCatch = [...history.instructions.values()].some(({ handler }) => handler?.[0]?.name === undoneBy);
-    return isInCatch && droppedFor === undefined && ofType(own, "result").length > 0 ? [`${name} returned a value, and ${undoneBy} ran`] : [];
+    return isInCatch && droppedFor === undefined && ofType(own, "result").length > 0
+      ? [`${name} returned a value, and ${undoneBy} ran`]
+      : [];
   });
 }
 

@@ -161,7 +161,9 @@ class Generator {
     const reserve: Step = { ...this.#plainStep("reserve"), failureCount: 1000, isPermanent: true };
     const options = { backoffMs: this.#random.pick([50, 200, 500]) };
     const ship: Step = { ...this.#plainStep("ship"), failureCount: this.#between(1, 4), options, droppedFor: refund.name };
-    const group: Group = this.#chance(0.5) ? { op: "all", branches: [[reserve], [ship]] } : { op: "start", started: [ship], meanwhile: [reserve] };
+    const group: Group = this.#chance(0.5)
+      ? { op: "all", branches: [[reserve], [ship]] }
+      : { op: "start", started: [ship], meanwhile: [reserve] };
     const mail: Leaf = { op: "pause", name: this.#name("pause"), ms: this.#random.pick([0, 1500]) };
     return [{ op: "catch", name: this.#name("catch"), body: [group], handler: [refund, mail], rethrows: false }];
   }

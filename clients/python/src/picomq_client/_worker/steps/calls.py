@@ -39,7 +39,7 @@ class Overtaking:
     """The first wait, call or failure that has ended beside an open step. `retries.py` says what follows from it."""
 
     place: int
-    #: The tasks and threads that had open calls at that moment.
+    #: The tasks and threads that had open calls at that moment, except the handler's own.
     branches: frozenset[object]
 
 
@@ -117,7 +117,7 @@ class Call:
         return self.is_overtaken or any(call.cancelled_as is not None for call in (self, *self.ancestors))
 
     def may_have_lost_race(self) -> bool:
-        return self.has_rival or self.fallback_name is not None or self.cancelled_as is not None
+        return self.has_rival or self.is_passed or self.fallback_name is not None or self.cancelled_as is not None
 
     def cancel_task(self) -> None:
         """It does nothing for a thread."""

@@ -243,6 +243,7 @@ class Delivery:
                 if step.type != "step" or step.ancestors or not state.is_succeeding:
                     continue
                 if not step.may_have_lost_race():
+                    step.overtaking = None
                     state.left_to_worker.add(step)
                 elif step.phase == "parked":
                     self._warn_of_dropped_step(step)
@@ -449,7 +450,8 @@ class Delivery:
         self._state.cancelled_names = [name for name in self._state.cancelled_names if name not in names]
 
     def _warn_of_dropped_step(self, step: Call) -> None:
-        if step.overtaking is None and step.cancelled_as is None and not step.options.is_stopped():
+        has_lost_race = step.overtaking is not None and step.has_rival
+        if not has_lost_race and step.cancelled_as is None and not step.options.is_stopped():
             self._state.warnings.dropped_step(step.name, self._state.failures.last_raised_by(step.name))
 
     # What happens between calls.

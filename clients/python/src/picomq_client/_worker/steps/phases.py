@@ -179,8 +179,9 @@ def _note_winner(state: DeliveryState, winner: Call) -> None:
     others = state.calls.every()
     is_race_possible = not winner.is_from_handler and state.handler_state != "draining"
     overtaking = None
-    if is_race_possible and (winner.type != "step" or winner.result.error is not None) and any(other.type == "step" for other in others):
-        overtaking = Overtaking(winner.place, frozenset(call.caller for call in (winner, *others)))
+    can_overtake = state.handler_state != "draining" and (winner.type != "step" or winner.result.error is not None)
+    if can_overtake and any(other.type == "step" for other in others):
+        overtaking = Overtaking(winner.place, frozenset(call.caller for call in (winner, *others) if not call.is_from_handler))
     for other in others:
         has_result = other.phase == "held" or (other.phase == "storing" and not other.is_storing_retry)
         is_unfinished = other.type == "step" or other.phase in ("reading", "ready")

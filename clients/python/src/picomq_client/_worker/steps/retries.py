@@ -80,6 +80,11 @@ def seems_to_have_lost(step: Call, open_calls: list[Call]) -> bool:
     return any(_goes_before(other, step) for other in others)
 
 
+def may_be_added(state: DeliveryState, step: Call) -> bool:
+    """Whether this parked call only waits for a replay to catch up. A deployment may have added it in front of the missing calls."""
+    return step.type == "step" and step.overtaking is None and state.records.failed_attempt_count(step.name) == 0
+
+
 def _goes_before(other: Call, step: Call) -> bool:
     """Two overtaken steps that wait for their retries must not hold each other back, and neither must the steps around them."""
     if step.overtaking is not None and other.seen > step.overtaking.place:
@@ -98,7 +103,8 @@ def seconds_before_attempt(state: DeliveryState, step: Call) -> float:
     """
     if (seconds := max(step.parked_until - state.log.server_time(), state.turns.seconds_before(step))) > 0:
         return seconds
-    has_result_ahead = any(other.place <= state.undecided_place() for other in state.calls.that_are("held"))
+    held = [other for other in state.calls.that_are("held") if not (may_be_added(state, step) and state.order.must_hold(other))]
+    has_result_ahead = any(other.place <= state.undecided_place() for other in held)
     if has_result_ahead or any(other.type != "step" for other in state.calls.that_are("reading", "ready", "storing")):
         return math.inf
     quiet_seconds = 0.0

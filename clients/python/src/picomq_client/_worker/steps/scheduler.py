@@ -62,6 +62,8 @@ class Scheduler:
             elif state.halt is not None or (state.handler_state == "draining" and not is_step_running):
                 # Out of its order, the result could let the wrong branch win a race.
                 state.refuse(call, state.halt or checks.handler_ended())
+            elif any(retries.may_be_added(state, step) for step in self._steps_in_backoff()):
+                return TICK_SECONDS
             elif state.quiet.has_lasted(max(state.order.skip_quiet_seconds(), state.deps.sleep_after or 0)):
                 state.quiet.note_activity()
                 state.note_end_of_waiting()
