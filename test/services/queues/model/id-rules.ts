@@ -1,6 +1,7 @@
 /**
  * Which job has an id, as the docs say it. The law is that a lookup never says "no such job" for a stored job that is unfinished, and that
- * no two unfinished jobs have one id. The exception is a dead job that is redriven after another has taken its id over.
+ * no two unfinished jobs have one id. The exception is a dead job that is redriven after another has taken its id over. A queue that
+ * is created again on its old source reads both a moved job's first record and its copy. Those are one job, and share its id.
  */
 import { expectEqual, fail } from "./difference.ts";
 
@@ -67,7 +68,9 @@ export class IdModel {
     if (freesId && this.#copies.get(job.id) === job) this.#copies.delete(job.id);
     const taken = this.#taken.get(sentIdOf(job));
     if (taken?.job !== job) return;
-    if (freesId) this.#taken.delete(sentIdOf(job));
+    const sharer = holdersOf(this.queue, sentIdOf(job)).findLast((other) => other !== job);
+    if (sharer !== undefined && this.queue.hasOldCopies) taken.job = sharer;
+    else if (freesId) this.#taken.delete(sentIdOf(job));
     else if (taken.endedAtMs === UNENDED) Object.assign(taken, { endedAtMs: atMs, isDead });
   }
 
@@ -107,13 +110,18 @@ function sentIdOf({ id, origin: { headers } }) {
   return own?.startsWith("moved-") ? (headers["pico-first-message-id"] ?? null) : own;
 }
 
+function holdersOf(queue, id) {
+  return queue.unfinished.filter((job) => sentIdOf(job) === id && job.id !== null && job.hasLostId !== true);
+}
+
 export async function checkIdOf(api, queue, job) {
   const id = sentIdOf(job);
   if (id === null) return;
   const subject = `${id} in "${queue.name}"`;
   const unfinished = queue.unfinished.filter((other) => sentIdOf(other) === id);
-  const holders = unfinished.filter((other) => other.id !== null && other.hasLostId !== true);
-  if (holders.length > 1 && queue.settings.deduplicationMs > 0) fail("no two unfinished jobs have one id", subject);
+  const firstRefOf = (holder) => (queue.hasOldCopies ? holder.origin.headers["pico-first-ref"] : undefined) ?? holder.ref;
+  const holders = new Set(holdersOf(queue, id).map(firstRefOf));
+  if (holders.size > 1 && queue.settings.deduplicationMs > 0) fail("no two unfinished jobs have one id", subject);
 
   const { ref } = await api.call("GET", `/ref?id=${encodeURIComponent(id)}`);
   if (ref === null && unfinished.length > 0) fail("an id leads to its unfinished job", `${subject} does not lead to ${unfinished[0].name}`);
