@@ -125,7 +125,9 @@ class ThreadDelivery(Delivery):
         match instruction["op"]:
             case "all":
                 with concurrent.futures.ThreadPoolExecutor() as pool:
-                    list(pool.map(self.run_block, instruction["branches"]))
+                    # At a failure, `map` cancels the branches that have not begun, so deliveries would differ in what they wait for.
+                    for future in [pool.submit(self.run_block, branch) for branch in instruction["branches"]]:
+                        future.result()
             case "race":
                 self.run_race(instruction)
             case "start":
