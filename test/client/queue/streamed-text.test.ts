@@ -43,6 +43,21 @@ test.each([
   expect([live, await textOf(job)]).toEqual(Array(2).fill("Q: The capital? A: It is Paris."));
 });
 
+test.each([
+  ["a fallback follows", 1, "Q: Hello"],
+  ["its retry reports nothing", 2, "Q: "],
+])("the text of a step's failed attempt is dropped if %s", async (_when, attemptsMax, expected) => {
+  const queue = await newQueue({ body: unchecked(), progress: unchecked() }, { attemptsMax, backoffMs: 0 });
+  const job = queue.job(await queue.send(null));
+  const handler = async (answer): Promise<void> => {
+    const primary = () => answer.attempt > 1 || answer.report("Hel").then(() => Promise.reject(new Error("the model is overloaded")));
+    await answer.report("Q: ");
+    await answer.step("primary", primary).catch(() => answer.step("fallback", () => answer.report("Hello")));
+  };
+  const [live] = await Promise.all([textOf(job), queue.work(handler, QUIETLY)]);
+  expect([live, await textOf(job)]).toEqual([expected, expected]);
+});
+
 /** Takes events such as "start", "x" for a report outside steps, and "x@a2" for one in attempt 2 of step a. "|" is an `onAttempt`. */
 async function callsFor(events: string): Promise<string> {
   const calls: unknown[] = [];

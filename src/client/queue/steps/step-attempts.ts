@@ -5,6 +5,7 @@
  * - The function runs only if its record will fit within the job's limit on records.
  * - Each failed attempt is stored before the next begins, so the count of attempts survives a crash.
  * - An attempt that a timeout or a lost lease has interrupted is no failure of the step, because it may have had its effect.
+ * - Neither is the worker's stop. A step that obeys it is left to the next worker.
  */
 import type { FailedAttempt } from "../../../wire/jobs.ts";
 import { errorText } from "../core/error-text.ts";
@@ -27,6 +28,8 @@ const STEP_ERRORS_MAX = 10;
 export interface StepAttemptsDeps {
   readonly stepValues: StepValues;
   readonly leftHandlers: LeftHandlers;
+  /** The signal that stops the worker. */
+  readonly stopSignal: AbortSignal | undefined;
 }
 
 export interface AttemptHost extends ScheduledSteps {
@@ -107,6 +110,7 @@ export class StepAttempts {
     checkWasNoCall(name, records);
     if (!budget.reserve(step)) throw recordLimitError(name);
     const failedCount = records.failures.attemptCountOf(name);
+    this.#handOverIfStopped(options.signal?.reason);
     if (options.signal?.aborted) return this.#storeAbort(step, failedCount, options.signal.reason);
 
     const number = failedCount + 1;
@@ -120,12 +124,20 @@ export class StepAttempts {
     // A function that has obeyed the job's signal may have returned early, and half a value would be replayed in every later delivery.
     if (outcome === null || step.isInterrupted || QueueMessage.isInterrupted(delivery.job)) throw store.reasonToStop;
     if (outcome.status === "rejected") {
+      // Node's own functions throw an error that has the signal's reason as its cause.
+      this.#handOverIfStopped(options.signal?.reason, outcome.reason, (outcome.reason as Error | null)?.cause);
       if (options.signal?.aborted) return this.#storeAbort(step, number, outcome.reason);
       return this.#storeError(step, outcome.reason, options);
     }
     diagnostics.noteValue(step, this.host.hasHandlerReturned());
     const value = this.deps.stepValues.encode(name, outcome.value, delivery);
     await store.store(step, { type: "step", name, value, used: this.#usedBy(step) });
+  }
+
+  /** Snoozes the job if the worker's stop is among these reasons. A signal from `AbortSignal.any` has the same reason as its source. */
+  #handOverIfStopped(...reasons: unknown[]): void {
+    const { stopSignal } = this.deps;
+    if (stopSignal?.aborted && reasons.includes(stopSignal.reason)) throw new SnoozeError(0);
   }
 
   /** Ends a step whose signal has aborted. That is stored like any failure, so that a later delivery does not run the step either. */
@@ -144,6 +156,7 @@ export class StepAttempts {
       throw handlerEndedBefore("step");
     }
 
+    delivery.onStepFailed?.(step.name);
     const passedOn = failedSteps.recordBehind(error);
     if (passedOn !== undefined) {
       // The function has only passed another step's failure on. `onError` has had that already, and this step has not acted on it.
