@@ -6,8 +6,8 @@
  */
 import { permanentCallError } from "../children/call-names.ts";
 import type { CallMethod } from "../core/step-methods.ts";
-import type { StepRecords } from "./records/step-records.ts";
-import { permanentStepError } from "./step-checks.ts";
+import { permanentStepError } from "./core/step-checks.ts";
+import type { StepRecords } from "./core/step-records.ts";
 
 /** Call it before the function of a step that has no stored value runs. */
 export function checkWasNoCall(name: string, records: StepRecords): void {

@@ -7,8 +7,8 @@
  */
 import { acceptsReplayedReports } from "../core/delivered-steps.ts";
 import type { Delivery } from "../core/delivery.ts";
-import { isWithinStepOf } from "./operation.ts";
-import type { StepRecords } from "./records/step-records.ts";
+import { isWithinStepOf } from "./core/operation.ts";
+import type { StepRecords } from "./core/step-records.ts";
 import type { ResultOrder } from "./scheduling/result-order.ts";
 
 export class Replay {

@@ -14,14 +14,14 @@ import { PermanentError, QueueMessage, RetryLaterError, SnoozeError, toRetryDela
 import { isStoredFailure } from "../core/step-error.ts";
 import type { StepOptions } from "../core/step-methods.ts";
 import { checkWasNoCall } from "./changed-kinds.ts";
+import type { Operation } from "./core/operation.ts";
+import { checkFunction, checkStepOptions, handlerEndedBefore, permanentIfRefused, recordLimitError } from "./core/step-checks.ts";
+import { resultOf, type StepResult } from "./core/step-records.ts";
+import { unawaitedFailureWarning } from "./core/step-warnings.ts";
 import type { FailedSteps } from "./failed-step.ts";
-import type { Operation } from "./operation.ts";
-import { resultOf, type StepResult } from "./records/step-records.ts";
 import type { StepValues } from "./records/step-values.ts";
 import { toStoredError, toStoredText } from "./records/stored-error.ts";
 import type { ScheduledSteps, StepScheduler } from "./scheduling/step-scheduler.ts";
-import { checkFunction, checkStepOptions, handlerEndedBefore, permanentIfRefused, recordLimitError } from "./step-checks.ts";
-import { unawaitedFailureWarning } from "./step-warnings.ts";
 
 const STEP_ERRORS_MAX = 10;
 

@@ -1,9 +1,9 @@
 /** Runs a `sleep` or a `waitFor`: it stores the start, waits for a signal or the deadline, and stores the end if the time has run out. */
-import type { Operation } from "./operation.ts";
+import type { Operation } from "./core/operation.ts";
+import { checkOutsideSteps, recordLimitError, toWaitMs } from "./core/step-checks.ts";
+import { type KnownStep, resultOf, type StepResult } from "./core/step-records.ts";
 import type { NewStep } from "./records/step-log.ts";
-import { type KnownStep, resultOf, type StepResult } from "./records/step-records.ts";
 import type { ScheduledSteps, StepScheduler } from "./scheduling/step-scheduler.ts";
-import { checkOutsideSteps, recordLimitError, toWaitMs } from "./step-checks.ts";
 
 /**
  * Once a job has more than this many signals that came before their waits, a wait whose signal has come stores no start record. Such a job

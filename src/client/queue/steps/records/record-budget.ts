@@ -3,8 +3,8 @@
  * have its effect, and then turn out to be impossible to store.
  */
 import { STEP_RECORDS_MAX } from "../../../../wire/jobs.ts";
-import type { Operation } from "../operation.ts";
-import type { StepRecords } from "./step-records.ts";
+import type { Operation } from "../core/operation.ts";
+import type { StepRecords } from "../core/step-records.ts";
 
 export class RecordBudget {
   readonly #operations = new Set<Operation>();

@@ -1,5 +1,5 @@
 /**
- * Reads and appends the step records of one job on the server. `step-records.ts` explains those records, and holds the worker's copy.
+ * Reads and appends the step records of one job on the server. `../core/step-records.ts` explains those records, and holds the worker's copy.
  *
  * One request is in flight at a time. Each says in `from` how many records the worker has. If the server has more, it stores nothing and
  * returns those, and the worker tries again. So a request is safe to repeat, and the worker knows every record before its own.
@@ -12,8 +12,8 @@ import type { ClientClock } from "../../../core/environment.ts";
 import { type DeliveredSteps, takeDeliveredSteps } from "../../core/delivered-steps.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import type { StepExchange } from "../../core/routes.ts";
+import { KINDS, type KnownStep, type StepRecords } from "../core/step-records.ts";
 import type { StepListener } from "./step-listener.ts";
-import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";
 import type { StepRequests } from "./step-requests.ts";
 
 export interface NewStep {

@@ -2,10 +2,10 @@
 import type { ClientClock } from "../../../core/environment.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import { errorWithoutStack } from "../../core/error-text.ts";
-import type { Operation } from "../operation.ts";
-import { permanentIfRefused } from "../step-checks.ts";
+import type { Operation } from "../core/operation.ts";
+import { permanentIfRefused } from "../core/step-checks.ts";
+import type { KnownStep } from "../core/step-records.ts";
 import type { NewStep, StepLog } from "./step-log.ts";
-import type { KnownStep } from "./step-records.ts";
 
 /**
  * Before a step runs, the worker asks the server whether it still has the lease. It saves that request if the last response is this recent,

@@ -10,8 +10,8 @@ import { formatJson } from "../../../core/arguments/json-input.ts";
 import { isStreamError } from "../../../core/errors/stream-error.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import { errorText } from "../../core/error-text.ts";
-import { permanentStepError } from "../step-checks.ts";
-import { lostGettersWarning } from "../step-warnings.ts";
+import { permanentStepError } from "../core/step-checks.ts";
+import { lostGettersWarning } from "../core/step-warnings.ts";
 
 const PROBLEM = "has run, but its value cannot be stored";
 

@@ -2,7 +2,7 @@
  * Decides what a delivery does once its handler has run as far as its results allow. `step-scheduler.ts` carries the decision out. An operation
  * is a step, sleep, wait or call that the handler has started.
  */
-import type { Operation } from "../operation.ts";
+import type { Operation } from "../core/operation.ts";
 
 export interface HandlerSituation {
   /** The operations that have not ended, including the pending waits. */

@@ -5,9 +5,9 @@
  * A step that waits for its next attempt is tracked too. But the end of its backoff only makes it due, and the scheduler resumes it.
  */
 import type { ClientClock, ClientTimer } from "../../../core/environment.ts";
-import type { Operation } from "../operation.ts";
+import type { Operation } from "../core/operation.ts";
+import type { StepRecords } from "../core/step-records.ts";
 import type { StepLog } from "../records/step-log.ts";
-import type { StepRecords } from "../records/step-records.ts";
 
 /** While a wait is pending, the worker polls for signals this long after the last response. */
 const POLL_MS = 1000;

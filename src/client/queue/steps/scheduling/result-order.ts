@@ -15,7 +15,7 @@
 import type { Use } from "../../../../wire/call-dependents.ts";
 import { afterMicrotasks } from "../../../core/async/after-microtasks.ts";
 import { parseSuffix } from "../../children/call-names.ts";
-import { type KnownStep, type StepRecords, type StepResult, seenBy } from "../records/step-records.ts";
+import { type KnownStep, type StepRecords, type StepResult, seenBy } from "../core/step-records.ts";
 
 /**
  * How often `letPromisesSettle` yields. A result may pass through many layers of the program's async functions before it reaches a race or

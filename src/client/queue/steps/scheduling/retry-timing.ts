@@ -9,8 +9,8 @@
  *
  * A step with a `signal` needs none of this, because its handler says when it has lost.
  */
-import type { Operation } from "../operation.ts";
-import type { StepRecords } from "../records/step-records.ts";
+import type { Operation } from "../core/operation.ts";
+import type { StepRecords } from "../core/step-records.ts";
 
 /**
  * - `now`: run it.

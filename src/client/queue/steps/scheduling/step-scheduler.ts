@@ -13,18 +13,18 @@
 import type { ClientClock } from "../../../core/environment.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import { SnoozeError } from "../../core/message.ts";
-import type { Operation } from "../operation.ts";
+import type { Operation } from "../core/operation.ts";
+import { handlerEndedBefore } from "../core/step-checks.ts";
+import type { StepRecords } from "../core/step-records.ts";
 import type { RecordBudget } from "../records/record-budget.ts";
 import type { StepLog } from "../records/step-log.ts";
-import type { StepRecords } from "../records/step-records.ts";
 import type { StepStore } from "../records/step-store.ts";
-import { handlerEndedBefore } from "../step-checks.ts";
-import type { StepDiagnostics } from "../step-diagnostics.ts";
 import { InactivityTimer } from "./inactivity-timer.ts";
 import { nextAction } from "./next-action.ts";
 import { PendingWaits } from "./pending-waits.ts";
 import type { ResultOrder } from "./result-order.ts";
 import { type RetryTiming, retryTimingOf } from "./retry-timing.ts";
+import type { StepDiagnostics } from "./step-diagnostics.ts";
 
 /**
  * A wait that ends within `sleepAfterMs` ends in this worker, without the job going to sleep. After this many such waits, the job sleeps

@@ -1,6 +1,6 @@
 /** When a parent has gone on without the children of a call. */
 import { expect, test } from "bun:test";
-import { StepRecords } from "../../../../../src/client/queue/steps/records/step-records.ts";
+import { StepRecords } from "../../../../../src/client/queue/steps/core/step-records.ts";
 import { FailedCalls } from "../../../../../src/services/queues/workflows/children/failed-calls.ts";
 import { fromStepRecord } from "../../../../../src/services/queues/workflows/steps/step-format.ts";
 

@@ -8,9 +8,8 @@
  * - The handler returned without awaiting a `call` or `callEach`, or a step that is to be retried.
  * - The worker has held back the retry of a step that may have lost a race (`retry-timing.ts`).
  */
-import type { Delivery } from "../core/delivery.ts";
-import type { Operation } from "./operation.ts";
-import type { ResultOrder } from "./scheduling/result-order.ts";
+import type { Delivery } from "../../core/delivery.ts";
+import type { Operation } from "../core/operation.ts";
 import {
   droppedRetryWarning,
   fallbackWarning,
@@ -19,7 +18,8 @@ import {
   lateRetryWarning,
   skippedOperationsWarning,
   unawaitedCallWarning,
-} from "./step-warnings.ts";
+} from "../core/step-warnings.ts";
+import type { ResultOrder } from "./result-order.ts";
 
 export class StepDiagnostics {
   /** The steps whose functions have returned in this delivery. */
