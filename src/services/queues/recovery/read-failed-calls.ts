@@ -11,7 +11,12 @@ export async function readFailedCalls(jobs: JobService, ref: string): Promise<Fa
   for (let from = 0; ; ) {
     const { steps, next, more } = await jobs.listSteps(ref, from, STEP_PAGE_BYTES, { withMarks: true });
     for (const text of steps) calls.add(fromStepRecord({ text, timestampMs: 0 }));
-    if (!more) return calls.list();
+    if (!more) break;
     from = next;
   }
+  const listed = calls.list();
+  // The job's own state can only speak for a call, so most jobs need no lookup.
+  if (!listed.some(({ hasParentGoneOn }) => hasParentGoneOn)) return listed;
+  const parent = await jobs.find(ref);
+  return parent.state === "done" ? listed : calls.list(parent);
 }

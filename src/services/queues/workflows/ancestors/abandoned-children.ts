@@ -121,7 +121,7 @@ export class AbandonedChildren {
     });
     // A running parent that has got a call's failure may be acting on it now.
     const isRunning = found.job.state === "leased";
-    const calls = failedCalls.list().map((call) => ({ ...call, isOver: call.hasParentGoneOn || (isRunning && call.hasEnded) }));
+    const calls = failedCalls.list(found.job).map((call) => ({ ...call, isOver: call.hasParentGoneOn || (isRunning && call.hasEnded) }));
     const callsByRef = new Map(calls.flatMap((call) => call.children.map(({ ref }) => [ref, call])));
     const wants = ({ queue, refs }: ChildOfParent): boolean => {
       const listing = refs.map((ref) => callsByRef.get(ref)).find((call) => call !== undefined);

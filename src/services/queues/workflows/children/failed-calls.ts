@@ -1,13 +1,16 @@
 /**
  * Finds, in a job's steps, the children that have given it no result, and decides whether the job can still take one. Pure.
  *
- * A parent can no longer take the results of a call's children in two cases:
+ * A parent can no longer take the results of a call's children in these cases:
  * - Their deaths are final, because something that the parent has stored may depend on the call's failure. A worker then ignores a redrive
  *   of those children. `wire/call-dependents.ts` has that rule.
- * - The parent has stored something after a sleep or a wait ended beside the call. That may have been a timeout that has won against the
- *   call, and a payment that has lost against its timeout must not be made later.
+ * - The call may have lost a race, and a payment that has lost one must not be made later. Either a sleep or a wait has ended before the
+ *   call did, or the parent has begun something after any result that came beside the call, such as a refund after another call's failure.
+ *
+ * The records cannot tell a race from branches that all matter. But a parent that has died of a child's death was still waiting for it.
  */
 import { CallDependents, callOfRound } from "../../../../wire/call-dependents.ts";
+import type { Job } from "../../definitions/queue-service.ts";
 import { callOfPartial, parseCall, parseEndedStep } from "../steps/call-format.ts";
 import type { StoredStep } from "../steps/step-format.ts";
 
@@ -36,8 +39,8 @@ interface Call {
   readonly queue: string;
   /** The children that may yet have a result. */
   readonly children: Map<string, { readonly position: number; isDead: boolean }>;
-  /** The offset of the record that lists all children, or else of the first partial one. */
-  offset: number;
+  /** The mark `seen` of its latest record: the results from this offset on have come beside the call. */
+  seen: number;
   /** The offset of the record that gave the last child its first end, after which the handler got the call's outcome. */
   outcomeOffset: number | null;
 }
@@ -57,10 +60,10 @@ export class FailedCalls {
   readonly #dependents = new CallDependents();
   #nextOffset = 0;
   #nextPosition = 0;
-  /** The offset at which a sleep or a wait last ended. */
-  #lastWakeOffset = -1;
-  /** The same, but only of those after which the handler has stored something. */
-  #lastUsedWakeOffset = -1;
+  /** The offsets at which sleeps and waits have ended. */
+  readonly #wakeOffsets: number[] = [];
+  /** The highest `seen` of any operation. */
+  #seenMax = 0;
 
   /** Call this once with each of the job's records, in order. It keeps no values. */
   add(step: StoredStep): void {
@@ -71,21 +74,26 @@ export class FailedCalls {
     else if (step.type !== "reopened") this.#addOperation(step, offset);
   }
 
-  list(): FailedCall[] {
-    return Array.from(this.#calls, ([name, { queue, children, offset, outcomeOffset }]) => {
+  /** Without `parent`, this assumes that it has not died of a child. */
+  list(parent?: Job): FailedCall[] {
+    return Array.from(this.#calls, ([name, { queue, children, seen, outcomeOffset }]) => {
       const isFinal = outcomeOffset !== null && this.#dependents.of(name, outcomeOffset).length > 0;
       const deadCount = children.values().reduce((count, { isDead }) => count + Number(isDead), 0);
       const listed = Array.from(children, ([ref, { position }]) => ({ queue, ref, position }));
-      const hasParentGoneOn = isFinal || this.#lastUsedWakeOffset > offset;
+      const hasTimedOut = this.#wakeOffsets.some((offset) => offset >= seen && offset < (outcomeOffset ?? this.#nextOffset));
+      const mayHaveLostRace = hasTimedOut || this.#seenMax > seen;
+      const hasParentGoneOn = isFinal || (mayHaveLostRace && !hasDiedOf(parent, name, listed));
       return { name, queue, children: listed, deadCount, hasEnded: outcomeOffset !== null && deadCount === children.size, hasParentGoneOn };
     }).filter(({ children }) => children.length > 0);
   }
 
   #addOperation(step: StoredStep, offset: number): void {
-    if (step.type === "call") this.#addList(step, offset);
+    // The workers of 0.6.0 stored no marks.
+    const seen = step.seen ?? (this.#wakeOffsets.at(-1) ?? -1) + 1;
+    if (step.type === "call") this.#addList(step, seen);
     // A round only continues an earlier call.
     if (step.type === "call" && callOfRound(step.name) !== null) return;
-    this.#lastUsedWakeOffset = this.#lastWakeOffset;
+    this.#seenMax = Math.max(this.#seenMax, seen);
     if (step.type === "wait" || step.type === "sleep") this.#addToWait(this.#startedWaits, step.name, offset);
   }
 
@@ -93,21 +101,19 @@ export class FailedCalls {
   #addToWait(names: Set<string>, name: string, offset: number): void {
     if (names.has(name)) return;
     names.add(name);
-    if (this.#startedWaits.has(name) && this.#endedWaits.has(name)) this.#lastWakeOffset = offset;
+    if (this.#startedWaits.has(name) && this.#endedWaits.has(name)) this.#wakeOffsets.push(offset);
   }
 
-  #addList(step: StoredStep, offset: number): void {
+  #addList(step: StoredStep, seen: number): void {
     if (this.#listsByRecordName.has(step.name)) return;
     const { queue, refs } = parseCall(step);
     const name = callOfPartial(step.name) ?? callOfRound(step.name) ?? step.name;
-    const call = this.#calls.get(name) ?? { queue, children: new Map(), offset, outcomeOffset: null };
+    const call = this.#calls.get(name) ?? { queue, children: new Map(), seen, outcomeOffset: null };
     this.#calls.set(name, call);
     this.#listsByRecordName.set(step.name, { call, refs, endedIndexes: new Set() });
-    if (name === step.name) {
-      // The whole list replaces the partial ones.
-      call.children.clear();
-      call.offset = offset;
-    }
+    if (name === step.name || step.seen !== undefined) call.seen = seen;
+    // The whole list replaces the partial ones.
+    if (name === step.name) call.children.clear();
     for (const ref of refs) call.children.set(ref, { position: call.children.get(ref)?.position ?? this.#nextPosition++, isDead: false });
   }
 
@@ -122,4 +128,9 @@ export class FailedCalls {
     else if (child !== undefined) child.isDead = true;
     if (this.#calls.has(step.name) && list.endedIndexes.size === list.refs.length) list.call.outcomeOffset = offset;
   }
+}
+
+/** The failed step alone is no proof, because a mistake in a call that has lost its race also fails the job. A child's error names it. */
+function hasDiedOf(parent: Job | undefined, call: string, children: readonly FailedChild[]): boolean {
+  return parent?.state === "dead" && parent.failedStep === call && children.some(({ ref }) => parent.error?.includes(`child ${ref} `));
 }

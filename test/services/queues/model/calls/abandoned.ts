@@ -46,8 +46,9 @@ function describeCall(records, name, isRunning) {
   const firstEnds = records.filter((record) => record.type === "ended" && record.name === name);
   const hasOutcome = firstEnds.length === whole?.value.refs.length;
   const isFinal = hasOutcome && hasOperationAfter(records, [firstEnds.at(-1), ...lists.filter(isRound)]);
+  const isBeforeOutcome = (record) => !hasOutcome || records.indexOf(record) < records.indexOf(firstEnds.at(-1));
   const wake = records.slice(records.indexOf(whole ?? lists[0])).find((record) => endsWait(records, record));
-  const hasLostRace = wake !== undefined && hasOperationAfter(records, [wake]);
+  const hasLostRace = wake !== undefined && (isBeforeOutcome(wake) || hasOperationAfter(records, [wake]));
   const mayActNow = isRunning && hasOutcome && ends.values().every((end) => end === "dead");
   return { queue: lists[0].value.queue, ends, isOver: isFinal || hasLostRace || mayActNow };
 }

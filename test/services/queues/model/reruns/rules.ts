@@ -107,7 +107,9 @@ export function standingOf(records, name) {
   const lastEndAt = Math.max(...parts.map((part) => positionOfLastEnd(records, part)));
   if (workAfter(lastEndAt).some(({ type, seen }) => type === "step" || seen > lastEndAt)) return "gone on";
   const wakes = records.filter(({ type }) => STARTS.includes(type)).map((start) => positionOfWake(records, start.name));
-  if (wakes.some((wokenAt) => wokenAt > calledAt && workAfter(wokenAt).length > 0)) return "gone on";
+  const { seen: seenByCall } = parts.at(-1);
+  if (wakes.some((wokenAt) => wokenAt >= seenByCall && wokenAt < positionOfLastEnd(records, parts[0]))) return "gone on";
+  if (workAfter(-1).some(({ seen }) => seen > seenByCall)) return "gone on";
 
   const hasWorkAfterSignal = records.some(({ type }, at) => type === "signal" && at > calledAt && workAfter(at).length > 0);
   return hasWorkAfterSignal || workAfter(positionOfLastEnd(records, parts[0])).length > 0 ? "open" : "still needs";

@@ -1,0 +1,92 @@
+/** Which dead children a redrive takes if their parent has done other things beside the call. */
+import { expect, test } from "bun:test";
+import { PermanentError } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
+import { CallScene } from "./call-scene.ts";
+import { fail } from "./step-scene.ts";
+
+const DAY_MS = 86_400_000;
+const decline = () => Promise.reject(new PermanentError("declined"));
+
+/** Runs the children of another queue until only the child of `scene.children` is open. */
+async function runOthers(scene: CallScene, handler): Promise<void> {
+  const stop = new AbortController();
+  const working = scene.client.queue("others").work(handler, { signal: stop.signal, onError() {} });
+  await eventually(async () => (await scene.job.describe()).children.open === 1).finally(() => stop.abort());
+  await working;
+}
+
+async function withTwoCalls(): Promise<CallScene> {
+  const scene = await CallScene.withParent({ attemptsMax: 1 });
+  await scene.client.queue("others").create({ attemptsMax: 1 });
+  return scene;
+}
+
+const callBoth = (scene: CallScene, job) => [job.call("stock", scene.client.queue("others"), 1), job.call("ship", scene.children, 2)];
+
+async function expectSkipped(scene: CallScene): Promise<void> {
+  const counts: number[] = [];
+  expect(await scene.children.redrive({ onSkipped: ({ count }) => counts.push(count) })).toBe(0);
+  expect(counts).toEqual([1]);
+  await scene.job.redrive();
+  expect(await scene.waitingChildren()).toEqual([]);
+}
+
+test.each([
+  [
+    "has refunded after another call's failure",
+    fail,
+    (calls, job) => Promise.all(calls).catch(() => job.step("refund", () => 1).then(decline)),
+  ],
+  ["sleeps after another call has won", () => 1, (calls, job) => Promise.any(calls).then(() => job.sleep("rest", DAY_MS))],
+])("a child stays dead if its parent %s", async (_, other, goOn) => {
+  await using scene = await withTwoCalls();
+  const handler = (job) => goOn(callBoth(scene, job), job);
+  await scene.deliver(handler);
+  await runOthers(scene, other);
+  await scene.deliver(handler);
+  await scene.runChildren(fail);
+  await expectSkipped(scene);
+});
+
+test.each([
+  ["has refunded after a step's failure", (job) => job.step("reserve", decline).catch(() => job.step("refund", () => 1))],
+  ["has refunded because of a step's value", (job) => job.step("check", () => false).then(() => job.step("refund", () => 1))],
+  ["has thrown after a timeout", (job) => job.sleep("limit", DAY_MS)],
+])("a child stays dead if its parent %s", async (_, beside) => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const handler = async (job) => {
+    const shipping = job.call("ship", scene.children, 2);
+    await eventually(async () => (await scene.callNames()).length > 0);
+    await Promise.race([shipping, beside(job)]).then(decline);
+  };
+  if ((await scene.deliver(handler)) === "delayed") {
+    await scene.job.retry();
+    expect(await scene.deliver(handler)).toBe("dead");
+  }
+  await scene.runChildren(fail);
+  await expectSkipped(scene);
+});
+
+test("a parent that has died of one of two calls takes both children along", async () => {
+  await using scene = await withTwoCalls();
+  const handler = (job) => Promise.all(callBoth(scene, job));
+  await scene.deliver(handler);
+  await runOthers(scene, fail);
+  expect(await scene.deliver(handler)).toBe("dead");
+  await scene.runChildren(fail);
+  expect(await scene.job.redrive()).toEqual({ redriven: 3, skipped: [] });
+});
+
+test.each(["queue", "parent"])("a redrive of the %s takes a child of which the parent has died after a reminder", async (kind) => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const remind = (job) => job.sleep("nudge", DAY_MS).then(() => job.step("mail", () => 1));
+  const handler = (job) => Promise.all([job.call("row", scene.children, 7), remind(job)]);
+  await scene.deliver(handler);
+  await scene.job.retry();
+  await scene.deliver(handler);
+  await scene.runChildren(fail);
+  expect(await scene.deliver(handler)).toBe("dead");
+  await (kind === "queue" ? scene.children : scene.job).redrive();
+  expect(await scene.waitingChildren()).toHaveLength(1);
+});
