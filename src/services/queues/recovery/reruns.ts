@@ -11,6 +11,7 @@
  *   get an entry, which is withheld until the rerun ends, and is removed if it has failed.
  * - The dead job's steps are locked from the first read until the commit. So a signal is either copied, or follows the link.
  */
+import type { NewRecord } from "../../../engine/records/record.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
@@ -21,11 +22,12 @@ import { adviceForMoreRoom } from "../core/capacity.ts";
 import { jobAtPosition, jobOfDeadLetter } from "../core/endings/ending-job.ts";
 import { endJobs } from "../core/endings/endings.ts";
 import type { Intake } from "../core/intake/intake.ts";
+import { reconsiderId } from "../core/intake/unfinished-id.ts";
 import { isListed } from "../dead-letters/reader.ts";
 import type { DeadLetters } from "../dead-letters/wiring.ts";
 import type { PreviewOptions, RerunPreview, RerunRequest } from "../definitions/queue-service.ts";
 import { firstOriginOf, originOf, parentOf } from "../definitions/record-headers.ts";
-import { newRerunMark, type RerunMark } from "../definitions/rerun-mark.ts";
+import { newRerunMark } from "../definitions/rerun-mark.ts";
 import { throwIfLost } from "../jobs/job-survival.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
 import type { JobStreamsContext } from "../results/storage/job-streams.ts";
@@ -57,6 +59,7 @@ interface AppendedRerun {
   /** The id of the replacement's record. */
   readonly id: string;
   readonly replacement: JobOrigin;
+  readonly appended: NewRecord;
   readonly request: RerunRequest;
 }
 
@@ -116,9 +119,10 @@ export class Reruns {
       this.#open(id);
       let replacement: JobOrigin | null = null;
       try {
-        replacement = await this.#append(dead, mark, request);
+        const appended = toReplacement(dead.job.record, mark, request.edit);
+        replacement = await this.#append(appended);
         await new StepCopier(this.context, streams).copy(stream, offsets, replacement);
-        await this.#commit(dead, { id, replacement, request, keptCount: offsets.length }, effects);
+        await this.#commit(dead, { id, replacement, appended, request, keptCount: offsets.length }, effects);
       } catch (error) {
         if (replacement !== null && state.reruns.findByReplacement(replacement) === undefined) state.stepCleanups.add(replacement, nowMs());
         // Whatever has become of an append, the job is still dead, and the request can be repeated.
@@ -174,14 +178,14 @@ export class Reruns {
     return chooseKeptSteps({ outlines, summary: await streams.summaryOf(stream), failedStep: job.failedStep }, from);
   }
 
-  async #append({ job }: DeadJob, mark: RerunMark, { edit }: RerunRequest): Promise<JobOrigin> {
+  async #append(record: NewRecord): Promise<JobOrigin> {
     const { state, cluster } = this.context;
     const { source, deadLetters } = state.config.settings;
-    const sent = await cluster.appendCopies(source, deadLetters, [toReplacement(job.record, mark, edit)], null);
+    const sent = await cluster.appendCopies(source, deadLetters, [record], null);
     return { segmentId: sent.segmentId ?? 0, offset: sent.offset, timestampMs: sent.timestampMs };
   }
 
-  async #commit(dead: DeadJob, { id, replacement, request, keptCount }: AppendedRerun, effects: Effects): Promise<void> {
+  async #commit(dead: DeadJob, { id, replacement, appended, request, keptCount }: AppendedRerun, effects: Effects): Promise<void> {
     const { state, queue, nowMs } = this.context;
     const { streamId, offset, record, job, first } = dead;
     const current = originOf(job);
@@ -204,6 +208,7 @@ export class Reruns {
         ...(hasDeadLetterQueue && { isInDeadLetterQueue: true }),
         ...(request.edit !== null && { isEdited: true }),
       });
+      reconsiderId(this.context, replacement, appended);
       this.#close(id, replacement);
     });
     if (!isReplaced) throw this.#notDead(current);

@@ -1,0 +1,19 @@
+/** Which of two jobs has an id, when the queue reads one of them early or late. */
+import { expect, test } from "bun:test";
+import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
+import { JobRequests } from "../job-requests.ts";
+import { deadJob, rerun, step } from "../recovery/dead-jobs.ts";
+
+const WINDOW_MS = 60_000;
+const SETTINGS = { deduplicationMs: WINDOW_MS, leaseMs: 12 * HOUR_MS };
+
+test("a rerun's replacement holds the id even if a waiting worker has the queue read it before the commit", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, SETTINGS);
+  const dead = await deadJob(queue, [step("first")], { id: "a" });
+  const waiting = queue.receiveOne({ waitMs: 20_000 });
+  const replacement = await rerun(queue, dead.ref);
+  expect((await cluster.during(waiting)).ref).toBe(replacement);
+  await cluster.skip(2 * WINDOW_MS);
+  expect([await queue.fates(await queue.post({ id: "a" })), await queue.refOf("a")]).toEqual([["duplicate"], replacement]);
+});
