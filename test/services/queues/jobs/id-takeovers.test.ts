@@ -2,7 +2,8 @@
 import { expect, test } from "bun:test";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
-import { deadJob, rerun, step } from "../recovery/dead-jobs.ts";
+import { deadJob, kill, rerun, step } from "../recovery/dead-jobs.ts";
+import { Family } from "../workflows/children/family.ts";
 
 const WINDOW_MS = 60_000;
 const SETTINGS = { deduplicationMs: WINDOW_MS, leaseMs: 12 * HOUR_MS };
@@ -16,4 +17,16 @@ test("a rerun's replacement holds the id even if a waiting worker has the queue 
   expect((await cluster.during(waiting)).ref).toBe(replacement);
   await cluster.skip(2 * WINDOW_MS);
   expect([await queue.fates(await queue.post({ id: "a" })), await queue.refOf("a")]).toEqual([["duplicate"], replacement]);
+});
+
+test("in a compacted source, a job that may replace a waiting one is not dropped after the window from the send", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = new JobRequests(cluster, await cluster.start());
+  await queue.node.create("/jobs", { "pico-compact": "true" });
+  await queue.call("PUT", "", SETTINGS);
+  const send = () => queue.post({ id: "a", key: "k", delayMs: HOUR_MS });
+  expect(await queue.fates(await send(), await send())).toEqual(["delayed", "duplicate"]);
+  await cluster.skip(2 * WINDOW_MS);
+  const later = await send();
+  expect([await queue.fates(later), await queue.refOf("a")]).toEqual([["delayed"], later]);
 });
