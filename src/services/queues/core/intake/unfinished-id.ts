@@ -10,6 +10,7 @@ import type { JobOrigin } from "../../../../wire/jobs.ts";
 import type { SentJob } from "../../definitions/queue-service.ts";
 import { createdAtOf, fromDeadLetter, hasCopyId, isSqsMessage, jobIdOf, originOf, wantsOutput } from "../../definitions/record-headers.ts";
 import type { Position } from "../../state/entries/entry.ts";
+import type { FreePeriod } from "../../state/format/record.ts";
 import type { QueueState } from "../../state/state.ts";
 import type { QueueContext } from "../context.ts";
 import { jobOfRecord, lineageOf, sentIdDigestOf } from "../endings/ending-job.ts";
@@ -38,10 +39,15 @@ export function noteUnfinishedId(
   if (digest === null) return true;
 
   let isHolder = canHoldId(state, record);
-  if (isHolder && (isRedriven || isCopy)) isHolder = getsIdBack(context, job, digest, isRedriven ? sinceMs : record.timestampMs);
+  let freePeriod: FreePeriod | undefined;
+  if (isHolder && (isRedriven || isCopy)) {
+    const atMs = isRedriven ? sinceMs : record.timestampMs;
+    isHolder = getsIdBack(context, job, digest, atMs);
+    if (isHolder) freePeriod = state.ids.freePeriodBefore(digest, atMs, state.config.settings.deduplicationMs);
+  }
   const { segmentId, offset, timestampMs } = originOf(job);
   const hasOutput = wantsOutput(record);
-  const row = { position, digest, segmentId, offset, timestampMs, createdAtMs: createdAtOf(record), isHolder, hasOutput };
+  const row = { position, digest, segmentId, offset, timestampMs, createdAtMs: createdAtOf(record), isHolder, hasOutput, freePeriod };
   if (!state.unfinishedIds.add(row)) {
     state.ids.forgottenEarly += 1;
     if (state.config.idIndex === "complete") state.configure({ ...state.config, idIndex: "partial" });

@@ -127,3 +127,24 @@ test("a cancel drops the duplicates by the times of their creation, and none tha
   expect(await drain(queue)).toEqual(["after the window"]);
   expect([await queue.job(duplicate), await queue.job(late)]).toMatchObject([{ duplicateOf: first }, { duplicateOf: second }]);
 });
+
+describe.each(["redrive", "retry", "move", "rerun"])("a %s of a dead job", (action) => {
+  test.each(["is running", "has ended"])("drops no unread job that took the id over, if the dead job %s again", async (stage) => {
+    await using cluster = new PayloadCluster();
+    let queue = await JobRequests.create(cluster, { deduplicationMs: 10_000, leaseMs: 3_600_000 });
+    if (action === "move") await new JobRequests(cluster, queue.node, "letters").call("PUT", "", { source: "/jobs/dead", trim: true });
+    const dead = await deadJob(queue, [], { id: "a", body: "old" });
+    await cluster.skip(20_000);
+    await addBacklog(queue);
+    const successor = await queue.post({ id: "a", body: "new" });
+    await queue.post({ id: "a", body: "repeat of new" });
+    await cluster.skip(1000);
+    if (action === "rerun") await rerun(queue, dead.ref);
+    else await queue.call("POST", action === "retry" ? `/messages/${dead.ref}/retry` : "/redrive");
+    const first = await queue.receive({ max: 1000 });
+    if (stage === "has ended") await queue.settle({ ack: receiptsOf(first) });
+    queue = await queue.restart();
+    expect(await queue.refOf("a")).toBe(successor);
+    expect([...bodiesOf(first).filter((body) => body !== "backlog"), ...(await drain(queue))].sort()).toEqual(["new", "old"]);
+  });
+});
