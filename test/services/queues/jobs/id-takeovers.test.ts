@@ -30,3 +30,33 @@ test("in a compacted source, a job that may replace a waiting one is not dropped
   const later = await send();
   expect([await queue.fates(later), await queue.refOf("a")]).toEqual([["delayed"], later]);
 });
+
+test("a rerun's grandchild takes the id from the dead grandchild of the first run", async () => {
+  await using family = await Family.create();
+  const { parents, children } = family;
+  const parent = await family.calling([{}]);
+  const child = await children.receiveOne();
+  await family.sendChild(child, { id: "a" });
+  await kill(children, await children.receiveOne());
+  await kill(children, child);
+  await family.untilOpen(parent, 0);
+  await kill(parents, parent);
+  await rerun(parents, parent.ref);
+  await family.sendChild(await parents.receiveOne());
+  const grandchild = await family.sendChild(await children.receiveOne(), { id: "a" });
+  expect(await children.fates(grandchild)).toEqual(["ready"]);
+});
+
+test.each(["the parent's queue is gone", "the dead letter is trimmed"])("a rerun's child takes the id if %s", async (trouble) => {
+  await using family = await Family.create();
+  const { parents, children } = family;
+  const parent = await family.calling([{ id: "a" }]);
+  await kill(children, await children.receiveOne());
+  await family.untilOpen(parent, 0);
+  await kill(parents, parent);
+  await rerun(parents, parent.ref);
+  const replacement = await parents.receiveOne();
+  if (trouble === "the dead letter is trimmed") await children.node.trim("/children/dead", 1);
+  else expect((await parents.fetch("DELETE", "")).ok).toBe(true);
+  expect(await children.fates(await family.sendChild(replacement, { id: "a" }))).toEqual(["ready"]);
+});

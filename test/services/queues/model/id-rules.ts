@@ -34,6 +34,8 @@ export class IdModel {
     const taken = this.#taken.get(job.id);
     if (taken === undefined || this.#windowMs === 0) return undefined;
     if (job.origin.timestamp < taken.endedAtMs) return taken.job;
+    const parent = job.origin.headers["pico-parent"];
+    if (taken.isDead && job.hasOutput && parent !== undefined && parent !== taken.job.origin.headers["pico-parent"]) return undefined;
     const untilMs = taken.endedAtMs + this.#windowMs;
     const isCreatedInTime = taken.createdAtMs - this.#windowMs < job.createdAtMs && job.createdAtMs < untilMs;
     return isCreatedInTime && job.origin.timestamp < untilMs + (taken.isFromOutbox ? LATE_MS : 0) ? taken.job : undefined;

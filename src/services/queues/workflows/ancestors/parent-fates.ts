@@ -130,10 +130,7 @@ export class ParentFates {
     if (withheld.includesAll || (position !== undefined && withheld.has(position))) {
       return { fate: { state: "ending", atMs: nowMs() }, parent: null };
     }
-    if (position === undefined) {
-      const fate = await this.#fateOfEndedJob(origin);
-      return { fate: this.context.state.reruns.find(origin) === undefined ? fate : { ...fate, isRerun: true }, parent: null };
-    }
+    if (position === undefined) return { fate: await this.#fateOfEndedJob(origin), parent: null };
     parent ??= found === null ? null : callerOf(found.job.record);
     if (entry !== undefined) {
       knownParents.note(entry, parent);

@@ -10,17 +10,13 @@
  * - `unknown`: the parent has succeeded, or has ended in a way that its queue does not remember, or has never existed.
  * - `unanswered`: the parent's queue has failed to look it up in time. The node that asked turns this into one of the others.
  */
-export type Fate = {
-  /** The parent has died, and a rerun has replaced it. */
-  readonly isRerun?: true;
-} & (
+export type Fate = 
   | { readonly state: "alive" | "unknown" | "unanswered" }
   | {
       readonly state: "ending" | "removed";
       /** A time by which the parent had ended. A child that was redriven after this time is not cancelled. */
       readonly atMs: number;
-    }
-);
+    };
 
 /** The `atMs` of a parent whose time of ending is unknown. Every redrive is later than this, so no redriven child is cancelled. */
 export const UNKNOWN_END_MS = 0;
@@ -44,5 +40,5 @@ export function combineFates(fates: readonly Fate[]): Fate {
     const fate = fates.find((each) => each.state === state);
     if (fate !== undefined) return fate;
   }
-  return fates.find(({ isRerun }) => isRerun) ?? UNKNOWN;
+  return UNKNOWN;
 }
