@@ -92,13 +92,19 @@ export class IdModel {
     for (const [id, { origin }] of this.#copies) if (this.#nowMs >= origin.timestamp + this.#windowMs) this.#copies.delete(id);
   }
 
-  /** Returns the jobs to which the id may lead. It must lead to one of them, if there are any. */
+  /** Returns the jobs to which the id may lead. Null stands for no job. */
   targetsOf(id) {
     const { queue } = this;
     const taken = this.#taken.get(id);
     if (taken !== undefined && this.#nowMs < taken.endedAtMs + this.#windowMs) return [taken.job];
     const unfinished = queue.unfinished.filter((job) => sentIdOf(job) === id);
-    return unfinished.length > 0 ? unfinished : queue.inState("dead").filter((job) => job.id !== null && sentIdOf(job) === id);
+    if (unfinished.length > 0) return unfinished;
+    const dead = queue.inState("dead").filter((job) => job.id !== null && sentIdOf(job) === id);
+    const newerJobs = (job) => queue.jobs.filter((other) => other.id === id && other.origin.timestamp > job.origin.timestamp);
+    const letters = dead.filter((job) => !newerJobs(job).some(({ end }) => end === "succeeded"));
+    // The queue may never have read a newer job that has ended in another way.
+    const mayBeTakenOver = letters.every((job) => newerJobs(job).some(({ end }) => end !== "duplicate"));
+    return mayBeTakenOver ? [...letters, null] : letters;
   }
 }
 
@@ -128,7 +134,7 @@ export async function checkIdOf(api, queue, job) {
   const { ref } = await api.call("GET", `/ref?id=${encodeURIComponent(id)}`);
   if (ref === null && unfinished.length > 0) fail("an id leads to its unfinished job", `${subject} does not lead to ${unfinished[0].name}`);
   const found = queue.jobs.find((other) => other.ref === ref)?.name ?? ref;
-  const targets = queue.ids.targetsOf(id).map(({ name }) => name);
+  const targets = queue.ids.targetsOf(id).map((target) => target?.name ?? null);
   if (!targets.includes(found)) expectEqual("the job to which an id leads", subject, found, targets[0] ?? null);
 }
 

@@ -37,6 +37,7 @@ export function noteUnfinishedId(
   const isCopy = hasCopyId(record);
   const digest = (isCopy ? null : ownDigest) ?? sentIdDigestOf(record);
   if (digest === null) return true;
+  if (!isRedriven && !isCopy) state.deadIds.noteNewJob(digest, record.timestampMs);
 
   let isHolder = canHoldId(state, record);
   let freePeriod: FreePeriod | undefined;
