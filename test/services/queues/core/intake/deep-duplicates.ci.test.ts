@@ -148,3 +148,20 @@ describe.each(["redrive", "retry", "move", "rerun"])("a %s of a dead job", (acti
     expect([...bodiesOf(first).filter((body) => body !== "backlog"), ...(await drain(queue))].sort()).toEqual(["new", "old"]);
   });
 });
+
+test("a cancel also drops an unread duplicate in another partition", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = new JobRequests(cluster, await cluster.start());
+  await queue.node.create("/jobs", { "pico-partitions": "2" });
+  await queue.call("PUT", "", {});
+  const append = async (partition, records) => expect((await queue.node.appendBatch(`/jobs?partition=${partition}`, records)).ok).toBe(true);
+  const headers = [{ name: "pico-message-id", value: "a" }];
+  await append(0, [{ body: "first", headers }]);
+  await queue.describe();
+  const first = await queue.refOf("a");
+  for (let count = 0; count < QUEUE_LOOKAHEAD + 2000; count += 1000) await append(1, Array(1000).fill({ body: "backlog" }));
+  await append(1, [{ body: "duplicate", headers }]);
+  await queue.cancel(first);
+  await append(1, [{ body: "corrected", headers }]);
+  expect(await drain(queue)).toEqual(["corrected"]);
+});
