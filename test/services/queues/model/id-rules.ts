@@ -35,7 +35,7 @@ export class IdModel {
     if (taken === undefined || this.#windowMs === 0) return undefined;
     if (job.origin.timestamp < taken.endedAtMs) return taken.job;
     const parent = job.origin.headers["pico-parent"];
-    if (taken.isDead && job.hasOutput && parent !== undefined && parent !== taken.job.origin.headers["pico-parent"]) return undefined;
+    if (taken.isDead && parent !== undefined && parent !== taken.job.origin.headers["pico-parent"]) return undefined;
     const untilMs = taken.endedAtMs + this.#windowMs;
     const isCreatedInTime = taken.createdAtMs - this.#windowMs < job.createdAtMs && job.createdAtMs < untilMs;
     return isCreatedInTime && job.origin.timestamp < untilMs + (taken.isFromOutbox ? LATE_MS : 0) ? taken.job : undefined;
