@@ -41,6 +41,8 @@ def test_without_a_job_cancel_is_false_and_the_others_raise(queue):
         with pytest.raises(PicoError, match="no job has the id 'order-8'") as raised:
             call()
         assert raised.value.code == "not_found"
+    with pytest.raises(PicoError, match="SQS MessageId, search with jobs"):
+        queue.job(id="0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10").describe()
 
 
 def test_a_repeated_cancel_does_not_look_the_id_up_again(queue, start_proxy):

@@ -44,5 +44,7 @@ test("a cancel frees the id, which only the stream of finished jobs still knows"
   expect(await pico("cancel kept order-7")).toMatchObject({ exitCode: 0, errors: missing });
   expect(await pico("retry kept order-7")).toMatchObject({ exitCode: 1, errors: missing });
   await eventually("its end is appended", async () => (await pico("job kept order-7")).output.startsWith(`${ref}\tdone`));
+  const search = expect.stringContaining("pico queue jobs kept --id 0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10");
+  expect(await pico("retry kept 0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10")).toMatchObject({ exitCode: 1, errors: search });
   expect(await pico("job kept order-8")).toMatchObject({ exitCode: 1, output: "" });
 });

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from ._errors import PicoError
@@ -9,6 +10,9 @@ from ._http.messages import Request
 from ._http.transport import Transport
 from ._json import Document
 from ._paths import query, queue_path
+
+#: A lookup does not find a message by this, but a list of jobs does.
+_SQS_MESSAGE_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 #: Calls its argument until that succeeds, or a limit is reached.
 Repeat = Callable[[Callable[[], Document]], Document]
@@ -36,5 +40,7 @@ class JobId:
         ref = self.find_ref(transport, queue, repeat)
         if ref is None:
             reasons = "it has not been stored yet, was cancelled, or ended more than the queue's deduplication ago"
+            if _SQS_MESSAGE_ID.fullmatch(self._text):
+                reasons += "; if it is an SQS MessageId, search with jobs(id=...)"
             raise PicoError(f"no job has the id {self._text!r}: {reasons}", code="not_found")
         return ref
