@@ -20,7 +20,7 @@ const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
 };
 
 const COUNTS: typeof ROWS = {
-  "ids of a queue's unfinished jobs": "queueUnfinishedIds",
+  "ids of the unfinished jobs of all queues": "queueUnfinishedIds",
   "ids of ended jobs that a queue remembers": "queueIds",
   "jobs of a queue that are leased, or wait for a worker or their key": "queueEntries",
   "jobs of a queue that sleep or wait for a retry": "queueSleepers",

@@ -142,7 +142,7 @@ const SIZES = {
   queueCounts: count(4096, 32_768, 196_608),
   /** The ids of ended jobs that one queue remembers, and separately its unique names. It forgets the oldest first. */
   queueIds: count(50_000, 300_000, 1_000_000),
-  /** The ids of the unfinished jobs that one queue has read. Each takes about 60 bytes. */
+  /** The ids of the unfinished jobs that a node's queues have read, of about 60 bytes each. A queue can always have `queueIds` of them. */
   queueUnfinishedIds: count(1_100_000, 2_500_000, 8_000_000),
   /** The messages that one queue holds singly: those that are leased, or wait for a worker or for an earlier one of their key. */
   queueEntries: count(50_000, 300_000, 1_000_000),

@@ -8,6 +8,7 @@
  */
 import { isCritical, type MemoryPressure } from "../../../domain/memory/memory-level.ts";
 import { QUEUE_LOOKAHEAD, QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
+import type { NodeIdCount } from "../state/deduplication/unfinished-ids.ts";
 import type { QueueState } from "../state/state.ts";
 
 /**
@@ -26,6 +27,8 @@ const SHARES_MAX = 15;
 export type Purpose = "show" | "change";
 
 export class IntakeLimits {
+  readonly unfinishedIds: NodeIdCount = { rows: 0 };
+
   constructor(
     private readonly pressure: MemoryPressure,
     /** Returns the number of queues in use on this node, whether they are in memory or not. */

@@ -1,5 +1,6 @@
 /** Which of two jobs has an id, when the queue reads one of them early or late. */
 import { expect, test } from "bun:test";
+import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { deadJob, kill, rerun, step } from "../recovery/dead-jobs.ts";
@@ -75,4 +76,20 @@ test.each(["succeeded", "been cancelled", "been cancelled unread"])("an id does 
   expect([await queue.refOf("a"), await queue.fates(dead.ref)]).toEqual([null, ["dead"]]);
   await queue.call("POST", "/redrive");
   expect(await queue.refOf("a")).toBe(dead.ref);
+});
+
+test("the queues of a node share its limit of ids, and each keeps a few of its own", async () => {
+  await using cluster = new PayloadCluster();
+  cluster.budgets = { ...cluster.budgets, queueUnfinishedIds: 5, queueIds: 2 };
+  const large = await JobRequests.create(cluster, SETTINGS);
+  const small = new JobRequests(cluster, large.node, "small");
+  await small.call("PUT", "", SETTINGS);
+  for (const queue of [large, small]) {
+    for (const id of queue === large ? "abcde" : "abc") await queue.post({ id, delayMs: HOUR_MS });
+    await queue.describe();
+  }
+  expect([(await large.describe()).forgottenIds, (await small.describe()).forgottenIds]).toEqual([0, 1]);
+  expect((await large.fetch("DELETE", "")).ok).toBe(true);
+  await eventually(async () => (await small.fetch("GET", "/ref?id=unknown")).ok);
+  expect(await small.refOf("c")).not.toBeNull();
 });
