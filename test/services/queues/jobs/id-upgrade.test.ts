@@ -1,6 +1,6 @@
 /** Ids while an older node is live, and at the switch to the new rule. `id-upgrade.long.test.ts` has data of the real release. */
 import { expect, test } from "bun:test";
-import { unavailable } from "../../../../src/lib/errors.ts";
+import { PicoError, unavailable } from "../../../../src/lib/errors.ts";
 import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { FLOOR_VERSION } from "../../../../src/metadata/commands/floor.ts";
 import { Records } from "../../../../src/services/queues/core/records.ts";
@@ -95,4 +95,27 @@ test("while the ids cannot be read, the source waits and a lookup fails, and aft
   const last = await queue.refOf(`job-${jobCount - 1}`);
   expect(await queue.job(repeat)).toMatchObject({ duplicateOf: last });
   expect([await queue.job(await queue.refOf("job-0")), readCount]).toMatchObject([{ seq: 0 }, jobCount - 11_000]);
+});
+
+test("a corrupt record of a delayed job does not stop the source, and only lookups that find nothing fail", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await startBesideOlderNode(cluster);
+  await queue.post({ id: "damaged", delayMs: DAY_MS });
+  const intact = await queue.post({ id: "intact", delayMs: DAY_MS });
+  await queue.describe();
+  await cluster.clock.advance(2 * WINDOW_MS);
+  using stack = new DisposableStack();
+  stack.defer(
+    patchMethod(Records.prototype, "loadForEntries", (load) => {
+      return async function (positions) {
+        const found = await load.call(this, positions);
+        for (const position of positions) if (position.offset === 0) found.set(position, new PicoError("corrupt", "bad checksum"));
+        return found;
+      };
+    }),
+  );
+  await upgrade(queue);
+  const ready = await queue.post();
+  expect([await queue.refOf("intact"), await queue.refsReceived()]).toEqual([intact, [ready]]);
+  expect(await queue.errorOf("GET", "/ref?id=damaged")).toStartWith("503 the queue cannot read the ids of all its waiting jobs");
 });

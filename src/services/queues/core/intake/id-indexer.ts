@@ -3,8 +3,8 @@
  * is needed:
  * - It is absent in a queue that an earlier release has left. The source is paused until the jobs are read, because a new job could repeat
  *   one of them.
- * - It is `partial` if the table has been full, or a part of the WAL was lost. The source goes on, so that no queue stalls for its ids. The
- *   jobs are read once the table has room.
+ * - It is `partial` if the table has been full, a part of the WAL was lost, or a record is corrupt. The source goes on, so that no queue
+ *   stalls for its ids. The jobs are read once the table has room.
  *
  * The rows are stored as they are found, and `complete` only at the end. So after a crash, the next coordinator reads the rest.
  */
@@ -21,6 +21,8 @@ import { noteUnfinishedId } from "./unfinished-id.ts";
 const PAGE_JOBS = 1000;
 const UNSTORED_ROWS_MAX = 10_000;
 const RETRY_MS = 1000;
+/** A corrupt record stays so until someone repairs it, and each attempt reads all jobs without ids again. */
+const CORRUPT_RETRY_MS = 10 * 60_000;
 
 export class IdIndexer {
   #running: Promise<void> | null = null;
@@ -39,9 +41,14 @@ export class IdIndexer {
     return this.#running !== null;
   }
 
+  /** Why the last read has failed, if it has. */
+  get failure(): string | null {
+    return this.#failure === null ? null : toRejection(this.#failure).message;
+  }
+
   get stall(): string | null {
     if (this.#failure === null || !this.pausesSource) return null;
-    return `the queue starts no new jobs until it has read the ids of its waiting ones: ${toRejection(this.#failure).message}`;
+    return `the queue starts no new jobs until it has read the ids of its waiting ones: ${this.failure}`;
   }
 
   /** The time until a read that has failed is tried again. */
@@ -69,7 +76,7 @@ export class IdIndexer {
       (error: unknown) => {
         if (!isPicoError(error)) throw error;
         this.#failure = error;
-        this.#retryAtMs = clock.monotonicMs() + RETRY_MS;
+        this.#retryAtMs = clock.monotonicMs() + (error.code === "corrupt" ? CORRUPT_RETRY_MS : RETRY_MS);
       },
     );
     inBackground(reading);
@@ -84,25 +91,35 @@ export class IdIndexer {
     const { state, clock, ended, store } = this.context;
     const { unfinishedIds } = state;
     const refusedBefore = unfinishedIds.refusedCount;
+    let corruption: PicoError | null = null;
     for (const positions of chunksOf(this.#positionsWithoutRow(), PAGE_JOBS)) {
-      await this.#readPage(positions);
+      corruption = (await this.#readPage(positions)) ?? corruption;
       if (ended.aborted) return;
       if (unfinishedIds.refusedCount > refusedBefore) break;
       if (unfinishedIds.changedCount >= UNSTORED_ROWS_MAX) await store();
       // Reads from the cache never wait for I/O, so the loop would block other requests.
       else await new Promise<void>((resolve) => clock.soon(resolve));
     }
-    state.configure({ ...state.config, idIndex: unfinishedIds.refusedCount > refusedBefore ? "partial" : "complete" });
+    const isComplete = corruption === null && unfinishedIds.refusedCount === refusedBefore;
+    state.configure({ ...state.config, idIndex: isComplete ? "complete" : "partial" });
     await store();
+    if (corruption !== null) throw corruption;
   }
 
-  async #readPage(positions: readonly Position[]): Promise<void> {
+  /** Skips corrupt records, and returns the error of one. */
+  async #readPage(positions: readonly Position[]): Promise<PicoError | null> {
     const { records, nowMs } = this.context;
+    let corruption: PicoError | null = null;
     for (const [position, record] of await records.loadForEntries(positions)) {
-      if (record instanceof PicoError) throw record;
+      if (record instanceof PicoError) {
+        if (record.code !== "corrupt") throw record;
+        corruption = record;
+        continue;
+      }
       // The job may have ended during the read.
       if (record !== "missing" && this.#lacksRow(position)) noteUnfinishedId(this.context, position, record, nowMs());
     }
+    return corruption;
   }
 
   #lacksRow(position: Position): boolean {
