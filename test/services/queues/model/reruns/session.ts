@@ -149,7 +149,8 @@ export class RerunSession {
     }
     if (!this.setUp.hasTwin) return;
     const { messages } = await this.api("twin").call("POST", "/receive", { max: 100 });
-    const sent = this.jobs.filter(({ queue }) => queue === "jobs");
+    // A child runs only in its own queue.
+    const sent = this.jobs.filter(({ queue, isChild }) => queue === "jobs" && !isChild);
     expectEqual("another queue on the source does not run a rerun", "its deliveries", messages.length, sent.length);
   }
 
