@@ -47,7 +47,9 @@ test("without a job, cancel returns false, and the other methods throw", async (
     await expect(job[method]()).rejects.toMatchObject(missing);
   }
   for (const method of ["signal", "timeOut"]) await expect(job[method]("approval")).rejects.toMatchObject(missing);
-  await expect(queue.job({ id: "0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10" }).describe()).rejects.toThrow("SQS MessageId, search with jobs({ id })");
+  await expect(queue.job({ id: "0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10" }).describe()).rejects.toThrow(
+    "SQS MessageId, search with jobs({ id })",
+  );
 });
 
 test("a cancel that is repeated after a lost response leaves the next job with that id alone", async () => {

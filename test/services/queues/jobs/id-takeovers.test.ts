@@ -62,21 +62,24 @@ test.each(["the parent's queue is gone", "the dead letter is trimmed"])("a rerun
   expect(await children.fates(await family.sendChild(replacement, { id: "a" }))).toEqual(["ready"]);
 });
 
-test.each(["succeeded", "been cancelled", "been cancelled unread"])("an id does not return to an old dead letter once a newer job has %s", async (end) => {
-  await using cluster = new PayloadCluster();
-  let queue = await JobRequests.create(cluster, SETTINGS);
-  const dead = await deadJob(queue, [], { id: "a" });
-  await cluster.skip(2 * WINDOW_MS);
-  if (end === "been cancelled unread") for (let page = 0; page < 12; page++) await queue.sendAll(Array(1000).fill("backlog"));
-  const successor = await queue.post({ id: "a" });
-  if (end === "succeeded") await queue.ackAll();
-  else await queue.cancel(successor);
-  await cluster.skip(2 * WINDOW_MS);
-  queue = await queue.restart();
-  expect([await queue.refOf("a"), await queue.fates(dead.ref)]).toEqual([null, ["dead"]]);
-  await queue.call("POST", "/redrive");
-  expect(await queue.refOf("a")).toBe(dead.ref);
-});
+test.each(["succeeded", "been cancelled", "been cancelled unread"])(
+  "an id does not return to an old dead letter once a newer job has %s",
+  async (end) => {
+    await using cluster = new PayloadCluster();
+    let queue = await JobRequests.create(cluster, SETTINGS);
+    const dead = await deadJob(queue, [], { id: "a" });
+    await cluster.skip(2 * WINDOW_MS);
+    if (end === "been cancelled unread") for (let page = 0; page < 12; page++) await queue.sendAll(Array(1000).fill("backlog"));
+    const successor = await queue.post({ id: "a" });
+    if (end === "succeeded") await queue.ackAll();
+    else await queue.cancel(successor);
+    await cluster.skip(2 * WINDOW_MS);
+    queue = await queue.restart();
+    expect([await queue.refOf("a"), await queue.fates(dead.ref)]).toEqual([null, ["dead"]]);
+    await queue.call("POST", "/redrive");
+    expect(await queue.refOf("a")).toBe(dead.ref);
+  },
+);
 
 test("the queues of a node share its limit of ids, and each keeps a few of its own", async () => {
   await using cluster = new PayloadCluster();

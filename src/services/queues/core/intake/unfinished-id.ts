@@ -44,7 +44,7 @@ export function noteUnfinishedId(
   if (isHolder && (isRedriven || isCopy)) {
     const atMs = isRedriven ? sinceMs : record.timestampMs;
     isHolder = getsIdBack(context, job, digest, atMs);
-    if (isHolder) freePeriod = state.ids.freePeriodBefore(digest, atMs, state.config.settings.deduplicationMs);
+    if (isHolder) freePeriod = state.ids.lastFreePeriod(digest, atMs, state.config.settings.deduplicationMs);
   }
   const { segmentId, offset, timestampMs } = originOf(job);
   const hasOutput = wantsOutput(record);

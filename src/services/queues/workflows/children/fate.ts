@@ -10,7 +10,7 @@
  * - `unknown`: the parent has succeeded, or has ended in a way that its queue does not remember, or has never existed.
  * - `unanswered`: the parent's queue has failed to look it up in time. The node that asked turns this into one of the others.
  */
-export type Fate = 
+export type Fate =
   | { readonly state: "alive" | "unknown" | "unanswered" }
   | {
       readonly state: "ending" | "removed";

@@ -154,7 +154,8 @@ test("a cancel also drops an unread duplicate in another partition", async () =>
   const queue = new JobRequests(cluster, await cluster.start());
   await queue.node.create("/jobs", { "pico-partitions": "2" });
   await queue.call("PUT", "", {});
-  const append = async (partition, records) => expect((await queue.node.appendBatch(`/jobs?partition=${partition}`, records)).ok).toBe(true);
+  const append = async (partition, records) =>
+    expect((await queue.node.appendBatch(`/jobs?partition=${partition}`, records)).ok).toBe(true);
   const headers = [{ name: "pico-message-id", value: "a" }];
   await append(0, [{ body: "first", headers }]);
   await queue.describe();
