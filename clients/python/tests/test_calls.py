@@ -602,6 +602,7 @@ def test_a_parent_hears_why_its_child_has_no_result(queue, parent, children, mon
     deliver(queue, lambda job: job.call_each("bill", children, [7]))
     run_children(parent, children, lambda _: result)
     deliver(queue, lambda job: job.call_each("bill", children, [7]))
-    [error] = parent.result(0)
-    assert error["outcome"] == "succeeded"
-    assert problem in error["message"]
+    status = parent.describe()
+    assert status.state == "dead"
+    assert "do not rerun this job from that call" in status.error
+    assert problem in status.error

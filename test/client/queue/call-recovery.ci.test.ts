@@ -258,6 +258,6 @@ test.each([
   await scene.deliver(handler);
   scene.intercept = (_url, body, send) => (body.includes('"result":"x"') ? refusal(413, "payload_too_large") : send());
   await scene.runChildren(() => result);
-  await scene.deliver(handler);
-  expect(await scene.job.result()).toMatchObject([{ reason: { outcome: "succeeded", message: expect.stringContaining(problem) } }]);
+  expect(await scene.deliver(handler)).toBe("dead");
+  expect((await scene.job.describe()).error).toContain(problem);
 });

@@ -94,8 +94,8 @@ const CASES: readonly Case[] = [
   { what: "invalid headers of a child", second: 'job.call("child", children, true, { headers: { name: 1 } })', error: "header" },
   { what: "an invalid result of a child", second: CALL, child: () => "yes", error: "invalid result in queue" },
   { what: "an invalid result in a list", second: CALL_EACH, child: () => "yes", error: "invalid result of job 0" },
-  { what: "a missing result of a child", second: CALL, child: NO_RESULT, error: "missing result in queue" },
-  { what: "a missing result in a list", second: CALL_EACH, child: NO_RESULT, error: "missing result of job 0" },
+  { what: "a missing result of a child", second: CALL, child: NO_RESULT, error: "has no result of its child" },
+  { what: "a missing result in a list", second: CALL_EACH, child: NO_RESULT, error: "has no result of its child" },
   {
     what: "a dead child",
     second: CALL,

@@ -3,7 +3,7 @@ import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isStreamError, StreamError } from "../errors/stream-error.ts";
 import { describeValue, invalidInput, isError, isPlainObject, remedyFor } from "./input.ts";
 
-type Replace = (holder: object, member: unknown) => unknown;
+type Replace = (holder: object, member: unknown, name: string) => unknown;
 
 /** Follows `toJSON`, and leaves out members that are undefined. `replace` sees each value before it is checked. Throws `bad_request`. */
 export function formatJson(value: unknown, replace?: Replace): string {
@@ -45,7 +45,7 @@ function checkMember(this: Readonly<Record<string, unknown>>, name: string, valu
 
 function replacingFirst(replace: Replace): typeof checkMember {
   return function (name, value) {
-    return checkMember.call(this, name, replace(this, value));
+    return checkMember.call(this, name, replace(this, value, name));
   };
 }
 

@@ -25,12 +25,8 @@ export class WatchedPromise<Value> extends Promise<Value> {
   }
 
   /** Like `source.then`, for the client's own conversions of a result. `source` counts as awaited only when the returned promise is. */
-  static convert<Value, Converted>(
-    source: Promise<Value>,
-    onFulfilled: (value: Value) => Converted | Promise<never>,
-    onRejected?: (reason: unknown) => Converted | Promise<never>,
-  ): Promise<Converted> {
-    const converted = Promise.prototype.then.call(source, onFulfilled, onRejected) as Promise<Converted>;
+  static convert<Value, Converted>(source: Promise<Value>, onFulfilled: (value: Value) => Converted | Promise<never>): Promise<Converted> {
+    const converted = Promise.prototype.then.call(source, onFulfilled) as Promise<Converted>;
     // The source may come from another copy of the client, and must then count as awaited in any case.
     if (!(#onAwait in source)) source.catch(() => {});
     return WatchedPromise.of(converted, #onAwait in source ? source.#onAwait : () => {});
