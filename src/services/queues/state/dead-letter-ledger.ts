@@ -174,7 +174,9 @@ export class DeadLetterLedger {
     // `next` is where the cursor will be. It passes `cleared` if that range begins at or before the first possible dead letter.
     let next = mayMoveCursor && cleared !== null && cleared.from <= first ? Math.max(first, cleared.to) : first;
     for (const offset of offsets) {
-      if (offset >= next && !state.overrides.isFull(streamId)) state.overrides.put({ streamId, offset, override: "skip" });
+      if (offset < next) continue;
+      if (!state.overrides.isFull(streamId)) state.overrides.put({ streamId, offset, override: "skip" });
+      else if (offset === next) next += 1;
     }
     if (!mayMoveCursor) return;
     // The cursor follows if the oldest dead letters are gone, so that their overrides are freed and their records can be trimmed.

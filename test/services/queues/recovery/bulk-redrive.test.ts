@@ -1,5 +1,6 @@
 /** A redrive of all dead letters skips the children whose parents have gone on without them. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS } from "../../payloads/payload-cluster.ts";
@@ -67,6 +68,27 @@ test.each([
   }
   expect(await family.children.receive()).toEqual([]);
   expect(await family.children.fates(refunded.child)).toEqual(["dead"]);
+});
+
+test.each([
+  ["discarded", (queue, ref) => queue.call("DELETE", `/messages/${ref}`)],
+  ["retried", (queue, ref) => queue.call("POST", `/messages/${ref}/retry`)],
+  ["rerun", rerun],
+])("a redrive that cannot pass a skipped child with more letters goes on once that is %s", async (_, take) => {
+  await using family = await Family.create();
+  const parent = await withDeadChild(family);
+  await refund(family, parent);
+  const later = [];
+  for (let count = 0; count < 4; count++) later.push((await deadJob(family.children)).ref);
+  using _limit = spyOn(OffsetOverrides.prototype, "isFull").mockImplementation(function (streamId) {
+    return (this.of(streamId)?.size ?? 0) >= 2;
+  });
+  const advice = "discard or retry the oldest dead letter";
+  expect(await (await family.children.fetch("POST", "/redrive")).text()).toContain(advice);
+  expect(await (await family.children.fetch("POST", `/messages/${later[3]}/retry`)).text()).toContain(advice);
+  await take(family.children, parent.child);
+  expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: 2, skipped: 0 });
+  expect(await family.children.fates(...later)).toEqual(["ready", "ready", "ready", "ready"]);
 });
 
 test("a grandchild stays dead once its grandparent has gone on without its dead parent", async () => {
