@@ -1,5 +1,7 @@
 /** A redrive of all dead letters skips the children whose parents have gone on without them. */
 import { expect, spyOn, test } from "bun:test";
+import { Intake } from "../../../../src/services/queues/core/intake/intake.ts";
+import { PAGE_RECORDS } from "../../../../src/services/queues/dead-letters/reader.ts";
 import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -87,8 +89,30 @@ test.each([
   expect(await (await family.children.fetch("POST", "/redrive")).text()).toContain(advice);
   expect(await (await family.children.fetch("POST", `/messages/${later[3]}/retry`)).text()).toContain(advice);
   await take(family.children, parent.child);
-  expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: 2, skipped: 0 });
+  expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: 2 });
   expect(await family.children.fates(...later)).toEqual(["ready", "ready", "ready", "ready"]);
+});
+
+test("a letter after a skipped child waits for the earlier ones of its key that a look ahead has not reached", async () => {
+  await using family = await Family.create();
+  family.children = new JobRequests(family.cluster, family.children.node, "ordered");
+  await family.children.call("PUT", "", { leaseMs: HOUR_MS, ordered: true });
+  const first = await deadJob(family.children, [], { key: "k" });
+  // These fill the first page of dead letters.
+  for (let count = 0; count < PAGE_RECORDS; count++) await family.children.post();
+  for (let jobs = await family.children.receive(); jobs.length > 0; jobs = await family.children.receive()) {
+    await family.children.settle({ reject: jobs.map(({ receipt }) => ({ receipt, error: "bad" })) });
+  }
+  await refund(family, await withDeadChild(family));
+  const last = await deadJob(family.children, [], { key: "k" });
+  {
+    using _ = spyOn(Intake.prototype, "lookAhead").mockResolvedValue(undefined);
+    expect(await family.children.call("POST", "/redrive")).toEqual({ redriven: PAGE_RECORDS + 2, skipped: 1 });
+  }
+  const refs = [];
+  for (let jobs = await family.children.receive(); jobs.length > 0; jobs = await family.children.receive())
+    refs.push(...jobs.map(({ ref }) => ref));
+  expect([refs.includes(first.ref), refs.includes(last.ref)]).toEqual([true, false]);
 });
 
 test("a grandchild stays dead once its grandparent has gone on without its dead parent", async () => {
