@@ -189,7 +189,9 @@ export class FamilyWalk {
     for (const { name, queue, deadCount, hasParentGoneOn } of calls) {
       // The queue's own redrive counts the letters that it skips.
       if (this.isOfAllLetters && queue === this.queue) continue;
-      if (hasParentGoneOn && deadCount > 0) this.#batch.skipped.push({ queue: member.queue, ref: member.ref, call: name, dead: deadCount });
+      const isListed = this.#batch.skipped.some(({ ref, call }) => ref === member.ref && call === name);
+      if (hasParentGoneOn && deadCount > 0 && !isListed)
+        this.#batch.skipped.push({ queue: member.queue, ref: member.ref, call: name, dead: deadCount });
     }
     if (calls.length > 0) this.#enter(member, awaitedChildrenOf(calls), -1);
     else this.#addToBatch(member, this.#staysInRootQueue(member));
@@ -204,8 +206,13 @@ export class FamilyWalk {
   }
 
   #addToBatch(member: Member, isInRootQueue: boolean): void {
+    if (this.isOfAllLetters && isInRootQueue) {
+      // It may also be the child of a job in another queue, and must then be redriven before that.
+      this.#seen.delete(idOf(member));
+      return;
+    }
     this.#seen.set(idOf(member), member);
-    if (!(this.isOfAllLetters && isInRootQueue)) this.#batch.members.push(member);
+    this.#batch.members.push(member);
   }
 
   /** Whether this job, which is about to join the path, and all on the path are in the roots' queue. */

@@ -56,6 +56,22 @@ test("each request redrives a part, and none takes a child that has died again, 
   expect(await family.parents.fates(parent.ref)).toEqual(["ready"]);
 });
 
+test("a descendant in the queue of the letters is redriven before its parent in another queue", async () => {
+  await using family = await Family.create();
+  const younger = new Family(family.cluster, family.children, family.parents);
+  const root = await family.calling();
+  const parent = await family.children.receiveOne();
+  const child = await younger.sendChild(parent);
+  await younger.store(parent, younger.callOf([child]));
+  await kill(family.parents, await family.parents.receiveOne());
+  await younger.untilOpen(parent, 0);
+  await kill(family.children, parent);
+  await family.untilOpen(root, 0);
+  await kill(family.parents, root);
+  await Array.fromAsync(parts(family, {}));
+  expect([await family.parents.fates(root.ref, child), await family.children.fates(parent.ref)]).toEqual([["dead", "ready"], ["ready"]]);
+});
+
 test("a redrive stops once its job has been discarded", async () => {
   await using family = await Family.create();
   const parent = await deadFamily(family, [{}, {}]);
