@@ -43,7 +43,7 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
     defineCallFlag("--snooze", "DURATION", `deliver a job again this long after exit code ${EXIT_CODE_SNOOZE}, up to 30d`, null),
     defineCallFlag("--lease", "DURATION", "how long jobs wait if this worker dies", "the queue's lease"),
     defineCallFlag("--until-empty", null, "exit once the queue has no ready, leased or delayed job", null),
-    defineCallFlag("--until-idle", null, "exit once no job is due, without waiting for delayed jobs or other workers", null),
+    defineCallFlag("--until-idle", null, "exit once no job is due, without waiting for delayed jobs", null),
     { ...RETRY_FLAG, defaultText: "no limit" },
   ],
   isClient: true,

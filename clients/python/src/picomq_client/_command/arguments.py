@@ -66,7 +66,7 @@ WORK_FLAGS: dict[str, dict[str, Any]] = {
     },
     "fair": {"action": "store_true", "help": "let the queues take turns, instead of preferring the first"},
     "until_empty": {"action": "store_true", "help": "exit once the queues have no ready, running or delayed job"},
-    "until_idle": {"action": "store_true", "help": "exit once no job is due, without waiting for delayed jobs or other workers"},
+    "until_idle": {"action": "store_true", "help": "exit once no job is due, without waiting for delayed jobs"},
 }
 
 

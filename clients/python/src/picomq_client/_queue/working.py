@@ -31,7 +31,7 @@ class WorkingMethods(QueueBase, Generic[Body]):
             concurrency: The most jobs that run at a time, each on a thread. With the default of 1 and no `timeout`, that is the
                 calling thread.
             until_empty: Stops once the queue has no ready, leased or delayed job.
-            until_idle: Stops once no job is due. It does not wait for delayed or sleeping jobs, or for other workers.
+            until_idle: Stops once no job is due. It does not wait for delayed or sleeping jobs.
             timeout: Fails an attempt that takes longer, with `TimeoutError`. That cancels a coroutine, and sets `job.cancelled`. The next
                 job starts even if the handler still runs, unless more than `concurrency` such handlers do. A handler that runs on keeps
                 its lease for 10 to 60 s, and succeeds if it completes in that time without having noticed. The default is no limit.
