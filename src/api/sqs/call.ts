@@ -11,7 +11,6 @@ import type { Grant } from "../../services/auth/grant.ts";
 import { stampSubject } from "../../services/auth/subject.ts";
 import type { Sent } from "../../services/cluster/cluster-streams.ts";
 import type { RequestHolds } from "../../services/ownership/request-holds.ts";
-import { addressTo } from "../../services/queues/definitions/addressee.ts";
 import { sourceNotCovered } from "../../services/queues/definitions/queue-access.ts";
 import type { QueueInfo, QueueService } from "../../services/queues/definitions/queue-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
@@ -142,10 +141,7 @@ export class Call {
   /** Like `send`, for records that a move task has read from a queue. No other queue of the same source runs them. */
   sendCopies(storedName: string, records: readonly NewRecord[]): Promise<Sent> {
     const copies = this.grant?.mayCopySubjects === false ? stampSubject(records, this.grant.subject) : records;
-    return this.detachedQueues.send(
-      storedName,
-      copies.map((copy) => addressTo(storedName, copy)),
-    );
+    return this.detachedQueues.send(storedName, copies, { areCopies: true });
   }
 
   /** Call it after changing or deleting a queue. */

@@ -41,7 +41,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   rejectRetentionHeaders(headers);
   const request = readAppendRequest(headers, name, readStamp(exchange));
   const attempt = (next: UndecodedAppend) => {
-    const records = packPicoBody(context, exchange, body);
+    const records = packPicoBody(context, exchange, name, body);
     return records instanceof Promise
       ? records.then((ready) => submit(context, exchange, next, ready))
       : submit(context, exchange, next, records);

@@ -22,7 +22,7 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
   const body = await context.bodies.read(exchange);
   const request = readCreateRequest(exchange.headers, name);
   // Not awaited on their own, so the decoded records can be collected while the create waits.
-  const { isNew, info } = await Promise.resolve(decodePicoBody(context, exchange, body)).then((records) => {
+  const { isNew, info } = await Promise.resolve(decodePicoBody(context, exchange, name, body)).then((records) => {
     rejectTickets(records);
     return createConditionally(context.service, exchange.headers, { ...request, records });
   });

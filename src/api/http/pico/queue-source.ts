@@ -29,9 +29,9 @@ function namedQueueOf(exchange: Exchange): string | null {
 }
 
 /** Makes the child jobs among an append's records run only in the queue that it names. */
-export function addressToNamedQueue<Sent extends NewRecord>(exchange: Exchange, records: readonly Sent[]): readonly Sent[] {
+export function addressToNamedQueue<Sent extends NewRecord>(exchange: Exchange, source: string, records: readonly Sent[]): readonly Sent[] {
   const queue = exchange.rawQuery !== "" && records.some(isChild) ? namedQueueOf(exchange) : null;
-  return queue === null ? records : addressChildren(queue, records);
+  return queue === null ? records : addressChildren({ source, queue }, records);
 }
 
 /** Reads the producer headers. The stamp is marked as a sender's if the append names a queue and has one of the shared ids. */

@@ -37,20 +37,26 @@ const PACKERS: BatchParsers<SentRecords> = {
 };
 
 /** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
-export function decodePicoBody(context: DecodeContext, exchange: Exchange, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
-  const stamp = (records: readonly SentRecord[]) => addressToNamedQueue(exchange, stampSubject(records, exchange.grant?.subject ?? null));
+export function decodePicoBody(
+  context: DecodeContext,
+  exchange: Exchange,
+  name: string,
+  body: Uint8Array,
+): MaybePromise<readonly SentRecord[]> {
+  const stamp = (records: readonly SentRecord[]) =>
+    addressToNamedQueue(exchange, name, stampSubject(records, exchange.grant?.subject ?? null));
   const records = decodeWith(DECODERS, context, exchange.headers, body);
   return records instanceof Promise ? records.then(stamp) : stamp(records);
 }
 
 /** Like `decodePicoBody`, for an append to one stream. */
-export function packPicoBody(context: DecodeContext, exchange: Exchange, body: Uint8Array): MaybePromise<SentRecords> {
+export function packPicoBody(context: DecodeContext, exchange: Exchange, name: string, body: Uint8Array): MaybePromise<SentRecords> {
   // Packed records have no headers.
   const hasSubject = (exchange.grant?.subject ?? null) !== null;
-  if (hasSubject) return decodePicoBody(context, exchange, body);
+  if (hasSubject) return decodePicoBody(context, exchange, name, body);
   const records = decodeWith(PACKERS, context, exchange.headers, body);
   if (exchange.rawQuery === "") return records;
-  const address = (ready: SentRecords) => (ready instanceof PackedRecords ? ready : addressToNamedQueue(exchange, ready));
+  const address = (ready: SentRecords) => (ready instanceof PackedRecords ? ready : addressToNamedQueue(exchange, name, ready));
   return records instanceof Promise ? records.then(address) : address(records);
 }
 

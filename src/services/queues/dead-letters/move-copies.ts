@@ -30,7 +30,9 @@ export async function appendCopiesOf(
   producer: Producer,
 ): Promise<void> {
   const { source, deadLetters } = state.config.settings;
-  const copies = letters.map((letter) => addressTo(headerText(letter, DEAD_LETTER_HEADERS.queue) ?? "", toRedriven(streamId, letter)));
+  const copies = letters.map((letter) =>
+    addressTo({ source, queue: headerText(letter, DEAD_LETTER_HEADERS.queue) ?? "" }, toRedriven(streamId, letter)),
+  );
   await cluster.appendCopies(source, deadLetters, copies, producer);
 }
 

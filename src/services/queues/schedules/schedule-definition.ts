@@ -5,7 +5,8 @@
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { addressTo } from "../definitions/addressee.ts";
+import type { QueueContext } from "../core/context.ts";
+import { type Addressee, addressTo } from "../definitions/addressee.ts";
 import type { Schedule, ScheduleInput } from "../definitions/queue-service.ts";
 import { textHeader, tickIdOf } from "../definitions/record-headers.ts";
 import type { StoredSchedule } from "../state/format/record.ts";
@@ -40,16 +41,16 @@ export function toSchedule(schedule: StoredSchedule): Schedule {
  * failure. If the schedule has got another key by then, the repeat may go to another partition, which stores the job a second time.
  */
 export function toTickRecord(
-  { queue, queueId }: { readonly queue: string; readonly queueId: number },
+  { queue, queueId, state }: Pick<QueueContext, "queue" | "queueId" | "state">,
   definition: Definition,
   atMs: number,
 ): NewRecord {
   const { name } = definition;
-  return withTickHeaders(toRecord(definition), { queue, name, atMs, id: tickIdOf(queueId, atMs, name) });
+  const { source } = state.config.settings;
+  return withTickHeaders(toRecord(definition), { source, queue, name, atMs, id: tickIdOf(queueId, atMs, name) });
 }
 
-interface Tick {
-  readonly queue: string;
+interface Tick extends Addressee {
   /** The schedule's name. */
   readonly name: string;
   readonly atMs: number;
@@ -62,5 +63,5 @@ export function withTickHeaders(record: NewRecord, tick: Tick): NewRecord {
     textHeader(TICK_HEADERS.time, tick.atMs),
     textHeader(MESSAGE_HEADERS.messageId, tick.id),
   ];
-  return addressTo(tick.queue, { ...record, headers: [...record.headers, ...added] });
+  return addressTo(tick, { ...record, headers: [...record.headers, ...added] });
 }

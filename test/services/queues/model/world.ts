@@ -146,8 +146,8 @@ export class World {
 
   /** A child, a tick or a moved job is only for the queue that it names, if that has the same source. */
   #offer(queue, record) {
-    const addressee = this.queues.get(record.headers["pico-queue"]) ?? queue;
-    if (addressee === queue || addressee.settings.source !== queue.settings.source) queue.add(record);
+    const [source, name] = JSON.parse(record.headers["pico-queue"] ?? "[]");
+    if (source !== queue.settings.source || name === queue.name) queue.add(record);
   }
 
   #addLetter(letter) {

@@ -5,7 +5,6 @@ import type { RecordHeader } from "../../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../../lib/bytes.ts";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
-import { addressChildren } from "../../../../services/queues/definitions/addressee.ts";
 import type { QueueService } from "../../../../services/queues/definitions/queue-service.ts";
 import { textHeader } from "../../../../services/queues/definitions/record-headers.ts";
 import { PICO_HEADERS } from "../../../../wire/header-names.ts";
@@ -115,7 +114,7 @@ export const send = routeOf(FAMILY)({
       throw invalidBody(`the job has ${headers.length} headers with those of its options, the limit is ${RECORD_HEADERS_MAX}; send fewer`);
     }
     const records = stampSubject([{ ...given, headers }], call.exchange.grant?.subject ?? null);
-    const { segmentId = 0, offset, timestampMs } = await queues.send(queue, addressChildren(queue, records));
+    const { segmentId = 0, offset, timestampMs } = await queues.send(queue, records);
     return call.respond(201, { ref: formatRef(refPrefixOf(queue), { segmentId, offset, timestampMs }) });
   },
 });

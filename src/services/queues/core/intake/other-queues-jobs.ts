@@ -1,14 +1,13 @@
 /** Recognizes the records that another queue of the same source runs instead of this one (`definitions/addressee.ts`). */
 import type { NewRecord } from "../../../../engine/records/record.ts";
 import { ADDRESSEE_HEADER } from "../../../../wire/jobs.ts";
-import { queuesOf } from "../../definitions/directory.ts";
-import { queueStreamName } from "../../definitions/queue-service.ts";
+import { formatAddressee, isOfSource } from "../../definitions/addressee.ts";
 import { headerText } from "../../definitions/record-headers.ts";
 import type { QueueContext } from "../context.ts";
 
-/** If its queue has been deleted, or the record has been copied from another stream, nothing would run it. It is then an ordinary job. */
-export function isForOtherQueue({ view, queue, state }: QueueContext, record: NewRecord): boolean {
+/** That holds even if the queue has been deleted, because it may have run the job. A record that was copied from another stream is an ordinary job. */
+export function isForOtherQueue({ queue, state }: QueueContext, record: NewRecord): boolean {
   const addressee = headerText(record, ADDRESSEE_HEADER);
-  if (addressee === null || addressee === queue) return false;
-  return queuesOf(view, state.config.settings.source).some(({ name }) => name === queueStreamName(addressee));
+  const { source } = state.config.settings;
+  return addressee !== null && isOfSource(addressee, source) && addressee !== formatAddressee({ source, queue });
 }

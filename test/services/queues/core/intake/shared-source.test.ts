@@ -88,10 +88,19 @@ test("another queue does not find such a job by its id, and runs a job of its ow
   expect(bodiesOf(await other.receive())).toEqual(["plain"]);
 });
 
-test("a job that names no queue of its source runs like any other, so that a copy of it is not lost", async () => {
+test("no other queue runs such a job after its own queue has been deleted", async () => {
+  await using cluster = new PayloadCluster();
+  const other = await JobRequests.create(cluster);
+  const queue = await createQueue(other, "retired", { source: "/jobs" });
+  await queue.post({ body: "child", headers: await parentHeaders(queue) });
+  await queue.post({ body: "plain" });
+  await queue.fetch("DELETE", "");
+  expect(bodiesOf(await other.receive())).toEqual(["plain"]);
+});
+
+test("a job that has been copied from another stream runs like any other", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
-  await createQueue(queue, "elsewhere");
-  for (const value of ["elsewhere", "deleted"]) await queue.post({ body: value, headers: [{ name: "pico-queue", value }] });
-  expect(bodiesOf(await queue.receive())).toEqual(["elsewhere", "deleted"]);
+  await queue.post({ body: "copy", headers: [{ name: "pico-queue", value: '["/jobs-old","other"]' }] });
+  expect(bodiesOf(await queue.receive())).toEqual(["copy"]);
 });
