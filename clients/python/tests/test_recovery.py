@@ -186,6 +186,12 @@ def test_a_duplicate_whose_outcome_is_forgotten_leaves_its_dead_original_alone(s
     assert queue.job(original).describe().state == "dead"
 
 
+def test_a_rerun_with_a_new_value_can_keep_all_steps(queue, dead):
+    stored = [step.name for step in dead.steps() if step.type == "step"]
+    replacement = queue.job(dead.rerun(value="edited", keep_steps=True))
+    assert [step.name for step in replacement.steps()] == stored != []
+
+
 def test_an_invalid_rerun_leaves_the_job_dead(dead):
     with pytest.raises(PicoError, match="the job has stored steps"):
         dead.rerun(value="edited")

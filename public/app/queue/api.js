@@ -164,9 +164,9 @@ export async function findAbandoned(name, letters) {
   return abandoned;
 }
 
-/** Returns `{ kept, repeated }`, two lists of `{ name, kind }`. Without `from`, no step is kept. */
-export async function previewRerun(name, ref, from, signal) {
-  return (await sendForJson(`${jobPath(name, ref)}/rerun${encodeQuery({ from })}`, { signal })).value;
+/** Returns `{ kept, repeated }`, two lists of `{ name, kind }`. `start` has `from` or `keepSteps`, or no step is kept. */
+export async function previewRerun(name, ref, start, signal) {
+  return (await sendForJson(`${jobPath(name, ref)}/rerun${encodeQuery(start)}`, { signal })).value;
 }
 
 /** `request` may have `from`, and `body` or `body_b64`. Returns the new job's reference. It is safe to repeat. */

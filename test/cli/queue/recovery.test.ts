@@ -62,6 +62,12 @@ test("a new body without --from is refused before the question", async () => {
   expect(stderr).not.toContain("Rerun the job?");
 });
 
+test("--keep-steps corrects the body, and repeats nothing", async () => {
+  await using scene = await withDeadParent();
+  const { exitCode, stderr } = await scene.run("rerun", [scene.ref, "--keep-steps", "--body", "7"]);
+  expect([exitCode, stderr]).toEqual([0, expect.stringMatching(/^kept=[1-9]\d* repeated=0\n/)]);
+});
+
 test("a plain redrive leaves the children dead, and mentions --children", async () => {
   await using scene = await withDeadParent();
   expect((await scene.run("redrive", [scene.ref])).stderr).toMatch(/^redriven=1\npico: .*--children\n$/);

@@ -177,6 +177,21 @@ test("a new body without a step to start from is refused, with a list of the sto
   expect(await scene.job.result()).toEqual(["edited", "edited"]);
 });
 
+test("a job that has died outside its steps gets a new body, and keeps them all", async () => {
+  await using scene = await CallScene.withParent({ attemptsMax: 1 });
+  const handler = async (job) => {
+    await job.step("charge", scene.does("charge"));
+    if (job.json() !== "corrected") throw new Error("bad address");
+    await job.step("ship", scene.does("ship"));
+  };
+  await scene.deliver(handler);
+  for (const from of [undefined, "ship"]) await expect(scene.job.rerun({ from, value: "corrected" })).rejects.toThrow("with keepSteps");
+  await expect(scene.job.rerun({ from: "charge", keepSteps: true })).rejects.toThrow("only one of them");
+  await scene.job.rerun({ keepSteps: true, value: "corrected" });
+  await scene.deliver(handler);
+  expect(scene.ran).toEqual(["charge", "ship"]);
+});
+
 test("the redrive of a queue takes children along, and reports those that stay dead", async () => {
   await using scene = await CallScene.withParent({ attemptsMax: 1 });
   const handler = async (message) => {

@@ -84,7 +84,7 @@ describeInBrowser("recovering a workflow", () => {
   );
 
   test(
-    "an edit starts at the failed step, or at one that the user chooses",
+    "an edit keeps all stored steps, or starts at one that the user chooses",
     async () => {
       const queue = await createQueue("edited");
       const ref = await queue.send("old", { output: true });

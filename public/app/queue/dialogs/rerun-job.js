@@ -41,14 +41,14 @@ export async function openEditDialog(name, listed, onReplaced, signal) {
     element("p", { class: "hint" }, REPLACE_TEXT),
     parentNote,
   ];
-  const submit = () => replace(name, letter, { from: start.read(), ...editor.read() }, onReplaced);
+  const submit = () => replace(name, letter, { ...start.read(), ...editor.read() }, onReplaced);
   openDialog({ title: `Edit job ${nameOf(letter)}`, content, submitLabel: "Replace the letter", isDanger: true, submit });
 }
 
 async function prepare(name, listed, from, signal) {
   const letter = await findJob(name, listed.ref, signal);
   requireSameDeath(listed, letter);
-  const [preview, lateReason] = await Promise.all([previewRerun(name, letter.ref, from, signal), findLateRedriveReason(name, letter)]);
+  const [preview, lateReason] = await Promise.all([previewRerun(name, letter.ref, { from }, signal), findLateRedriveReason(name, letter)]);
   if (lateReason !== null) return { letter, preview, parentNote: element("p", { class: "warning" }, lateReason) };
   return { letter, preview, parentNote: letter.parent !== undefined && element("p", { class: "hint" }, CHILD_TEXT) };
 }
@@ -74,29 +74,28 @@ async function replace(name, letter, request, onReplaced) {
 }
 
 /**
- * Lets the user choose the step from which an edited job runs, which is the failed step if there is one. `ofStart` is the preview that keeps
- * no step. Returns `{ nodes, read() }`. `read` returns that step's name, and throws unless its preview is shown.
+ * Lets the user choose the step from which an edited job runs. At first, all stored steps are kept. `ofStart` is the preview that keeps no
+ * step. Returns `{ nodes, read() }`. `read` returns the members of the request, and throws unless their preview is shown.
  */
 async function makeStartChoice(name, letter, ofStart) {
-  if (ofStart.repeated.length === 0) return { nodes: [], read: () => undefined };
+  if (ofStart.repeated.length === 0) return { nodes: [], read: () => ({}) };
   const steps = ofStart.repeated;
+  const starts = [{ keepSteps: true }, ...steps.map((step) => ({ from: step.name }))];
   const box = element("div", { class: "rerun-preview", "aria-live": "polite" });
-  const chosen = () => steps[choice.selectedIndex - 1]?.name;
+  const chosen = () => starts[choice.selectedIndex];
   let isShown = false;
   const showChosen = async () => {
-    const from = chosen();
+    const start = chosen();
     isShown = false;
-    const [{ value: preview, reason }] = await Promise.allSettled([previewRerun(name, letter.ref, from)]);
-    if (from !== chosen()) return;
+    const [{ value: preview, reason }] = await Promise.allSettled([previewRerun(name, letter.ref, start)]);
+    if (start !== chosen()) return;
     isShown = preview !== undefined;
     box.replaceChildren(...(isShown ? previewNodes(preview) : [element("p", { class: "job-error" }, errorMessage(reason))]));
   };
   const options = steps.map((step) => element("option", {}, `${step.kind} ${step.name}`));
-  const choice = element("select", { onchange: showChosen }, element("option", { disabled: true }, "Choose a step"), options);
-  choice.selectedIndex = steps.findIndex((step) => step.name === letter.failedStep) + 1;
-  if (chosen() !== undefined) await showChosen();
+  const choice = element("select", { onchange: showChosen }, element("option", {}, "where it died, keeping all stored steps"), options);
+  await showChosen();
   const read = () => {
-    if (chosen() === undefined) throw new Error("Choose the step from which the job runs again.");
     if (!isShown) throw new Error("The steps that would run again are not listed yet. Wait for them, or choose another step.");
     return chosen();
   };

@@ -79,12 +79,12 @@ export class Reruns {
     for (const row of state.reruns.all()) if (row.isInDeadLetterQueue) inBackground(this.#withdrawLetter(row));
   }
 
-  async preview(origin: JobOrigin, from: string | null, { hasEdit = false }: PreviewOptions = {}): Promise<RerunPreview> {
+  async preview(origin: JobOrigin, from: string | null, options: PreviewOptions = {}): Promise<RerunPreview> {
     const dead = await this.#findDead(origin);
     const { streams } = this.deps;
     return streams.withLock(
       streams.nameOf(dead.first),
-      async () => (await this.#chooseSteps(await this.#findDead(origin), { from, hasEdit })).preview,
+      async () => (await this.#chooseSteps(await this.#findDead(origin), from, options)).preview,
     );
   }
 
@@ -112,7 +112,7 @@ export class Reruns {
     await streams.withLock(stream, async () => {
       // The job may have changed during the wait for the lock.
       const dead = await this.#findDead(origin);
-      const { offsets } = await this.#chooseSteps(dead, { from: request.from, hasEdit: request.edit !== null });
+      const { offsets } = await this.#chooseSteps(dead, request.from, { ...request, hasEdit: request.edit !== null });
       const serial = Math.floor(random.fraction() * Number.MAX_SAFE_INTEGER);
       const mark = newRerunMark({ source: state.config.settings.source, queue, queueId, atMs: nowMs() }, serial);
       const { id } = mark;
@@ -170,12 +170,12 @@ export class Reruns {
     return cannotRerun(`the job has already been rerun, and goes on as ${latest}; rerun that job if it dies`);
   }
 
-  async #chooseSteps({ first, job }: DeadJob, { from, hasEdit }: { from: string | null; hasEdit: boolean }): Promise<KeptSteps> {
+  async #chooseSteps({ first, job }: DeadJob, from: string | null, { hasEdit, keepsSteps }: PreviewOptions): Promise<KeptSteps> {
     const { streams } = this.deps;
     const stream = streams.nameOf(first);
     const outlines = await new StepCopier(this.context, streams).readOutlines(stream);
-    if (hasEdit && from === null) requireNoStoredSteps(outlines, job.failedStep);
-    return chooseKeptSteps({ outlines, summary: await streams.summaryOf(stream), failedStep: job.failedStep }, from);
+    if (hasEdit && from === null && !keepsSteps) requireNoStoredSteps(outlines);
+    return chooseKeptSteps({ outlines, summary: await streams.summaryOf(stream), failedStep: job.failedStep }, from, keepsSteps);
   }
 
   async #append(record: NewRecord): Promise<JobOrigin> {
@@ -248,7 +248,8 @@ export class Reruns {
 }
 
 /** Tells a repeat of a request from another rerun of the same job. */
-function digestOf({ from, edit }: RerunRequest): string {
-  const text = JSON.stringify(edit === null ? [from] : [from, edit.bodyBase64]);
+function digestOf({ from, keepsSteps, edit }: RerunRequest): string {
+  const start = keepsSteps || from;
+  const text = JSON.stringify(edit === null ? [start] : [start, edit.bodyBase64]);
   return new Bun.CryptoHasher("sha256").update(text).digest("base64url").slice(0, 16);
 }
