@@ -5,6 +5,7 @@
 
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { KIB, MIB } from "../../lib/units.ts";
+import { isCreatedThroughSqs } from "../../services/queues/core/endings/sqs-queue.ts";
 import { tryParseBoundedJson } from "../../wire/bounded-json.ts";
 import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LEASE_MS_MAX, type QueueSettingsInput, SQS_LABEL_PREFIX } from "../../wire/queue-settings.ts";
 import { nameInArn } from "./addresses.ts";
@@ -87,9 +88,15 @@ export function unknownAttribute(name: string): SqsError {
   return new SqsError("InvalidAttributeName", `Unknown Attribute ${shown(name)}.`);
 }
 
+/** The usual label of the retention marks a queue as created through SQS, so any other queue gets another. A new queue has no settings yet. */
+function labelOf({ settings }: Pick<Target, "settings">, name: string): string {
+  const isNative = settings !== undefined && !isCreatedThroughSqs(settings);
+  return SQS_LABEL_PREFIX + (isNative && name === "MessageRetentionPeriod" ? "NativeRetentionPeriod" : name);
+}
+
 /** Whether an SQS client has set the attribute. Only for one that is stored as a label. */
 export function hasAttribute({ settings }: Queue, name: keyof typeof RULES): boolean {
-  return Object.hasOwn(settings.labels, SQS_LABEL_PREFIX + name);
+  return Object.hasOwn(settings.labels, labelOf({ settings }, name));
 }
 
 /** Returns an empty string if the attribute is not set and has no default. */
@@ -97,7 +104,7 @@ export function attributeOf({ settings }: Queue, name: keyof typeof RULES): stri
   const { parse, setting, fallback = "" }: AttributeRule = RULES[name];
   if (setting !== undefined) return String(Math.ceil(settings[setting] / 1000));
   // Up to 0.10.0, other clients could give this label any value.
-  const label = settings.labels[SQS_LABEL_PREFIX + name];
+  const label = settings.labels[labelOf({ settings }, name)];
   return (label === undefined ? null : parse(label)) ?? fallback;
 }
 
@@ -125,7 +132,7 @@ export interface AttributeChange {
   readonly values: ReadonlyMap<string, string>;
 }
 
-type Target = Pick<Queue, "name" | "isFifo">;
+type Target = Pick<Queue, "name" | "isFifo"> & Partial<Pick<Queue, "settings">>;
 
 /** Checks the attributes of a request, and returns the change that they ask for. */
 export async function readQueueAttributes(call: Call, queue: Target, given: ReadonlyMap<string, string>): Promise<AttributeChange> {
@@ -151,7 +158,7 @@ export async function readQueueAttributes(call: Call, queue: Target, given: Read
         throw unknownAttribute(name);
       }
       if (value === null) throw invalidValue(name, `It must be ${rule.expected}.`);
-      if (rule.setting === undefined) labels[SQS_LABEL_PREFIX + name] = value === "" ? null : value;
+      if (rule.setting === undefined) labels[labelOf(queue, name)] = value === "" ? null : value;
       else settings = { ...settings, [rule.setting]: Number(value) * 1000 };
       values.set(name, value);
     }

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
+import { isCreatedThroughSqs } from "../../../src/services/queues/core/endings/sqs-queue.ts";
 import { eventually } from "../../support/eventually.ts";
 import { setSqsLabels } from "../../support/sqs-labels.ts";
 import type { Json, RawQueue } from "./support/raw-client.ts";
@@ -22,6 +23,14 @@ describe("a queue", () => {
   test("has the default backoff for native workers", async () => {
     await client.createQueue("backoff");
     expect(await (await fetch(`${node.pico}/_sys/queues/backoff`)).json()).toMatchObject({ backoffMs: 1000, attemptsMax: null });
+  });
+
+  test("that was created natively keeps its native rules when SQS sets its retention", async () => {
+    await fetch(`${node.pico}/_sys/queues/ours`, { method: "PUT", body: "{}" });
+    await client.queue("ours").call("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "600" } });
+    expect(await client.queue("ours").attributes()).toMatchObject({ MessageRetentionPeriod: "600" });
+    expect(await retentionOf("/ours")).toBe("600000");
+    expect(isCreatedThroughSqs(await (await fetch(`${node.pico}/_sys/queues/ours`)).json())).toBe(false);
   });
 
   test("ignores stored labels that are invalid", async () => {

@@ -15,7 +15,9 @@ export async function checkReservedLabels(queues: QueueService, queue: string, {
   const [name] = reserved.find(([each, value]) => stored[each] !== value) ?? [];
   if (name === undefined) return;
   const problem = `label ${quoteInput(name)} begins with "${SQS_LABEL_PREFIX}", which is reserved`;
-  throw new PicoError("bad_request", `${problem}; choose another name, or set the attribute or tag through SQS`, { what: "labels" });
+  throw new PicoError("bad_request", `${problem}; leave it out, choose another name, or set the attribute or tag through SQS`, {
+    what: "labels",
+  });
 }
 
 async function labelsOf(queues: QueueService, queue: string): Promise<Readonly<Record<string, string>>> {
