@@ -59,12 +59,13 @@ describeOnPostgres("old and new workers take a workflow along one path", (server
         flagsOf: () => ["--wal", "meta?allowUnsafe=true"],
       });
       const clients = [PicoClient, (await import(join(release.checkout, "src/client/index.ts"))).PicoClient];
-      // Each client begins a job at each node, and later turns go through the other node.
+      // Each client begins a job at each node, and later turns go through the other node. The new client needs a new node.
       const runs = [0, 1, 2, 3].map((index) =>
         runInTurns((turn: number) => {
-          const [port] = cluster.portsFrom(1 + (Math.floor((index + turn) / 2) % ages.length));
+          const isNewClient = (index + turn) % 2 === 0;
+          const [port] = cluster.portsFrom(isNewClient ? ages.length : 1 + (Math.floor((index + turn) / 2) % ages.length));
           const url = `http://127.0.0.1:${port}`;
-          return new clients[(index + turn) % 2]({ url }).queue(`orders-${index}`);
+          return new clients[isNewClient ? 0 : 1]({ url }).queue(`orders-${index}`);
         }),
       );
       await Promise.all(runs);

@@ -113,7 +113,7 @@ export const creationTimes: Feature<number> = {
   async resume(node, name, createdAtMs) {
     const url = queueUrl(node, name);
     await sendCreatedAt(url, "within the window", createdAtMs + HOUR_MS - 1);
-    await sendCreatedAt(url, "after the window", createdAtMs + HOUR_MS + 1);
-    expect(deliveries(await receive(url))).toEqual(["after the window #1"]);
+    await sendCreatedAt(url, "before the window", createdAtMs - HOUR_MS - 1);
+    expect(deliveries(await receive(url))).toEqual(["before the window #1"]);
   },
 };

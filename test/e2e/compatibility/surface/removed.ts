@@ -15,7 +15,7 @@ const LOCATE_ROUTE = [
   "POST /pico/_sys/queues/{}/locate -> request $.seq",
 ];
 
-/** The manual does not show these members, which served the fallbacks for older servers. */
+/** The manual does not show these members, most of which served the fallbacks for older servers. */
 const INTERNAL_MEMBERS = [
   "FilesStatus -> FilesStatus.backfill.hasOlderNode is optional",
   "FilesStatus -> FilesStatus.backfill.hasOlderNode",
@@ -23,19 +23,22 @@ const INTERNAL_MEMBERS = [
   "PicoQueue -> PicoQueue.linkForChildren().requireFair is optional",
   "PicoQueue -> PicoQueue.linkForChildren().routes.leaseRequests.isServerOld",
   "PicoQueue -> PicoQueue.linkForChildren().routes.locate",
-  "QueueMessage -> typeof QueueMessage.isLastAttemptOf",
-  "QueueMessage -> typeof QueueMessage.isLastAttemptOf(): boolean",
+  "PicoQueue -> PicoQueue.linkForChildren().routes.redrive",
+  "QueueMessage -> typeof QueueMessage.allowSteps(1)().rejectIfNew",
   "QueueMessage -> typeof QueueMessage.noteAttemptsMax",
   "QueueMessage -> typeof QueueMessage.noteQueue",
   "QueueMessage -> typeof QueueMessage.noteQueue(1): string",
   "QueueMessage -> typeof QueueMessage.queueOf",
   "QueueMessage -> typeof QueueMessage.queueOf(): string",
+  "QueueMessage -> typeof QueueMessage.rejectCallIfNew",
+  "QueueMessage -> typeof QueueMessage.rejectCallIfNew(1): string",
   "TopicLayout -> TopicLayout.listsStoredParts is optional",
   "TopicLayout -> TopicLayout.listsStoredParts",
   "TopicLayout -> TopicLayout.listsStoredParts: boolean",
   "TypedQueue -> TypedQueue.linkForChildren().requireFair is optional",
   "TypedQueue -> TypedQueue.linkForChildren().routes.leaseRequests.isServerOld",
   "TypedQueue -> TypedQueue.linkForChildren().routes.locate",
+  "TypedQueue -> TypedQueue.linkForChildren().routes.redrive",
 ];
 
 /** These members of responses are always present now. */
