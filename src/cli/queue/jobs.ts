@@ -65,7 +65,7 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     name: "cancel",
     summary: "cancel jobs, or discard dead letters",
     description: [
-      "A running job loses its lease.",
+      "A running job loses its lease. A job that has already ended only gives up its id.",
       "With filters instead of REF, it cancels what pico queue jobs lists with the same flags, which includes dead letters. It prints " +
         'the reference of each, and their number on stderr, as in "cancelled=3".',
     ],

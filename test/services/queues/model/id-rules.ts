@@ -76,6 +76,12 @@ export class IdModel {
     else if (taken.endedAtMs === UNENDED) Object.assign(taken, { endedAtMs: atMs, isDead });
   }
 
+  /** A user's cancel frees the id even if the job has already ended. */
+  noteCancelByUser(job) {
+    const id = sentIdOf(job);
+    if (this.#taken.get(id)?.job === job) this.#taken.delete(id);
+  }
+
   /** Call it after the purged jobs have ended. */
   notePurge() {
     this.#copies.clear();

@@ -261,6 +261,20 @@ const SEQUENCES = {
       send("d", { id: "y", unique: "u", ageMs: 5 * HOUR_MS }),
     ],
   ],
+  "a cancel frees the id of a job that has succeeded, but not that of its successor": [
+    OWN,
+    [
+      send("a", { id: "x" }),
+      RECEIVE,
+      ...on("a", "ack", "cancel"),
+      CRASH,
+      send("b", { id: "x" }),
+      RECEIVE,
+      ...on("b", "ack"),
+      ...on("a", "cancel"),
+      send("c", { id: "x" }),
+    ],
+  ],
   "a queue that leaves memory during a write, and is loaded again at once, responds to its next request": [
     { source: "own", twin: "shared letters" },
     [

@@ -133,6 +133,7 @@ export const STEPS = {
     const state = job.hasResult ? "done" : queue.stateOf(job);
     if (response !== null) expectEqual("the response to a cancel", job.name, response.previousState, state);
     queue.cancel(job);
+    queue.ids.noteCancelByUser(job);
   },
 
   async runNow(session, { api, queue, job: named }) {

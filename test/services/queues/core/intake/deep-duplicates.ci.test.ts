@@ -166,3 +166,15 @@ test("a cancel also drops an unread duplicate in another partition", async () =>
   await append(1, [{ body: "corrected", headers }]);
   expect(await drain(queue)).toEqual(["corrected"]);
 });
+
+test("a cancel of a job that has succeeded drops its unread duplicate before it frees the id", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const first = await queue.post({ id: "a", body: "first" });
+  await queue.ackAll();
+  await addBacklog(queue);
+  await queue.post({ id: "a", body: "duplicate" });
+  await queue.cancel(first);
+  await queue.post({ id: "a", body: "next" });
+  expect(await drain(await queue.restart())).toEqual(["next"]);
+});
