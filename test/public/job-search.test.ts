@@ -30,6 +30,25 @@ test("an id with a date is not taken for a reference", () => {
   expect(refs.parseRef("inv-2030-01-31")).toBeNull();
 });
 
+test("text in the form of another queue's reference is first tried as an id", async () => {
+  const id = "shop-12-7-1798677346061";
+  const [own, foreign] = ["orders", "emails"].map((name) => `${refPrefixOf(name)}-0-3-1798677346061`);
+  let isLookupDown = false;
+  spyOn(globalThis, "fetch").mockImplementation(async (path) => {
+    const { pathname, searchParams } = new URL(path, "http://127.0.0.1");
+    if (pathname.endsWith("/identity")) return Response.json({ scope: {} });
+    if (!pathname.endsWith("/ref")) return Response.json({ items: ["orders", "emails"] });
+    if (isLookupDown) return Response.json({ error: "unavailable", message: "the queue is reading ids" }, { status: 503 });
+    return Response.json({ ref: searchParams.get("id") === id ? own : null });
+  });
+  expect(await refs.locateJob("orders", id)).toEqual({ name: "orders", ref: own });
+  expect(await refs.locateJob("orders", foreign)).toEqual({ name: "emails", ref: foreign });
+  await expect(refs.locateJob("orders", "shop-12-8-1798677346061")).rejects.toThrow("No job has the id");
+  isLookupDown = true;
+  expect(await refs.locateJob("orders", foreign)).toEqual({ name: "emails", ref: foreign });
+  await expect(refs.locateJob("orders", id)).rejects.toThrow("reading ids");
+});
+
 test("each condition applies to the body of a finished job, and strings are left alone", () => {
   expect(finishedFilterOf('.a = "x and .b" and [0].c > .5')).toEqual({ where: ['.body.a = "x and .b" and .body[0].c > .5'] });
 });

@@ -17,7 +17,7 @@ async function pico(line: string) {
   return { exitCode, output: self.outputText, errors: self.errorText };
 }
 
-test.each(["order-7", "inv-2030-01-31"])("each command reaches the job with the id %s", async (id) => {
+test.each(["order-7", "inv-2030-01-31", "shop-12-7-1798677346061"])("each command reaches the job with the id %s", async (id) => {
   const queue = client.queue(id);
   await queue.create();
   const ref = await queue.send(7, { id, delayMs: HOUR_MS, output: true });
@@ -47,4 +47,15 @@ test("a cancel frees the id, which only the stream of finished jobs still knows"
   const search = expect.stringContaining("pico queue jobs kept --id 0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10");
   expect(await pico("retry kept 0b1f6c1e-7a52-4c3e-9d41-5f2a8c7e6b10")).toMatchObject({ exitCode: 1, errors: search });
   expect(await pico("job kept order-8")).toMatchObject({ exitCode: 1, output: "" });
+});
+
+test("text in the form of a reference is searched as the id of a finished job, before it is refused as another queue's", async () => {
+  const id = "shop-12-7-1798677346061";
+  const queue = client.queue("shops");
+  await queue.create({ finishedJobs: "/shops/finished" });
+  const ref = await queue.send(7, { id });
+  expect((await pico(`cancel shops ${id}`)).errors).toBe("cancelled=true\n");
+  await eventually("its end is appended", async () => (await pico(`job shops ${id}`)).output.startsWith(`${ref}\tdone`));
+  const refusal = { exitCode: 1, errors: expect.stringMatching(/belongs to another queue.*no job has the id/) };
+  for (const command of ["job", "cancel"]) expect(await pico(`${command} shops shop-12-8-1798677346061`)).toMatchObject(refusal);
 });
