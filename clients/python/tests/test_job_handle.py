@@ -104,3 +104,15 @@ def test_describe_says_when_a_worker_last_asked_for_jobs(queue):
     queue.work(print, until_empty=True)
     status = queue.describe()
     assert status.last_receive_at >= status.coordinated_since
+
+
+def test_a_cancel_whose_response_is_lost_tells_whether_it_came_in_time(start_proxy, queue):
+    def cancel(job_id):
+        proxy = start_proxy(first(1, LOSE_RESPONSE, lambda request: request.method == "DELETE"))
+        return Client(proxy.url).queue(queue.name).job(id=job_id).cancel()
+
+    queue.send(1, id="shipped")
+    queue.work(lambda job: None, until_empty=True)
+    queue.send(2, id="waiting")
+    assert (cancel("shipped"), cancel("waiting")) == (False, True)
+    assert queue.job(queue.send(3, id="shipped")).describe().state == "ready"

@@ -67,6 +67,22 @@ test("a cancel that is repeated after a lost response leaves the next job with t
   expect(await queue.job({ id }).describe()).toMatchObject({ ref: successor, state: "ready" });
 });
 
+test.each(["cancelled", "succeeded"])("a cancel whose response is lost tells whether it came in time: %s", async (outcome) => {
+  const queue = client.queue(`lost-${outcome}`);
+  await queue.create();
+  await queue.send("first", { id });
+  if (outcome === "succeeded") await queue.work(() => {}, { untilEmpty: true });
+  let isLost = false;
+  const losesFirstCancel = async (url, request) => {
+    const response = await fetch(url, request);
+    if (request.method !== "DELETE" || isLost) return response;
+    isLost = true;
+    throw new Error("the connection was reset");
+  };
+  const job = new PicoClient({ url: node.pico, seams: { fetch: losesFirstCancel } }).queue(queue.name).job({ id });
+  expect(await job.cancel()).toBe(outcome === "cancelled");
+});
+
 test("mistakes name their remedy", () => {
   const queue = client.queue("mistakes");
   expect(() => queue.job("order-7")).toThrow("for an id, pass { id }");
