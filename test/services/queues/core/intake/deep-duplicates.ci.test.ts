@@ -149,7 +149,7 @@ describe.each(["redrive", "retry", "move", "rerun"])("a %s of a dead job", (acti
   });
 });
 
-test("a cancel also drops an unread duplicate in another partition", async () => {
+test.each(["read", "unread"])("a cancel of a job that is %s also drops an unread duplicate in another partition", async (stage) => {
   await using cluster = new PayloadCluster();
   const queue = new JobRequests(cluster, await cluster.start());
   await queue.node.create("/jobs", { "pico-partitions": "2" });
@@ -157,10 +157,14 @@ test("a cancel also drops an unread duplicate in another partition", async () =>
   const append = async (partition, records) =>
     expect((await queue.node.appendBatch(`/jobs?partition=${partition}`, records)).ok).toBe(true);
   const headers = [{ name: "pico-message-id", value: "a" }];
+  const addBacklogTo = async (partition) => {
+    for (let count = 0; count < QUEUE_LOOKAHEAD + 2000; count += 1000) await append(partition, Array(1000).fill({ body: "backlog" }));
+  };
+  if (stage === "unread") await addBacklogTo(0);
   await append(0, [{ body: "first", headers }]);
   await queue.describe();
   const first = await queue.refOf("a");
-  for (let count = 0; count < QUEUE_LOOKAHEAD + 2000; count += 1000) await append(1, Array(1000).fill({ body: "backlog" }));
+  await addBacklogTo(1);
   await append(1, [{ body: "duplicate", headers }]);
   await queue.cancel(first);
   await append(1, [{ body: "corrected", headers }]);
