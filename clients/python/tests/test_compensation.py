@@ -25,7 +25,7 @@ async def has_record(handle, record):
     await asyncio.to_thread(wait_until, lambda: record in [(step.type, step.name) for step in handle.steps()])
 
 
-async def refund_during_backoff(job, handle, effects):
+async def refund_during_backoff(job, handle, effects, seconds_before_refund=0):
     """The first attempt of `ship` fails only after `reserve` has failed for good. Its retry is due at once, and would succeed."""
 
     async def ship():
@@ -41,7 +41,18 @@ async def refund_during_backoff(job, handle, effects):
     try:
         await asyncio.gather(job.with_options(backoff=0).step_async("ship", ship), job.step_async("reserve", refuse))
     except StepError:
+        await asyncio.sleep(seconds_before_refund)
         await job.step_async("refund", refund)
+
+
+def test_a_step_is_not_retried_during_slow_work_between_the_failure_of_a_sibling_and_the_refund(queue, job):
+    effects = []
+
+    async def handler(running):
+        await refund_during_backoff(running, job, effects, seconds_before_refund=3)
+
+    queue.work(handler, until_empty=True)
+    assert (job.describe().outcome, effects) == ("succeeded", ["refund"])
 
 
 def test_a_step_is_not_retried_during_slow_work_after_its_refund(queue, job):

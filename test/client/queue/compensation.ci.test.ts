@@ -68,6 +68,17 @@ describe("a step that the handler would have awaited next", () => {
   });
 });
 
+test("a step is not retried during slow work between a sibling's failure and the refund", async () => {
+  await using scene = await Scene.withJob();
+  const compensate = async (job) => {
+    await hasRecord(scene, "retry ship");
+    await pause(2500);
+    await refund(scene, job);
+  };
+  await scene.workToEnd((job) => Promise.all(startOrder(scene, job)).catch(() => compensate(job)), QUIETLY);
+  expect(scene.ran).toEqual(["refund"]);
+});
+
 describe("a step that was overtaken before a stored refund", () => {
   test("is not retried during slow work outside steps", async () => {
     await using scene = await Scene.withJob();

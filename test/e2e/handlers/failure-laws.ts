@@ -15,7 +15,7 @@ export function wrongCatches({ events }: History): string[] {
 export function changedCatches(history: History): string[] {
   const events = currentOf(history.events);
   return ofType(events, "caught").flatMap((caught) => {
-    const [compensation] = history.instructions.get(caught.name).handler;
+    const compensation = history.instructions.get(caught.name).handler.find(({ op }) => op !== "pause");
     const isCompensated = ofType(events, "result").some(({ name }) => name === compensation?.name);
     const isUndone = (later: HandlerEvent) => !isCompensated && history.hasDiedBetween(caught, later);
     const later = events.filter((event) => event.name === caught.name && isOfLaterDelivery(event, caught) && !isUndone(event));

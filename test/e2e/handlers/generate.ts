@@ -155,7 +155,7 @@ class Generator {
     return { op: "race", name: this.#name("race"), branches: [[ship], [deadline]], sequels, abortsLoser: this.#chance(0.5) };
   }
 
-  /** Another step fails for good while the shipment is being retried. After the refund, the handler has slow work outside steps. */
+  /** Another step fails for good while the shipment is being retried. Around the refund, the handler has slow work outside steps. */
   #shipmentBesideFailure(): Block {
     const refund = this.#plainStep("refund");
     const reserve: Step = { ...this.#plainStep("reserve"), failureCount: 1000, isPermanent: true };
@@ -165,7 +165,8 @@ class Generator {
       ? { op: "all", branches: [[reserve], [ship]] }
       : { op: "start", started: [ship], meanwhile: [reserve] };
     const mail: Leaf = { op: "pause", name: this.#name("pause"), ms: this.#random.pick([0, 1500]) };
-    return [{ op: "catch", name: this.#name("catch"), body: [group], handler: [refund, mail], rethrows: false }];
+    const handler = this.#chance(0.5) ? [refund, mail] : [mail, refund];
+    return [{ op: "catch", name: this.#name("catch"), body: [group], handler, rethrows: false }];
   }
 
   #plainStep(kind: string): Step {

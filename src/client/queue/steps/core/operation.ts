@@ -57,6 +57,8 @@ export class Operation {
    * the handler started the step, or last awaited it.
    */
   overtakenAt: number | null = null;
+  /** True if a sibling's failure is among those results. The handler is then probably in a `catch`. */
+  hasFailedSibling = false;
   /** The value of `ResultOrder.seen` after the latest failure of a step inside this one. Its function may have compensated that. */
   seenAtInnerFailure = 0;
   /** True while its children are being sent. */
@@ -156,7 +158,14 @@ export class Operation {
     const isFailedSibling = start.failure !== undefined && (other.outer === undefined || other.outer === this.outer);
     if (canWinRace) this.mayHaveLostRace = true;
     if (canWinRace || isFailedSibling || (this.isAwaited && other === this.outer)) this.overtakenAt ??= seen;
+    if (isFailedSibling) this.hasFailedSibling = true;
     if (start.failure !== undefined && other.enclosingSteps.includes(this)) this.seenAtInnerFailure = seen;
+  }
+
+  /** Call it when the handler shows that it still needs this step. */
+  forgetOvertaking(): void {
+    this.overtakenAt = null;
+    this.hasFailedSibling = false;
   }
 
   abandon(): void {

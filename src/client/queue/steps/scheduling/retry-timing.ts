@@ -5,7 +5,7 @@
  * not be retried then. But the worker cannot tell `Promise.race` from `Promise.all`, in which the handler still needs the step. It only
  * knows that the step was overtaken (`Operation.overtakenAt`). So such a step goes last. It runs when the handler has nothing else to wait
  * for and still does not return, which suggests that it is waiting for this step. The handler may also be doing slow work outside steps, so
- * that takes much longer once it has stored what may be a refund.
+ * that takes much longer once a sibling has failed, or the handler has stored what may be a refund.
  *
  * A step with a `signal` needs none of this, because its handler says when it has lost.
  */
@@ -34,7 +34,7 @@ export function retryTimingOf(step: Operation, situation: RetrySituation): Retry
   if (step.hasOutlivedOuter && openOperations.some((other) => other === step.outer)) return "held";
   if (!step.isOvertaken) return isReplayBehind && (step.hasFailedBefore || hasOvertakingAhead) ? "afterInactivity" : "now";
   if (!step.isAwaited || openOperations.some(({ seen }) => step.wasOvertakenBefore(seen))) return "held";
-  if (!mayBeCompensated(step, records)) return "afterInactivity";
+  if (!step.hasFailedSibling && !mayBeCompensated(step, records)) return "afterInactivity";
   return openOperations.some((other) => mayKeepHandlerWaiting(other, step)) ? "held" : "afterLongInactivity";
 }
 

@@ -34,7 +34,7 @@ import type { StepDiagnostics } from "./step-diagnostics.ts";
 const SHORT_WAITS_MAX = 4;
 /** The least inactivity before a step that may have lost a race runs again, even if `sleepAfterMs` is less. */
 const RETRY_INACTIVITY_MS_MIN = 1000;
-/** The same, if the handler may have compensated the step. A needless wait costs only time, while a wrong retry ships a refunded order. */
+/** The same, if the handler may be compensating the step. A needless wait costs only time, while a wrong retry ships a refunded order. */
 const LONG_RETRY_INACTIVITY_MS_MIN = 30_000;
 
 export interface StepSchedulerDeps {

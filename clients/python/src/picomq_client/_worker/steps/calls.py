@@ -83,6 +83,8 @@ class Call:
         self.overtaking: Overtaking | None = None
         #: Whether code outside the branches of `overtaking` has made a call since.
         self.is_passed = False
+        #: Whether a step has failed for good beside this one since. The handler is then probably in an `except`.
+        self.has_failed_sibling = False
         #: The `overtaking` despite which `retries.py` has allowed its latest attempt.
         self.excused_overtaking: Overtaking | None = None
         #: What `Order.seen` was after the latest failure of a step within this one. Its function may have compensated that.
@@ -118,6 +120,12 @@ class Call:
 
     def may_have_lost_race(self) -> bool:
         return self.has_rival or self.is_passed or self.fallback_name is not None or self.cancelled_as is not None
+
+    def forget_overtaking(self) -> None:
+        """Call it when the handler shows that it still needs this step."""
+        self.overtaking = None
+        self.is_passed = False
+        self.has_failed_sibling = False
 
     def cancel_task(self) -> None:
         """It does nothing for a thread."""

@@ -205,8 +205,7 @@ class Delivery:
     def note_awaited(self, step: Call) -> None:
         """Call it if the handler waits again for a step that was overtaken."""
         with self._event():
-            step.overtaking = None
-            step.is_passed = False
+            step.forget_overtaking()
 
     def note_awake(self, call: Call) -> None:
         """Call it when a thread has taken its result. On a busy machine that can take long, which must not count as quiet."""

@@ -179,7 +179,8 @@ def _note_winner(state: DeliveryState, winner: Call) -> None:
     others = state.calls.every()
     is_race_possible = not winner.is_from_handler and state.handler_state != "draining"
     overtaking = None
-    can_overtake = state.handler_state != "draining" and (winner.type != "step" or winner.result.error is not None)
+    is_failed_step = winner.type == "step" and winner.result.error is not None
+    can_overtake = state.handler_state != "draining" and (winner.type != "step" or is_failed_step)
     if can_overtake and any(other.type == "step" for other in others):
         overtaking = Overtaking(winner.place, frozenset(call.caller for call in (winner, *others) if not call.is_from_handler))
     for other in others:
@@ -190,6 +191,7 @@ def _note_winner(state: DeliveryState, winner: Call) -> None:
         if other.type == "step":
             other.has_rival = other.has_rival or is_race_possible
             other.overtaking = other.overtaking or overtaking
+            other.has_failed_sibling = other.has_failed_sibling or (can_overtake and is_failed_step)
 
 
 def _look_up_children(state: DeliveryState, call: ChildCall, is_confirmed: bool) -> None:

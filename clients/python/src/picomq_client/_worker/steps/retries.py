@@ -4,7 +4,7 @@ A step that has lost a race must not be retried, or an order would be shipped af
 But threads cannot be cancelled, and `gather` leaves the siblings of a failed step running. So a step is *overtaken* by each wait, call or
 failure that ends beside it. If code outside the branches of that moment then goes on, the handler seems to have stopped waiting for the
 step, which is *held back* while that code has open calls. Those may have compensated it, so it is then held back by every other call too,
-and needs a long quiet. All that ends if the handler waits for the step's task again.
+and needs a long quiet, as it does after any sibling's failure. All that ends if the handler waits for the step's task again.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def may_be_compensated(state: DeliveryState, step: Call) -> bool:
     """A record does not say which branch has made its call, so each counts until the replay has reached it."""
     if step.overtaking is None or step.options.stop is not None:
         return False
-    return step.is_passed or state.order.has_call_ahead_of(step.overtaking.place)
+    return step.has_failed_sibling or step.is_passed or state.order.has_call_ahead_of(step.overtaking.place)
 
 
 def seems_to_have_lost(step: Call, open_calls: list[Call]) -> bool:
