@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from picomq_client import JobWarning, PermanentError, Snooze, StepError
+from picomq_client import JobWarning, PermanentError, RetryLater, Snooze, StepError
 from support.waiting import wait_until
 
 HOUR = 3600
@@ -188,3 +188,27 @@ def test_a_step_that_the_handler_would_have_awaited_next_is_dropped_after_its_re
     queue.work(handler, until_empty=True, on_error=lambda error, job: isinstance(error, JobWarning) and warnings.append(str(error)))
     assert (job.describe().outcome, effects) == ("succeeded", [])
     assert "without waiting for its step 'ship'" in warnings[0]
+
+
+def test_a_step_that_is_still_needed_after_the_failure_of_a_sibling_waits_for_the_long_quiet_only_once(queue, job, monkeypatch):
+    monkeypatch.setattr("picomq_client._worker.steps.retries.COMPENSATED_QUIET_SECONDS", 0.5)
+    warnings = []
+
+    async def handler(running):
+        async def mail():
+            if running.attempt == 1:
+                await has_record(job, ("step", "flag"))
+            # The fourth attempt is in a later delivery.
+            if running.attempt < 4:
+                raise RetryLater("busy", 1.5 if running.attempt == 3 else 0)
+
+        mailing = asyncio.gather(running.with_options(attempts_max=4).step_async("mail bob", mail))
+        try:
+            await asyncio.create_task(running.step_async("mail ann", refuse))
+        except StepError:
+            await running.step_async("flag", int)
+        await mailing
+
+    queue.work(handler, until_empty=True, on_error=lambda error, job: isinstance(error, JobWarning) and warnings.append(str(error)))
+    assert job.describe().outcome == "succeeded"
+    assert len([text for text in warnings if "only after 0.5 s" in text]) == 1

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { z } from "zod";
-import { defineQueue, PermanentError } from "../../../src/client/index.ts";
+import { defineQueue, PermanentError, RetryLaterError } from "../../../src/client/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
@@ -185,4 +185,22 @@ test.each([
   await eventually(async () => ["dead", "done"].includes((await job.describe()).state)).finally(() => stop.abort());
   await working;
   expect([scene.ran, (await job.describe()).error]).toEqual([[], expect.stringContaining(text)]);
+});
+
+test("a step that is still needed after a sibling's failure waits for the long inactivity only once", async () => {
+  await using scene = await Scene.withJob();
+  scene.timerScale = 0.02;
+  const mail = async (job) => {
+    if (job.attempt === 1) await hasRecord(scene, "step flag");
+    // The fourth attempt is in a later delivery.
+    if (job.attempt < 4) throw new RetryLaterError("busy", job.attempt === 3 ? 10_000 : 0);
+  };
+  const handler = (job) =>
+    Promise.all([job.step("mail ann", refuse).catch(() => job.step("flag", () => {})), job.step("mail bob", () => mail(job))]);
+  const working = scene.workToEnd(handler, { onError: (error) => scene.errors.push(error.message) });
+  await eventually(async () => (await scene.job.describe()).state === "delayed");
+  await scene.job.retry();
+  await working;
+  expect((await scene.job.describe()).outcome).toBe("succeeded");
+  expect(scene.errors.filter((text) => text.includes("idle for 30000 ms"))).toHaveLength(1);
 });

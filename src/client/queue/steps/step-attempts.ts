@@ -78,6 +78,7 @@ export class StepAttempts {
     const { records, order, store, log } = this.host;
     const { name } = step;
     checkStepOptions(name, options);
+    step.neededAt = records.neededAtOf(name);
     const isOpen = (): boolean => records.outcomeOf(name) === undefined;
     for (;;) {
       const outcome = records.outcomeOf(name);
@@ -180,7 +181,8 @@ export class StepAttempts {
     store.requireLease();
     const countBefore = records.failures.attemptCountOf(name);
     const isDone = (): boolean => records.failures.attemptCountOf(name) > countBefore || records.outcomeOf(name) !== undefined;
-    await store.storeUnless(isDone, step, { type, name, value: JSON.stringify(failure), ms, used });
+    const seen = type === "retry" && failure.attempt > 1 ? step.neededAt : step.seen;
+    await store.storeUnless(isDone, step, { type, name, value: JSON.stringify(failure), ms, seen, used });
     budget.release(step);
   }
 

@@ -59,6 +59,11 @@ export class Operation {
   overtakenAt: number | null = null;
   /** True if a sibling's failure is among those results. The handler is then probably in a `catch`. */
   hasFailedSibling = false;
+  /**
+   * The value of `ResultOrder.seen` when a long inactivity last showed that the handler still needs this step, in any delivery. Earlier
+   * results do not overtake it.
+   */
+  neededAt = 0;
   /** The value of `ResultOrder.seen` after the latest failure of a step inside this one. Its function may have compensated that. */
   seenAtInnerFailure = 0;
   /** True while its children are being sent. */
@@ -157,9 +162,10 @@ export class Operation {
     const canWinRace = start.type !== "step" && other.outer === undefined;
     const isFailedSibling = start.failure !== undefined && (other.outer === undefined || other.outer === this.outer);
     if (canWinRace) this.mayHaveLostRace = true;
+    if (start.failure !== undefined && other.enclosingSteps.includes(this)) this.seenAtInnerFailure = seen;
+    if (seen <= this.neededAt) return;
     if (canWinRace || isFailedSibling || (this.isAwaited && other === this.outer)) this.overtakenAt ??= seen;
     if (isFailedSibling) this.hasFailedSibling = true;
-    if (start.failure !== undefined && other.enclosingSteps.includes(this)) this.seenAtInnerFailure = seen;
   }
 
   /** Call it when the handler shows that it still needs this step. */

@@ -19,7 +19,8 @@
  *
  * Two fields of a record tell a replay when to expect its operation. Records that a worker or node of 0.6.0 has written lack both.
  * - `seen` is one more than the highest `resultIndex` that the handler had received when it started the operation. Above, an operation that
- *   the handler starts right after B has returned gets 2.
+ *   the handler starts right after B has returned gets 2. Only a step's first `retry` record needs that, so its later ones have
+ *   `Operation.neededAt` there instead.
  * - `outer` is the name of the step inside whose function the operation was started, if any.
  */
 import { CallDependents, type Use } from "../../../../wire/call-dependents.ts";
@@ -67,6 +68,7 @@ export class StepRecords {
   /** The first record of each kind and name, which is the one that counts. */
   readonly #first = new Map<string, KnownStep>();
   readonly #operations: KnownStep[] = [];
+  readonly #neededAtByName = new Map<string, number>();
   #count = 0;
   #childEndCount = 0;
   #earlySignalCount = 0;
@@ -103,6 +105,11 @@ export class StepRecords {
     return this.#finalFailures.get(this.failures.failureIndexOf(name)) ?? this.find("value", name);
   }
 
+  /** Returns the `Operation.neededAt` that the step's latest retry has stored, or 0. */
+  neededAtOf(name: string): number {
+    return this.#neededAtByName.get(name) ?? 0;
+  }
+
   /** Adds the job's next record. It only uses up an index if its type is from a later release, or if its kind and name exist already. */
   add(record: (JobStep | JobCallStep) & StepMarks): void {
     const index = this.#count++;
@@ -134,6 +141,8 @@ export class StepRecords {
   #addFailedAttempt({ value, ...record }: JobStep & StepMarks, index: number): void {
     const known = { ...record, type: "step", index, failure: value as FailedAttempt } as const;
     if (record.type === "failed" || known.failure.attempt === 1) this.#operations.push(known);
+    const isLaterRetry = record.type === "retry" && known.failure.attempt > 1;
+    this.#neededAtByName.set(record.name, isLaterRetry ? (record.seen ?? 0) : 0);
     if (record.type !== "failed") return;
     this.#finalFailures.set(index, known);
     this.#lastResultIndex = index;

@@ -62,5 +62,5 @@ export class StepStore {
 }
 
 function withMarks({ seen, outerName }: Operation, step: NewStep): NewStep {
-  return { ...step, seen, outer: outerName };
+  return { ...step, seen: step.seen ?? seen, outer: outerName };
 }

@@ -5,7 +5,8 @@
  * not be retried then. But the worker cannot tell `Promise.race` from `Promise.all`, in which the handler still needs the step. It only
  * knows that the step was overtaken (`Operation.overtakenAt`). So such a step goes last. It runs when the handler has nothing else to wait
  * for and still does not return, which suggests that it is waiting for this step. The handler may also be doing slow work outside steps, so
- * that takes much longer once a sibling has failed, or the handler has stored what may be a refund.
+ * that takes much longer once a sibling has failed, or the handler has stored what may be a refund. That long wait is needed only once:
+ * later retries come on time, until the step is overtaken again (`Operation.neededAt`).
  *
  * A step with a `signal` needs none of this, because its handler says when it has lost.
  */

@@ -188,7 +188,7 @@ export class StepScheduler {
   }
 
   #retryAfterLongInactivity(steps: readonly Operation[], givesUp: () => boolean): void {
-    const { delivery, diagnostics } = this.steps;
+    const { delivery, diagnostics, order } = this.steps;
     const inactiveMs = Math.max(this.deps.sleepAfterMs, LONG_RETRY_INACTIVITY_MS_MIN);
     const endsEarly = (): boolean => givesUp() || delivery.abortReason !== null;
     const retry = ({ isReporting }: { readonly isReporting: boolean }): void => {
@@ -197,6 +197,10 @@ export class StepScheduler {
         return;
       }
       diagnostics.noteLateRetries(steps, inactiveMs);
+      for (const step of steps) {
+        step.forgetOvertaking();
+        step.neededAt = order.seen;
+      }
       this.#pendingWaits.resume(steps);
     };
     this.#afterInactivity(inactiveMs, retry, endsEarly);

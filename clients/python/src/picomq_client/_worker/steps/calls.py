@@ -85,6 +85,8 @@ class Call:
         self.is_passed = False
         #: Whether a step has failed for good beside this one since. The handler is then probably in an `except`.
         self.has_failed_sibling = False
+        #: What `Order.seen` was when a long quiet last showed that the handler still needs this step, in this delivery.
+        self.needed_at = 0
         #: The `overtaking` despite which `retries.py` has allowed its latest attempt.
         self.excused_overtaking: Overtaking | None = None
         #: What `Order.seen` was after the latest failure of a step within this one. Its function may have compensated that.

@@ -141,7 +141,13 @@ def store_failure(state: DeliveryState, step: Call, error: BaseException, attemp
         return
     value = stored_errors.retry_value(attempt, error, step.options.backoff_milliseconds())
     delay = {"ms": encode_json(to_milliseconds(error.delay))} if isinstance(error, RetryLater) else {}
-    store(state, step, "retry", value=encode_json(value), used=encode_json(used), **delay)
+    seen = _needed_at(state, step) if attempt > 1 else step.seen
+    store(state, step, "retry", value=encode_json(value), seen=encode_json(seen), used=encode_json(used), **delay)
+
+
+def _needed_at(state: DeliveryState, step: Call) -> int:
+    """Returns the place before which no result overtakes the step."""
+    return max(step.needed_at, state.records.needed_at_of(step.name))
 
 
 def store(state: DeliveryState, call: Call, record_type: str, **members: bytes) -> None:
@@ -188,8 +194,10 @@ def _note_winner(state: DeliveryState, winner: Call) -> None:
         is_unfinished = other.type == "step" or other.phase in ("reading", "ready")
         if has_result or (winner.type != "step" and is_unfinished):
             other.is_overtaken = True
-        if other.type == "step":
-            other.has_rival = other.has_rival or is_race_possible
+        if other.type != "step":
+            continue
+        other.has_rival = other.has_rival or is_race_possible
+        if winner.place >= _needed_at(state, other):
             other.overtaking = other.overtaking or overtaking
             other.has_failed_sibling = other.has_failed_sibling or (can_overtake and is_failed_step)
 

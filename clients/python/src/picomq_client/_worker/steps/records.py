@@ -69,6 +69,11 @@ class Records:
         last = self._failed_attempts.get(name)
         return 0 if last is None else int(last["value"]["attempt"])
 
+    def needed_at_of(self, name: str) -> int:
+        """Only a step's first `retry` record needs its `seen`, so the later ones have `Call.needed_at` there."""
+        last = self._failed_attempts.get(name)
+        return int(last.get("seen", 0)) if last is not None and last["type"] == "retry" and last["value"]["attempt"] > 1 else 0
+
     def backoff_end_of(self, name: str) -> float:
         """Returns 0 if the step has no backoff, or a user has ended that."""
         return self._backoff_ends.get(name, 0)

@@ -4,7 +4,8 @@ A step that has lost a race must not be retried, or an order would be shipped af
 But threads cannot be cancelled, and `gather` leaves the siblings of a failed step running. So a step is *overtaken* by each wait, call or
 failure that ends beside it. If code outside the branches of that moment then goes on, the handler seems to have stopped waiting for the
 step, which is *held back* while that code has open calls. Those may have compensated it, so it is then held back by every other call too,
-and needs a long quiet, as it does after any sibling's failure. All that ends if the handler waits for the step's task again.
+and needs a long quiet, as it does after any sibling's failure. All that ends if the handler waits for the step's task again, or once
+the long quiet has passed.
 """
 
 from __future__ import annotations

@@ -136,6 +136,8 @@ class Scheduler:
             elif self._may_end_backoff(step):
                 if retries.may_be_compensated(state, step):
                     state.warnings.late_retry(step.name, retries.COMPENSATED_QUIET_SECONDS)
+                    step.forget_overtaking()
+                    step.needed_at = state.order.seen
                 state.note_end_of_waiting()
                 # Each attempt has the worker's whole timeout, even if other branches have run during its backoff.
                 state.waited_until = time.monotonic()
