@@ -293,7 +293,8 @@ def test_the_result_does_not_wait_for_a_step_that_has_lost_against_a_signal(queu
 
     async def handler(job):
         tasks = [asyncio.create_task(job.step_async("write", write)), asyncio.create_task(job.wait_for_async("stop"))]
-        return await tasks[1]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return tasks[1].result()
 
     queue.work(handler, until_empty=True, lease=HOUR)
     assert results == ["stopped"]

@@ -163,8 +163,30 @@ def test_a_hook_can_read_the_errors_of_steps_that_a_retry_or_an_except_has_dealt
     assert traced == [ZeroDivisionError, PermanentError]
 
 
-@pytest.mark.parametrize("record", [("failed", "reserve"), ("elapsed", "approval")])
-def test_a_step_that_the_handler_would_have_awaited_next_is_dropped_after_its_refund(queue, job, record):
+def test_a_step_that_nothing_awaits_is_retried_although_a_wait_has_ended_and_the_handler_has_gone_on(queue, job):
+    effects = []
+    tasks = []
+
+    async def handler(running):
+        started = asyncio.Event()
+
+        async def send_receipt():
+            started.set()
+            if running.attempt == 1:
+                await has_record(job, ("elapsed", "approval"))
+                raise OSError("no route")
+            effects.append("receipt")
+
+        tasks.append(asyncio.create_task(running.with_options(backoff=0).step_async("receipt", send_receipt)))
+        await started.wait()
+        await running.wait_for_async("approval", 0)
+        await running.step_async("ship", has_record, job, ("retry", "receipt"))
+
+    queue.work(handler, until_empty=True)
+    assert (job.describe().outcome, effects) == ("succeeded", ["receipt"])
+
+
+def test_a_step_that_the_handler_would_have_awaited_next_is_dropped_after_its_refund(queue, job):
     effects = []
     warnings = []
 
@@ -174,15 +196,15 @@ def test_a_step_that_the_handler_would_have_awaited_next_is_dropped_after_its_re
         async def ship():
             if running.attempt == 1:
                 started.set()
-                await has_record(job, record)
+                await has_record(job, ("failed", "reserve"))
                 raise OSError("no route")
             effects.append("ship")
 
         shipping = asyncio.create_task(running.with_options(backoff=0).step_async("ship", ship))
         await started.wait()
         with contextlib.suppress(StepError):
-            if await (running.step_async("reserve", refuse) if record[0] == "failed" else running.wait_for_async("approval", 0)):
-                return await shipping
+            await running.step_async("reserve", refuse)
+            return await shipping
         return await running.step_async("refund", has_record, job, ("retry", "ship"))
 
     queue.work(handler, until_empty=True, on_error=lambda error, job: isinstance(error, JobWarning) and warnings.append(str(error)))

@@ -39,16 +39,6 @@ describe("a step that the handler would have awaited next", () => {
     expect([scene.ran, scene.errors.at(-1)]).toEqual([["refund"], expect.stringContaining('the retry of its failed step "ship"')]);
   });
 
-  test("is dropped after the compensation of a timeout", async () => {
-    await using scene = await Scene.withJob();
-    const handler = async (job) => {
-      const shipping = job.step("ship", () => (job.attempt === 1 ? hasRecord(scene, "elapsed approval").then(fail) : scene.does("ship")()));
-      return (await job.waitFor("approval", 0)) ? shipping : refund(scene, job);
-    };
-    await scene.workToEnd(handler, QUIETLY);
-    expect(scene.ran).toEqual(["refund"]);
-  });
-
   test.each([
     ["first", "second"],
     ["second", "first"],
@@ -203,4 +193,15 @@ test("a step that is still needed after a sibling's failure waits for the long i
   await working;
   expect((await scene.job.describe()).outcome).toBe("succeeded");
   expect(scene.errors.filter((text) => text.includes("idle for 30000 ms"))).toHaveLength(1);
+});
+
+test("a step that nothing awaits is retried although a wait has ended and the handler has gone on", async () => {
+  await using scene = await Scene.withJob();
+  const handler = async (job) => {
+    job.step("receipt", () => (job.attempt === 1 ? hasRecord(scene, "elapsed approval").then(fail) : scene.does("receipt")()));
+    await job.waitFor("approval", 0);
+    await job.step("ship", () => hasRecord(scene, "retry receipt"));
+  };
+  await scene.workToEnd(handler, QUIETLY);
+  expect([(await scene.job.describe()).outcome, scene.ran]).toEqual(["succeeded", ["receipt"]]);
 });

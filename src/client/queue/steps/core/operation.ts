@@ -164,7 +164,8 @@ export class Operation {
     if (canWinRace) this.mayHaveLostRace = true;
     if (start.failure !== undefined && other.enclosingSteps.includes(this)) this.seenAtInnerFailure = seen;
     if (seen <= this.neededAt) return;
-    if (canWinRace || isFailedSibling || (this.isAwaited && other === this.outer)) this.overtakenAt ??= seen;
+    // A step that nothing has awaited is in no race.
+    if (isFailedSibling || (this.isAwaited && (canWinRace || other === this.outer))) this.overtakenAt ??= seen;
     if (isFailedSibling) this.hasFailedSibling = true;
   }
 

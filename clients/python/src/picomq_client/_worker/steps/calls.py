@@ -93,6 +93,8 @@ class Call:
         self.seen_at_inner_failure = 0
         #: Whether another branch has got any result while this step was open.
         self.has_rival = False
+        #: Whether anything was seen to wait for its task.
+        self.was_awaited = False
         #: The number of the last attempt that the step's backoff and `retries.py` have allowed.
         self.allowed_attempt = 0
         #: Whether its function has run in this delivery.
@@ -122,6 +124,10 @@ class Call:
 
     def may_have_lost_race(self) -> bool:
         return self.has_rival or self.is_passed or self.fallback_name is not None or self.cancelled_as is not None
+
+    def check_awaited(self) -> None:
+        """Whatever waits for a task adds a callback to it, which only a private member shows. A thread has none, and counts as awaited."""
+        self.was_awaited = self.was_awaited or self.is_from_handler or bool(self.ancestors or getattr(self.caller, "_callbacks", True))
 
     def forget_overtaking(self) -> None:
         """Call it when the handler shows that it still needs this step."""

@@ -196,6 +196,10 @@ def _note_winner(state: DeliveryState, winner: Call) -> None:
             other.is_overtaken = True
         if other.type != "step":
             continue
+        other.check_awaited()
+        # A step that nothing has awaited is in no race.
+        if not other.was_awaited and not is_failed_step:
+            continue
         other.has_rival = other.has_rival or is_race_possible
         if winner.place >= _needed_at(state, other):
             other.overtaking = other.overtaking or overtaking

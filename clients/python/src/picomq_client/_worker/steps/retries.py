@@ -33,9 +33,11 @@ def watching_awaits(step: Call, on_await: Callable[[], None]) -> Iterator[None]:
     if not isinstance(task, asyncio.Task) or step.ancestors or step.is_from_handler:
         yield
         return
+    step.check_awaited()
     original = task.add_done_callback
 
     def add_done_callback(*args: Any, **kwargs: Any) -> None:
+        step.was_awaited = True
         if step.overtaking is not None:
             on_await()
         original(*args, **kwargs)
