@@ -63,6 +63,7 @@ def test_a_dead_job_names_its_failed_step(queue, handler, expected):
 def test_a_timeout_names_the_innermost_step_that_was_running(queue, monkeypatch):
     started = threading.Event()
     monkeypatch.setattr("picomq_client._worker.handling.Handling._has_timed_out", lambda _: started.is_set())
+    monkeypatch.setattr("picomq_client._worker.lease_hold.TERM_SECONDS_MAX", 0.1)
     released = threading.Event()
 
     def hang():

@@ -379,6 +379,7 @@ def test_a_redrive_does_not_ship_an_order_that_was_refunded(queue, job, is_refun
 def test_a_timeout_of_the_worker_is_no_failure_of_the_step(queue, job, monkeypatch):
     started = threading.Event()
     monkeypatch.setattr("picomq_client._worker.handling.Handling._has_timed_out", lambda _: started.is_set())
+    monkeypatch.setattr("picomq_client._worker.lease_hold.TERM_SECONDS_MAX", 0.1)
     caught = []
 
     async def hang():
