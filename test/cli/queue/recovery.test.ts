@@ -132,6 +132,7 @@ test.each([[[]], [["--text", "e"]]])("--children %j leaves a child dead whose pa
   expect(stdout).toBe(filter.length === 0 ? "" : `${scene.ref}\n`);
   expect(stderr).toContain("redriven=2\n");
   expect(stderr).toContain(filter.length === 0 ? "has skipped 1 dead child" : 'the call "pay" keeps 1 dead child');
+  if (filter.length > 0) expect(stderr).toContain("rerun it from that step instead");
 });
 
 test.each(["a reference", "all letters"])("--children with %s keeps its count after a lost response", async (selection) => {

@@ -74,7 +74,9 @@ describe("redriving the children, and then the parents", () => {
     await scene.runChildren(fail);
     for (let round = 1; round <= 2; round++) {
       expect(await scene.deliver(handler)).toBe("dead");
-      expect((await scene.job.describe()).error).toMatch(/its death is final.*rerun this job from that call.*no luck/);
+      expect((await scene.job.describe()).error).toMatch(
+        /its death is final.*rerun this job from that call, or from any earlier step.*no luck/,
+      );
       await scene.children.redrive();
       await scene.queue.redrive();
     }

@@ -12,6 +12,7 @@ from ..._errors import JobError
 
 FINAL_NOTE = (
     "its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, so rerun this job from that call"
+    ", or from any earlier step that it has compensated"
 )
 
 _checks: WeakKeyDictionary[JobError, Callable[[], bool]] = WeakKeyDictionary()
