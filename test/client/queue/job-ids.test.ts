@@ -87,5 +87,6 @@ test("mistakes name their remedy", () => {
   const queue = client.queue("mistakes");
   expect(() => queue.job("order-7")).toThrow("for an id, pass { id }");
   for (const value of [undefined, 7, ""]) expect(() => queue.job({ id: value })).toThrow("pass the string that the job was sent with");
+  expect(() => queue.job({ id: "\ud83d" })).toThrow("the id has an unpaired surrogate");
   expect(() => queue.job({ id, key: "anna" })).toThrow("key");
 });
