@@ -1,6 +1,8 @@
 """Looking at a job that waits, and running it now."""
 
-from picomq_client import Client
+import pytest
+
+from picomq_client import Client, JobError
 from support.proxy import DROP, LOSE_RESPONSE, PASS, first
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -116,3 +118,12 @@ def test_a_cancel_whose_response_is_lost_tells_whether_it_came_in_time(start_pro
     queue.send(2, id="waiting")
     assert (cancel("shipped"), cancel("waiting")) == (False, True)
     assert queue.job(queue.send(3, id="shipped")).describe().state == "ready"
+
+
+def test_result_names_the_reason_why_it_could_not_be_stored(queue):
+    job = queue.job(queue.send(1, output=True))
+    queue.work(lambda job: object(), until_empty=True)
+    reports = []
+    with pytest.raises(JobError, match=r"could not be stored: .*object"):
+        job.result(on_progress=reports.append)
+    assert reports == []

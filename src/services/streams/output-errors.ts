@@ -22,7 +22,7 @@ const DEATH_START = '{"type":"dead"';
 const HIDDEN_DEATH = JSON.stringify({ type: "dead", error: HIDDEN_ERROR });
 /** These match the reports that have an error, up to the value of their last member, which is that error. */
 const ERROR_REPORT_STARTS = [
-  // The worker of a child that cannot store its result reports why, for the parent. That may quote the result, or an error of its code.
+  // A worker that cannot store a job's result reports why. That may quote the result, or an error of its code.
   new RegExp(`^\\{"type":"progress","value":\\{"${RESULT_ERROR_MEMBER}":`),
   // The Python client reports each exception of a Django task.
   /^\{"type":"progress","value":\{"event": ?"failed", ?"at": ?[\d.]+, ?"exception": ?"[^"]*", ?"traceback":/,

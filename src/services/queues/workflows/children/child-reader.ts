@@ -4,10 +4,9 @@
  *
  * If a child has ended without a result for a reason that its sender can fix, the end gets an error that says so.
  */
-import { memberOf, stringMemberOf } from "../../../../lib/encoding/json-text.ts";
 import { isPicoError, PicoError } from "../../../../lib/errors.ts";
 import { MIB } from "../../../../lib/units.ts";
-import { formatRef, type JobOrigin, RESULT_ERROR_MEMBER, refPrefixOf } from "../../../../wire/jobs.ts";
+import { formatRef, type JobOrigin, refPrefixOf } from "../../../../wire/jobs.ts";
 import type { QueueContext } from "../../core/context.ts";
 import type { Intake } from "../../core/intake/intake.ts";
 import { plainEvent, removedEvent } from "../../definitions/output-streams.ts";
@@ -17,9 +16,8 @@ import type { Position } from "../../state/entries/entry.ts";
 import { toStorableEnd } from "./end-limits.ts";
 
 const READ_BYTES_MAX = 4 * MIB;
-/** The texts of the last events of a job that was dropped as a duplicate, and of one that has succeeded without storing a result. */
+/** The text of the last event of a job that was dropped as a duplicate. */
 const DUPLICATE_END = removedEvent("duplicate").text;
-const END_WITHOUT_RESULT = removedEvent("succeeded").text;
 
 export class ChildReader {
   constructor(
@@ -35,7 +33,6 @@ export class ChildReader {
       // `page.end` is the event that has closed the output, or null while the output is open.
       const { page } = await this.outputs.read(child, null, 0, this.context.ended);
       if (page.end === DUPLICATE_END) return this.#explainDuplicate(child);
-      if (page.end === END_WITHOUT_RESULT) return explainMissingResult(page.events);
       return page.end === null ? null : toStorableEnd(page.end);
     } catch (error) {
       // There is no such job, or it has no output, or its output is damaged. Waiting would not help.
@@ -99,16 +96,4 @@ export class ChildReader {
     }
     return found;
   }
-}
-
-/**
- * For a child that has succeeded without a result. If its worker could not store the result, the worker has reported why in a last progress
- * event, and this copies that reason into the end.
- */
-function explainMissingResult(events: readonly string[]): string {
-  const event = events.findLast((each) => each !== END_WITHOUT_RESULT) ?? "{}";
-  const problem = stringMemberOf(memberOf(event, "value") ?? "{}", RESULT_ERROR_MEMBER);
-  if (problem === undefined) return END_WITHOUT_RESULT;
-  const error = `the job succeeded, so do not send it again, but its result could not be stored: ${problem}`;
-  return toStorableEnd(plainEvent({ type: "removed", error, outcome: "succeeded" }).text);
 }
