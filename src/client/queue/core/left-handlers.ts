@@ -26,6 +26,8 @@ interface Stay {
   /** The step whose function is running, or null between operations. */
   readonly step: string | null;
   readonly sinceMs: number;
+  /** Its place in `#stays`, until it is removed. */
+  index: number;
 }
 
 /** Whether this error can come from a pool or a lock, as opposed to the handler's own decisions. */
@@ -34,7 +36,8 @@ export function mayBeTimeout(error: unknown): boolean {
 }
 
 export class LeftHandlers {
-  readonly #stays = new Set<Stay>();
+  /** In no order. Every job passes through here, and a set would cost several times as much. */
+  readonly #stays: Stay[] = [];
   readonly #warnedPlaces = new Set<"step" | "gap">();
   #isClosed = false;
   #timer: ClientTimer | null = null;
@@ -53,18 +56,18 @@ export class LeftHandlers {
   /** Forgets the handlers that have timed out long ago. They may never end, and must still be collected. */
   noteTimeout(): void {
     const nowMs = this.clock.monotonicMs();
-    for (const stay of this.#stays) {
-      if (stay.delivery.abortReason !== null && nowMs - stay.sinceMs > 2 * BLOCKED_MS) this.#stays.delete(stay);
+    for (const stay of [...this.#stays]) {
+      if (stay.delivery.abortReason !== null && nowMs - stay.sinceMs > 2 * BLOCKED_MS) this.#remove(stay);
     }
   }
 
   /** Call it when a step's function starts. `step` is null when a handler has no open operation. */
   enter(delivery: Delivery, step: string | null): EndStay {
-    const stay = { delivery, step, sinceMs: this.clock.monotonicMs() };
-    this.#stays.add(stay);
+    const stay = { delivery, step, sinceMs: this.clock.monotonicMs(), index: this.#stays.length };
+    this.#stays.push(stay);
     this.#watch();
     return ({ hasFailed }) => {
-      if (this.#stays.delete(stay) && hasFailed) this.#warnAfter(SLOW_FAILURE_MS, stay, "has failed after");
+      if (this.#remove(stay) && hasFailed) this.#warnAfter(SLOW_FAILURE_MS, stay, "has failed after");
     };
   }
 
@@ -73,15 +76,27 @@ export class LeftHandlers {
     this.#isClosed = true;
   }
 
+  /** Returns false if the stay has been removed before. */
+  #remove(stay: Stay): boolean {
+    if (this.#stays[stay.index] !== stay) return false;
+    const last = this.#stays.pop();
+    if (last !== undefined && last !== stay) {
+      last.index = stay.index;
+      this.#stays[stay.index] = last;
+    }
+    return true;
+  }
+
   get #mayWarn(): boolean {
     return !this.#isClosed && clientsWithLeftHandlers.has(this.client);
   }
 
   #watch(): void {
-    if (!this.#mayWarn || this.#stays.size === 0) return;
+    if (!this.#mayWarn || this.#stays.length === 0) return;
     this.#timer ??= this.clock.schedule(CHECK_MS, () => {
       this.#timer = null;
-      for (const stay of this.#stays) this.#warnAfter(BLOCKED_MS, stay, "has spent");
+      const oldestFirst = this.#stays.toSorted((left, right) => left.sinceMs - right.sinceMs);
+      for (const stay of oldestFirst) this.#warnAfter(BLOCKED_MS, stay, "has spent");
       this.#watch();
     });
   }

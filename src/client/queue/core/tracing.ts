@@ -91,13 +91,13 @@ export class AttemptTracer {
    * Calls `start` exactly once, inside the `attempt` hook if there is one. The returned promise settles like that of `start`. `start` must
    * not throw synchronously.
    */
-  trace(message: QueueMessage, start: () => Promise<unknown>, { toTraced, stepErrors }: TraceSource): Promise<unknown> {
+  trace(message: QueueMessage, start: () => Promise<unknown>, source: TraceSource): Promise<unknown> {
     if (this.deps.tracing.attempt === undefined) return start();
     return new Promise((resolve) => {
-      void this.#callHook({ message, stepErrors }, () => {
+      void this.#callHook({ message, stepErrors: () => source.stepErrors() }, () => {
         const outcome = start();
         resolve(outcome);
-        return outcome.catch((error: unknown) => Promise.reject(toTraced(error)));
+        return outcome.catch((error: unknown) => Promise.reject(source.toTraced(error)));
       });
     });
   }

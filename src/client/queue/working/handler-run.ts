@@ -11,18 +11,19 @@ import { type EndStay, mayBeTimeout } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
 import { runAsParent } from "../core/parent-jobs.ts";
 import { isStoredFailure } from "../core/step-error.ts";
+import type { TraceSource } from "../core/tracing.ts";
 import { JobSteps, type JobStepsDeps } from "../steps/job-steps.ts";
 import type { QueueHandler } from "./work-options.ts";
 
-export class HandlerRun {
+export class HandlerRun implements TraceSource {
   /** Created on first use, because most handlers have no steps. */
   #steps: JobSteps | null = null;
   readonly #cleanups: (() => unknown)[] = [];
   #cleanupState: "due" | "running" | "done" = "due";
   /** Stops waiting for the handler. */
-  #leave: () => void = () => {};
+  #leave: ((result: undefined) => void) | null = null;
   /** Tells `LeftHandlers` that the handler has got past the code between two operations. */
-  #endGap: EndStay = () => {};
+  #endGap: EndStay | null = null;
 
   constructor(
     private readonly deps: JobStepsDeps,
@@ -35,12 +36,22 @@ export class HandlerRun {
 
   openSteps(): JobSteps {
     this.#steps ??= new JobSteps(this.deps, this.delivery, {
-      leave: () => this.#leave(),
-      noteOperation: () => this.#endGap({ hasFailed: false }),
+      leave: () => this.#leave?.(undefined),
+      noteOperation: () => this.#endGap?.({ hasFailed: false }),
       noteNoneOpen: () => this.#beginGap(),
       isCleaningUp: () => this.#cleanupState === "running",
     });
     return this.#steps;
+  }
+
+  stepErrors(): unknown[] {
+    return this.#steps?.stepErrors ?? [];
+  }
+
+  /** A job that sleeps for the retry of a step has had a failure, which its trace should show. */
+  toTraced(error: unknown): unknown {
+    const errors = error instanceof SnoozeError ? (this.#steps?.errorsToRetry ?? []) : [];
+    return errors.length === 0 ? error : errors[0];
   }
 
   /**
@@ -63,7 +74,7 @@ export class HandlerRun {
     } catch (reason) {
       failure = { reason };
     }
-    this.#endGap({ hasFailed: failure !== null && mayBeTimeout(failure.reason) });
+    this.#endGap?.({ hasFailed: failure !== null && mayBeTimeout(failure.reason) });
 
     // From here on, a halt does not decide the outcome. It only ends the steps and waits that the handler has left open, such as a `waitFor`
     // that has lost a `Promise.race`.
@@ -96,11 +107,11 @@ export class HandlerRun {
   /** Settles when the handler and the steps that it has not awaited do, or when the handler is left behind. */
   #callUntilLeft(handler: QueueHandler): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      this.#leave = () => resolve(undefined);
+      this.#leave = resolve;
       const onReturn = (result: unknown): void => {
         this.#steps?.noteLateEnd();
-        const unawaited = this.#steps?.unawaitedSteps ?? [];
-        if (unawaited.length === 0) resolve(result);
+        const unawaited = this.#steps?.unawaitedSteps;
+        if (unawaited === undefined || unawaited.length === 0) resolve(result);
         else Promise.all(unawaited).then(() => resolve(result), reject);
       };
       const onThrow = (error: unknown): void => {
