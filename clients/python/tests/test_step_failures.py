@@ -68,6 +68,29 @@ def test_except_runs_only_after_the_last_attempt_and_then_in_every_delivery(queu
         assert error.cause.stack.startswith("CarrierError: no route\n  at fail (")
 
 
+def test_the_attempts_of_a_step_show_neither_in_except_nor_in_a_task_that_has_outlived_it(queue, job):
+    async def handler(job):
+        caught = asyncio.Event()
+        tasks = []
+
+        async def read_later():
+            await caught.wait()
+            return [job.attempt, job.is_last_attempt]
+
+        async def ship():
+            tasks.append(asyncio.create_task(read_later()))
+            fail()
+
+        try:
+            await job.with_options(attempts_max=2).step_async("ship", ship)
+        except StepError:
+            caught.set()
+            return [await read_later(), await tasks[-1]]
+
+    queue.work(handler, until_empty=True)
+    assert job.result() == [[1, False], [1, False]]
+
+
 def test_an_uncaught_failure_makes_a_dead_letter_at_once_and_on_error_gets_each_error(queue, job):
     reports = []
 

@@ -81,6 +81,27 @@ describe("a step's attempts", () => {
     expect(await scene.job.describe()).toMatchObject({ state: "dead", attempts: 2, failedStep: "a" });
   });
 
+  test("do not show in a catch, nor in work that has outlived its function", async () => {
+    await using scene = await Scene.withJob({ attemptsMax: 5 });
+    const seen = [];
+    const note = (place, job) => seen.push(`${place} ${job.attempt} ${job.isLastAttempt}`);
+    const lastBegan = Promise.withResolvers();
+    const caught = Promise.withResolvers();
+    const ship = async (job) => {
+      if (job.attempt === 1) void lastBegan.promise.then(() => note("after the first", job));
+      else {
+        void caught.promise.then(() => note("after the last", job));
+        lastBegan.resolve();
+        await pause(1);
+      }
+      await fail();
+    };
+    const handler = (job) => job.step("ship", () => ship(job), { attemptsMax: 2 }).catch(() => note("catch", job) && caught.resolve());
+    const onError = (_error, job) => lastBegan.promise.then(() => note("onError", job));
+    await scene.workToEnd(handler, { onError });
+    expect(seen).toEqual(["after the first 1 false", "onError 1 false", "onError 2 false", "catch 1 false", "after the last 1 false"]);
+  });
+
   test.each([
     ["backoffMs", fail, { backoffMs: 40_000 }],
     ["RetryLaterError", () => Promise.reject(new RetryLaterError("busy", 40_000)), {}],

@@ -166,7 +166,7 @@ export class StepAttempts {
     }
     const isLast = step.attempt.isLast || error instanceof PermanentError || isStoredFailure(error);
     step.attempt = { number: attempt, isLast };
-    step.inContext(() => delivery.reportError(error));
+    step.inContext(() => delivery.reportError(error), { isReport: true });
     this.#stepErrors.push(error);
     if (this.#stepErrors.length > STEP_ERRORS_MAX) this.#stepErrors.shift();
     if (isLast) return this.#storeFailure(step, "failed", { attempt, error: toStoredError(error) }, this.#usedBy(step));

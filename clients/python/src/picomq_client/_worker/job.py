@@ -98,7 +98,7 @@ class Job(Record[Body_co], StepRunner):
     @property
     def attempt(self) -> int:
         """1 for the first attempt. In a step's function, and in `on_error` for that function's error, it counts that step's attempts."""
-        step = step_attempt_of(self._lease)
+        step = self._step_attempt()
         return self._attempt if step is None else step.number
 
     @property
@@ -109,8 +109,12 @@ class Job(Record[Body_co], StepRunner):
         `PermanentError` or a `StepError`, and false for the error of a step's function. In that function, it is true if the step is not
         tried again.
         """
-        step = step_attempt_of(self._lease)
+        step = self._step_attempt()
         return self._lease.is_last_attempt() if step is None else step.is_last and not is_in_error_listener.get()
+
+    def _step_attempt(self) -> StepAttempt | None:
+        step = step_attempt_of(self._lease)
+        return step if step is not None and (not step.has_ended or is_in_error_listener.get()) else None
 
     @property
     def step_errors(self) -> list[BaseException]:

@@ -9,11 +9,18 @@ import type { StepResult } from "./step-records.ts";
 
 export type OperationKind = "step" | "sleep" | "wait" | "call";
 
+/** One run of a step's function, or the call of `onError` for its error. Timers and promises that start there inherit it. */
+interface StepContext {
+  readonly operation: Operation;
+  readonly attempt: Operation["attempt"];
+  readonly isReport: boolean;
+}
+
 /**
  * Holds the step within whose function the current code runs. It is created when the first step runs, because an async context slows down
  * all promises in some runtimes. It is null in a browser, which has no such context.
  */
-let currentStep: CallContext<Operation> | null | undefined;
+let currentStep: CallContext<StepContext> | null | undefined;
 
 /** Whether the current code runs inside the function of a running step of this delivery. */
 export function isWithinStepOf(delivery: Delivery): boolean {
@@ -22,15 +29,20 @@ export function isWithinStepOf(delivery: Delivery): boolean {
 
 /** Returns the name of the running step of this delivery inside whose function the current code runs, or null if there is none. */
 export function currentStepNameOf(delivery: Delivery): string | null {
-  const operation = currentStep?.getStore();
+  const operation = currentStep?.getStore()?.operation;
   return operation?.delivery === delivery && operation.isRunning ? operation.name : null;
 }
 
-/** Returns the attempt of this delivery's step to whose function, or to whose call of `onError`, the current code belongs. */
+/**
+ * Returns the attempt of this delivery's step to whose function, or to whose call of `onError`, the current code belongs. Work that has
+ * outlived the function belongs to no attempt.
+ */
 export function currentStepAttemptOf(delivery: Delivery): StepAttempt | null {
-  const operation = currentStep?.getStore();
-  if (operation?.delivery !== delivery) return null;
-  return { ...operation.attempt, name: operation.name, isRunning: operation.isRunning };
+  const context = currentStep?.getStore();
+  if (context?.operation.delivery !== delivery) return null;
+  const { operation, attempt, isReport } = context;
+  const isRunning = !isReport && operation.isRunning && operation.attempt === attempt;
+  return isRunning || isReport ? { ...attempt, name: operation.name, isRunning } : null;
 }
 
 export class Operation {
@@ -88,7 +100,7 @@ export class Operation {
     readonly delivery: Delivery,
     openOperations: Iterable<Operation>,
   ) {
-    const outer = currentStep?.getStore();
+    const outer = currentStep?.getStore()?.operation;
     this.enclosingSteps = outer?.delivery === delivery ? [...outer.enclosingSteps, outer] : [];
     this.#enclosingAttempts = this.enclosingSteps.map(({ attempt }) => attempt.number);
     this.#beganInRunningStep = this.outer?.isRunning === true;
@@ -140,7 +152,7 @@ export class Operation {
   /** Calls the step's function. Returns null if `abandon` is called before that has ended. It never rejects. */
   async runFunction(run: () => unknown): Promise<PromiseSettledResult<unknown> | null> {
     currentStep ??= nativeCallContext();
-    const start = async (): Promise<unknown> => this.inContext(run);
+    const start = async (): Promise<unknown> => this.inContext(run, { isReport: false });
     const outcome = await new Promise<PromiseSettledResult<unknown> | null>((resolve) => {
       this.#abandon = () => resolve(null);
       start().then(
@@ -152,8 +164,8 @@ export class Operation {
     return outcome;
   }
 
-  inContext(run: () => unknown): unknown {
-    return currentStep ? currentStep.run(this, run) : run();
+  inContext(run: () => unknown, { isReport }: Pick<StepContext, "isReport">): unknown {
+    return currentStep ? currentStep.run({ operation: this, attempt: this.attempt, isReport }, run) : run();
   }
 
   /** Call it when another operation returns to the handler while this one is open. `seen` is `ResultOrder.seen` after that result. */

@@ -63,7 +63,7 @@ class StepOptions:
 NO_OPTIONS = StepOptions()
 
 
-@dataclass(frozen=True)
+@dataclass
 class StepAttempt:
     """One run of a step's function."""
 
@@ -71,6 +71,8 @@ class StepAttempt:
     step: str
     number: int
     is_last: bool
+    #: A task that the function has started inherits its context, and may outlive it.
+    has_ended: bool = False
 
 
 #: It is set in a step's function, and in `on_error` for that function's error.

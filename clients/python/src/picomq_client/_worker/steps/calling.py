@@ -225,6 +225,7 @@ def _running_function(context: StepContext, call: Call, attempt: StepAttempt) ->
             context.discard_reports(call.name)
         context.delivery.fail(call, attempt, only_error_of(error), context.report_failure)
     finally:
+        attempt.has_ended = True
         set_variable(current_step, outer_step)
         set_variable(current_attempt, outer_attempt)
 
