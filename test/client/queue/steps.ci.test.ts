@@ -99,6 +99,26 @@ describe("a step", () => {
     expect([await scene.deliver(handler), values, scene.errors]).toStrictEqual(["succeeded", [[null, [null]]], []]);
   });
 
+  test("stores a driver's result without its functions, and with each bigint as a string", async () => {
+    await using scene = await Scene.withJob();
+    // The members of pg's class.
+    class Result {
+      rowCount = 1;
+      oid = null;
+      rows = [{ id: 7 }];
+      _parsers = [Number];
+      _types = { _types: { getTypeParser: () => Number }, text: {} };
+    }
+    const values = [];
+    const handler = async (message) => {
+      values.push(await message.step("insert", () => new Result()));
+      values.push(await message.step("update", () => [{ numUpdatedRows: 2n ** 64n, next: () => {} }]));
+    };
+    expect([await scene.deliver(handler), scene.errors]).toEqual(["succeeded", []]);
+    expect(values[0]).toMatchObject({ rows: [{ id: 7 }], rowCount: 1 });
+    expect(values[1]).toStrictEqual([{ numUpdatedRows: "18446744073709551616" }]);
+  });
+
   test("warns once of the getters that a class loses, also inherited and nested ones", async () => {
     await using scene = await Scene.withJob();
     class Answer {
@@ -120,6 +140,8 @@ describe("a step", () => {
     ["a repeated name", (message) => message.step("a", () => 1).then(() => message.step("a", () => 2)), 'the step "a" is used twice'],
     ["a Map", (message) => message.step("a", () => new Map()), 'the step "a" has run, but its value cannot be stored: cannot serialize'],
     ["NaN", (message) => message.step("a", () => ({ total: Number.NaN })), 'in member "total"'],
+    ["a Map in a row", (message) => message.step("a", () => ({ rows: [{ tags: new Map() }] })), 'Map in member "tags"'],
+    ["a function as its value", (message) => message.step("a", () => fail), "cannot serialize a function"],
     ["a large value", (message) => message.step("a", () => "x".repeat(1 << 20)), "it has 1048578 bytes, and the limit is 1 MiB"],
     ["an empty name", (message) => message.step("", () => 1), "pass 1 to 255 characters"],
     ["a promise in place of a function", (message) => message.step("a", Promise.resolve(1)), "in place of a function"],

@@ -10,6 +10,7 @@ import { formatJson } from "../../../core/arguments/json-input.ts";
 import { isStreamError } from "../../../core/errors/stream-error.ts";
 import type { Delivery } from "../../core/delivery.ts";
 import { errorText } from "../../core/error-text.ts";
+import { toReturnedMember } from "../../core/returned-values.ts";
 import { permanentStepError } from "../core/step-checks.ts";
 import { lostGettersWarning } from "../core/step-warnings.ts";
 
@@ -25,10 +26,9 @@ export class StepValues {
     const lostGetters: string[] = [];
     let json: string;
     try {
-      json = formatJson(value, (holder, member) => {
+      json = formatJson(value, (holder, member, memberName) => {
         if (isInstance(member)) lostGetters.push(...this.#gettersIfNewClass(member));
-        // Accept undefined in an array, because `Promise.all` gives that for functions that return nothing.
-        return member === undefined && Array.isArray(holder) ? null : member;
+        return toReturnedMember(holder, member, memberName);
       });
     } catch (error) {
       throw permanentStepError(name, `${PROBLEM}: ${isStreamError(error) ? error.message : errorText(error)}`);
