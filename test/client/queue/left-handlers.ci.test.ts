@@ -81,6 +81,47 @@ test("handlers that were left behind are collected, while their worker runs", as
   expect(references).toHaveLength(count);
 });
 
+describe("the warning of a pool that gives up at once", () => {
+  const timeOut = () => Promise.reject(new Error("timeout exceeded when trying to connect"));
+  const sleep = (job) => job.sleep("rest", DAY_MS);
+  const query = (job) => job.step("query", timeOut, { backoffMs: 30_000 });
+  const goOn = (job) => job.step("a", () => {}).then(timeOut);
+
+  /** One worker runs a job for each handler, in order. Returns its warnings. */
+  async function warningsAfter(handlers) {
+    await using scene = await Scene.withJob({ backoffMs: 30_000 });
+    await Promise.all(handlers.slice(1).map(() => scene.queue.send("order")));
+    const remaining = [...handlers];
+    const stop = new AbortController();
+    const handler = (job) => {
+      if (remaining.length === 1) stop.abort();
+      return remaining.shift()(job);
+    };
+    const onError = (error) => error.name === "JobWarning" && scene.errors.push(error.message);
+    await scene.queue.work(handler, { concurrency: 1, sleepAfterMs: 0, signal: stop.signal, onError });
+    return scene.errors;
+  }
+
+  test.each([
+    ["outside steps", timeOut],
+    ['in the step "query"', query],
+  ])("comes once if jobs fail %s again and again", async (where, use) => {
+    const warning = new RegExp(`${where}.*finally blocks have not run.*job\\.defer`);
+    expect(await warningsAfter([sleep, use, use, use, use, use])).toEqual([expect.stringMatching(warning)]);
+  });
+
+  test.each([
+    ["no handler was left", [timeOut, timeOut, timeOut, timeOut]],
+    ["the errors have another cause", [sleep, fail, fail, fail, fail]],
+    ["other jobs succeed", [sleep, timeOut, timeOut, () => {}, timeOut, timeOut]],
+    ["other jobs go to sleep", [sleep, timeOut, timeOut, sleep, timeOut, timeOut]],
+    ["steps succeed", [sleep, goOn, goOn, goOn, goOn]],
+    ["one job retries its step", [sleep, (job) => job.step("query", timeOut, { backoffMs: 0, attemptsMax: 5 }), () => {}]],
+  ])("does not come if %s", async (_why, handlers) => {
+    expect(await warningsAfter(handlers)).toEqual([]);
+  });
+});
+
 describe("the warning of blocked handlers", () => {
   function setUp() {
     const warnings = [];
@@ -121,13 +162,13 @@ describe("the warning of blocked handlers", () => {
     const { warnings, passSeconds, handlers, delivery } = setUp();
     const endQueuing = handlers.enter(delivery, step);
     passSeconds(3);
-    endQueuing({ hasFailed: false });
+    endQueuing(null);
     handlers.noteLeft();
     handlers.enter(delivery, step);
     handlers.enter(delivery, step);
     for (let second = 0; second < 9; second++) {
       passSeconds(1);
-      handlers.enter(delivery, step)({ hasFailed: false });
+      handlers.enter(delivery, step)(null);
     }
     expect(warnings).toEqual([warningOf(`has spent 8 s ${where}`)]);
     passSeconds(60);
@@ -139,7 +180,7 @@ describe("the warning of blocked handlers", () => {
     otherWorker.noteLeft();
     const endStay = handlers.enter(delivery, step);
     passSeconds(2);
-    endStay({ hasFailed: true });
+    endStay({ reason: new Error("no luck") });
     expect(warnings).toEqual([warningOf(`has failed after 2 s ${where}`)]);
   });
 
@@ -162,7 +203,7 @@ describe("the warning of blocked handlers", () => {
     if (isLeft) handlers.noteLeft();
     const endStay = handlers.enter(delivery, "render");
     passSeconds(seconds);
-    endStay({ hasFailed });
+    endStay(hasFailed ? { reason: new Error("no luck") } : null);
     expect(warnings).toEqual([]);
   });
 });

@@ -9,7 +9,7 @@
  */
 import type { FailedAttempt } from "../../../wire/jobs.ts";
 import { errorText } from "../core/error-text.ts";
-import { type LeftHandlers, mayBeTimeout } from "../core/left-handlers.ts";
+import type { LeftHandlers } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, RetryLaterError, SnoozeError, toRetryDelayMs } from "../core/message.ts";
 import { isStoredFailure } from "../core/step-error.ts";
 import type { StepOptions } from "../core/step-methods.ts";
@@ -119,7 +119,8 @@ export class StepAttempts {
     this.#seenByFunctions = Math.max(this.#seenByFunctions, step.seen);
     const endStay = this.deps.leftHandlers.enter(delivery, name);
     const outcome = await step.runFunction(run);
-    endStay({ hasFailed: outcome?.status === "rejected" && !step.signal?.aborted && mayBeTimeout(outcome.reason) });
+    endStay(outcome?.status === "rejected" && !step.signal?.aborted ? outcome : null);
+    if (outcome?.status === "fulfilled") this.deps.leftHandlers.noteProgress();
     // Another delivery has stored a value.
     if (records.outcomeOf(name) !== undefined) return;
     // A function that has obeyed the job's signal may have returned early, and half a value would be replayed in every later delivery.

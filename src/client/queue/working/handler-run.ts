@@ -7,7 +7,7 @@
  */
 import type { Delivery } from "../core/delivery.ts";
 import { errorText } from "../core/error-text.ts";
-import { type EndStay, mayBeTimeout } from "../core/left-handlers.ts";
+import type { EndStay } from "../core/left-handlers.ts";
 import { PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
 import { runAsParent } from "../core/parent-jobs.ts";
 import { isStoredFailure } from "../core/step-error.ts";
@@ -37,7 +37,7 @@ export class HandlerRun implements TraceSource {
   openSteps(): JobSteps {
     this.#steps ??= new JobSteps(this.deps, this.delivery, {
       leave: () => this.#leave?.(undefined),
-      noteOperation: () => this.#endGap?.({ hasFailed: false }),
+      noteOperation: () => this.#endGap?.(null),
       noteNoneOpen: () => this.#beginGap(),
       isCleaningUp: () => this.#cleanupState === "running",
     });
@@ -74,7 +74,7 @@ export class HandlerRun implements TraceSource {
     } catch (reason) {
       failure = { reason };
     }
-    this.#endGap?.({ hasFailed: failure !== null && mayBeTimeout(failure.reason) });
+    this.#endGap?.(failure);
 
     // From here on, a halt does not decide the outcome. It only ends the steps and waits that the handler has left open, such as a `waitFor`
     // that has lost a `Promise.race`.
