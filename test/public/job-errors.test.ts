@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
 import { errorReport } from "../../src/client/queue/core/error-text.ts";
+import { describeFinalFailure } from "../../src/client/queue/core/step-error.ts";
 
 const load = (path: string) => import(join(import.meta.dir, "../../public/app/queue/errors", path));
 const { summarizeError } = await load("summary.js");
@@ -147,4 +148,8 @@ test.each([
 ])("sets aside the frame %j", (frame) => {
   const own = `  at handle (/app/src/client/mail.ts:9:3)\n${USER_FRAME}`;
   expect(splitStack(`boom\n\n${frame}\n${own}`)).toEqual({ text: `boom\n\n${own}`, libraryFrames: [frame] });
+});
+
+test("the note on a final failure is not taken for the error's cause", () => {
+  expect(summarizeError(errorReport(new Error("the carrier is down"), describeFinalFailure("ship")))).toBe("the carrier is down");
 });

@@ -188,7 +188,7 @@ def test_a_death_that_a_step_has_awaited_is_final_even_if_a_replay_reaches_the_c
     queue.redrive()
     deliver(queue, with_slow_branch)
     assert call_names(parent) == ["bill"]
-    assert "rerun this job from that call, or from any earlier step" in parent.describe().error
+    assert "rerun this job from the earliest step that it has compensated, or else from that call" in parent.describe().error
 
 
 def test_a_dead_child_wins_its_race_although_the_worker_first_looks_for_a_redrive(queue, parent, children):

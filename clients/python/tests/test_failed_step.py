@@ -76,3 +76,32 @@ def test_a_timeout_names_the_innermost_step_that_was_running(queue, monkeypatch)
     released.set()
     assert status.failed_step == "inner"
     assert status.error.startswith("TimeoutError: the handler timed out after 600 s")
+
+
+def compensates_and_raises_again(job):
+    try:
+        job.step("a", fail)
+    except StepError:
+        job.step("b", int)
+        raise
+
+
+def compensates_with_a_long_error(job):
+    try:
+        job.step("a", fail)
+    except StepError as error:
+        job.step("b", int)
+        raise PermanentError("x" * 5000) from error
+
+
+@pytest.mark.parametrize(
+    ("handler", "is_final"),
+    [(compensates_and_raises_again, True), (compensates_with_a_long_error, True), (nests, False), (replaces_the_error, False)],
+)
+def test_a_dead_letter_says_if_a_redrive_would_not_run_the_step(queue, handler, is_final):
+    job = queue.job(queue.send(None))
+    for _ in range(2):
+        queue.work(handler, until_empty=True)
+        note = job.describe().error.splitlines()[1]
+        assert (note.startswith('The failure of the step "a" is final') and note.endswith("or else from that step")) == is_final
+        job.retry()

@@ -75,7 +75,7 @@ describe("redriving the children, and then the parents", () => {
     for (let round = 1; round <= 2; round++) {
       expect(await scene.deliver(handler)).toBe("dead");
       expect((await scene.job.describe()).error).toMatch(
-        /its death is final.*rerun this job from that call, or from any earlier step.*no luck/,
+        /its death is final.*rerun this job from the earliest step that it has compensated, or else from that call.*no luck/,
       );
       await scene.children.redrive();
       await scene.queue.redrive();

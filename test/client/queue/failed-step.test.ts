@@ -1,5 +1,5 @@
 /** Which step a worker names when an attempt fails. */
-import { expect, test } from "bun:test";
+import { describe, expect, test } from "bun:test";
 import { PermanentError } from "../../../src/client/index.ts";
 import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
@@ -36,4 +36,35 @@ test("a timeout names the innermost step that was running", async () => {
   await scene.deliver((job) => job.step("outer", () => job.step("inner", hang)), { timeoutMs });
   expect(await scene.job.describe()).toMatchObject({ attempts: 1, error: "the handler timed out after 123456 ms", failedStep: "inner" });
   expect(await scene.records()).toEqual([]);
+});
+
+describe("a dead letter", () => {
+  const refundAnd = (toError) => (job) =>
+    job.step("ship", refuse).catch((error) => job.step("refund", ignore).then(() => Promise.reject(toError(error))));
+  const FINAL_NOTE =
+    /^[^\n]*refused\nThe failure of the step "ship" is final.*rerun this job from the earliest step that it has compensated/;
+
+  test.each([
+    ["is thrown again", (error) => error],
+    ["is the cause of another error", (cause) => new PermanentError("refunded", { cause })],
+  ])("says that a failure is final if it %s after a refund, also after a redrive", async (_how, toError) => {
+    await using scene = await Scene.withJob();
+    for (let round = 0; round < 2; round++) {
+      expect(await scene.deliver(refundAnd(toError))).toBe("dead");
+      expect(await scene.job.describe()).toMatchObject({ failedStep: "ship", error: expect.stringMatching(FINAL_NOTE) });
+      await scene.job.retry();
+    }
+  });
+
+  test("keeps that note beside a long message", async () => {
+    await using scene = await Scene.withJob();
+    await scene.deliver(refundAnd((cause) => new PermanentError("x".repeat(5000), { cause })));
+    expect((await scene.job.describe()).error).toMatch(/is final.*or else from that step/);
+  });
+
+  test("has no such note if a redrive runs the step again", async () => {
+    await using scene = await Scene.withJob();
+    expect(await scene.deliver((job) => job.step("ship", refuse))).toBe("dead");
+    expect((await scene.job.describe()).error).not.toContain("final");
+  });
 });

@@ -10,6 +10,8 @@ const INTRODUCTION_CHARACTERS_MAX = 60;
 /** What `pico queue work` puts before the end of a command's stderr. */
 const COMMAND_PREFIX = /^(?:exit code \d+|ended by \w+): /;
 const EXCEPTION_LINE = /^(?:(?:Uncaught |Exception in thread ".*" )?[\w.$]*(?:Error|Exception)\b|(?:error|panic|fatal):)/;
+/** The line that a worker adds below the error. It is advice, and no cause. */
+const FINAL_FAILURE_NOTE = /^The failure of the step ".*" is final,/;
 const PYTHON_FRAME = /^\s*File ".*", line \d+/;
 const PYDANTIC_HEADING = /\d+ validation errors? for \S.*$/;
 const JSON_START = /\s*[[{]+$/;
@@ -27,7 +29,7 @@ export function summarizeError(error) {
     .slice(prefix.length, CHARACTERS_MAX)
     .split(/[\r\n]/)
     .map((line) => line.trimEnd())
-    .filter((line) => line !== "");
+    .filter((line) => line !== "" && !FINAL_FAILURE_NOTE.test(line));
   const start = startOfPythonException(lines) ?? (prefix === "" ? 0 : startOfCommandError(lines));
   const [first = "", ...later] = lines.slice(start);
   return (prefix + summarizeMessage(first, later)).replace(/\s+/g, " ").trim();

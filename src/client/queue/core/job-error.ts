@@ -46,6 +46,6 @@ export function describeChildOf(error: JobError): string {
   if (error.child === undefined) return "";
   const child = `child ${error.child.ref} in queue ${error.child.queue}`;
   if (finalityChecks.get(error)?.() !== true) return child;
-  const remedy = "a redrive cannot undo it, so rerun this job from that call, or from any earlier step that it has compensated";
+  const remedy = "a redrive cannot undo it, so rerun this job from the earliest step that it has compensated, or else from that call";
   return `${child} (its death is final, because this job has since stored a step, wait or call; ${remedy})`;
 }

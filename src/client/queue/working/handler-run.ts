@@ -20,6 +20,7 @@ export class HandlerRun implements TraceSource {
   #steps: JobSteps | null = null;
   readonly #cleanups: (() => unknown)[] = [];
   #cleanupState: "due" | "running" | "done" = "due";
+  #hasReopenedFailures = false;
   /** Stops waiting for the handler. */
   #leave: ((result: undefined) => void) | null = null;
   /** Tells `LeftHandlers` that the handler has got past the code between two operations. */
@@ -32,6 +33,11 @@ export class HandlerRun implements TraceSource {
 
   get steps(): JobSteps | null {
     return this.#steps;
+  }
+
+  /** Whether the job is dying with a failure of this step that a redrive would not undo. */
+  isFinalFailure(step: string): boolean {
+    return this.#hasReopenedFailures && this.#steps?.hasFailed(step) === true;
   }
 
   openSteps(): JobSteps {
@@ -82,6 +88,7 @@ export class HandlerRun implements TraceSource {
     delivery.moveTo("draining");
     const steps = this.#steps;
     if (wasLeft) this.deps.leftHandlers.noteLeft();
+    if (failure === null && (steps?.stepErrors.length ?? 0) === 0) this.deps.leftHandlers.noteProgress();
     if (steps !== null) {
       if (!wasLeft && failure !== null) steps.noteHandlerThrew(failure.reason);
       const draining = steps.drain(wasLeft ? "left" : failure === null ? "returned" : "threw");
@@ -99,7 +106,10 @@ export class HandlerRun implements TraceSource {
     this.#cleanupState = "running";
     if (this.#cleanups.length > 0) await this.#cleanUp();
     this.#cleanupState = "done";
-    if (steps !== null && halt === null && failure !== null && this.#diesOf(failure.reason)) await steps.reopenFailures();
+    if (steps !== null && halt === null && failure !== null && this.#diesOf(failure.reason)) {
+      await steps.reopenFailures();
+      this.#hasReopenedFailures = true;
+    }
     if (ending !== null) throw ending.reason;
     return result;
   }

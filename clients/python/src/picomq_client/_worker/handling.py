@@ -129,6 +129,9 @@ class Handling:
     def failed_step_of(self, error: BaseException) -> str | None:
         return None if self._steps is None else self._steps.failed_step_of(error)
 
+    def has_failed(self, step: str) -> bool:
+        return self._steps is not None and self._steps.has_failed(step)
+
     def reopen_failures(self, error: BaseException) -> None:
         """Call it if the job is about to die of this error. After a timeout, a compensation may have had its effect without a record."""
         if self._steps is not None and self._abandoned_for is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import traceback
 from collections import deque
@@ -19,6 +20,7 @@ from .leases import Lease
 ERROR_CHARACTERS_MAX = 1000
 #: A long message leaves this much to the traceback.
 TRACEBACK_CHARACTERS_MIN = 300
+SUMMARY_CHARACTERS_MIN = 150
 CAUSES_MAX = 3
 CAUSE_SEPARATOR = ": "
 #: These keep a request below the server's limit, even if JSON escapes every character of the errors.
@@ -72,13 +74,21 @@ def to_settlement(outcomes: list[Outcome]) -> Document:
     return lists
 
 
-def describe_failure(error: BaseException) -> str:
-    """Returns the text for a dead letter: the exception with its causes, and then its frames, innermost first."""
+def describe_final_failure(step: str) -> str:
+    """Returns the line with which a dead letter says that a redrive would only meet this step's failure again."""
+    remedy = "a redrive cannot undo it, so rerun this job from the earliest step that it has compensated, or else from that step"
+    return f"The failure of the step {json.dumps(step, ensure_ascii=False)} is final, because this job may have acted on it; {remedy}"
+
+
+def describe_failure(error: BaseException, note: str | None = None) -> str:
+    """Returns the text for a dead letter: the exception with its causes, any note, and then its frames, innermost first."""
     if isinstance(error, StepError):
-        return describe_failure(error.cause)
+        return describe_failure(error.cause, note)
     frames = frames_of(error)
-    summary = describe_causes(error, ERROR_CHARACTERS_MAX - (TRACEBACK_CHARACTERS_MIN if frames else 0))
-    return "\n".join([summary, *frames])[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
+    notes = [] if note is None else [note]
+    reserved = (TRACEBACK_CHARACTERS_MIN if frames else 0) + (0 if note is None else len(note) + 1)
+    summary = describe_causes(error, max(ERROR_CHARACTERS_MAX - reserved, SUMMARY_CHARACTERS_MIN))
+    return "\n".join([summary, *notes, *frames])[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
 
 
 def describe_causes(error: BaseException, characters_max: int = ERROR_CHARACTERS_MAX) -> str:

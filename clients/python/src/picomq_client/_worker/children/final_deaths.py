@@ -11,8 +11,8 @@ from weakref import WeakKeyDictionary
 from ..._errors import JobError
 
 FINAL_NOTE = (
-    "its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, so rerun this job from that call"
-    ", or from any earlier step that it has compensated"
+    "its death is final, because this job has since stored a step, wait or call; a redrive cannot undo it, so rerun this job"
+    " from the earliest step that it has compensated, or else from that call"
 )
 
 _checks: WeakKeyDictionary[JobError, Callable[[], bool]] = WeakKeyDictionary()

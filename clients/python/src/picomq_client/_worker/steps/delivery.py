@@ -284,6 +284,11 @@ class Delivery:
         except PicoError as failure:
             state.warnings.unopened_failures(failure)
 
+    def has_failed(self, name: str) -> bool:
+        """Whether the step has a stored failure that has not been reopened."""
+        with self._state.changed:
+            return any(record["name"] == name for record in self._state.records.failures())
+
     def end_if_only_losers_run(self) -> bool:
         """Call it when the handler has returned. If steps still run, and a wait has ended since each began, no other can start anymore."""
         state = self._state
