@@ -164,7 +164,10 @@ export async function findAbandoned(name, letters) {
   return abandoned;
 }
 
-/** Returns `{ kept, repeated }`, two lists of `{ name, kind }`. `start` has `from` or `keepSteps`, or no step is kept. */
+/**
+ * Returns `{ kept, repeated, finalFailures }`, lists of `{ name, kind }`, of which the last may be absent. `start` has `from` or
+ * `keepSteps`, or no step is kept.
+ */
 export async function previewRerun(name, ref, start, signal) {
   return (await sendForJson(`${jobPath(name, ref)}/rerun${encodeQuery(start)}`, { signal })).value;
 }

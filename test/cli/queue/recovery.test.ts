@@ -42,7 +42,8 @@ test.each(["a reference", "a filter", "all letters"])("--children with %s sugges
   const { exitCode, stdout, stderr } = await scene.run("redrive", [...words, "--children"]);
   expect([exitCode, stdout]).toEqual([0, selection === "a filter" ? `${scene.ref}\n` : ""]);
   expect(stderr).toContain("redriven=2\n");
-  expect(stderr).toContain(`pico queue rerun jobs ${scene.ref} --from '${NAME}' --endpoint ${scene.node.url}\n`);
+  expect(stderr).toContain(`pico queue rerun jobs ${scene.ref} --from STEP --endpoint ${scene.node.url}\n`);
+  expect(stderr).toContain("the earliest step that the job has undone");
   expect(await scene.children.describe()).toMatchObject({ ready: 1, dead: 1 });
   expect((await scene.run("redrive", [...words, "--children"])).stderr).toStartWith("redriven=0\n");
 });
@@ -68,6 +69,24 @@ test("--keep-steps corrects the body, and repeats nothing", async () => {
   expect([exitCode, stderr]).toEqual([0, expect.stringMatching(/^kept=[1-9]\d* repeated=0\n/)]);
 });
 
+test.each([
+  ["lists the kept steps if a refund has made the failure final", true],
+  ["does not call a failure final that nothing has followed", false],
+])("before its question, a rerun %s", async (_what, hasRefund) => {
+  await using scene = await withCommands(await CallScene.withParent({ attemptsMax: 1 }));
+  await scene.deliver(async (job) => {
+    await job.step("charge", () => 1);
+    await job.step("ship", fail).catch(async (error) => {
+      if (hasRefund) await job.step("refund", () => 1);
+      throw error;
+    });
+  });
+  const { stderr } = await scene.run("rerun", [scene.ref, "--from", "ship"], { ...TERMINAL, input: "y\n" });
+  const warning = / {2}step "refund"\npico: the failure of the step "ship" is final.*:\n {2}step "charge"\n.*Rerun the job\?/;
+  expect(stderr).toMatch(hasRefund ? warning : / {2}step "ship"\n.*Rerun the job\?/);
+  expect((await scene.job.describe()).state).toBe("done");
+});
+
 test("a plain redrive leaves the children dead, and mentions --children", async () => {
   await using scene = await withDeadParent();
   expect((await scene.run("redrive", [scene.ref])).stderr).toMatch(/^redriven=1\npico: .*--children\n$/);
@@ -79,7 +98,8 @@ test("without a terminal, a rerun lists the repeated steps, does not ask, and pr
   const { exitCode, stdout, stderr } = await scene.run("rerun", [scene.ref, "--from", NAME, "--body", "12345678901234567890"]);
   const { duplicateOf } = await scene.job.describe();
   expect([exitCode, stdout]).toEqual([0, `${duplicateOf}\n`]);
-  expect(stderr).toMatch(/^kept=1 repeated=2\npico: .*a repeated charge charges again:\n {2}call "<b>&\\"é"\n {2}call "bill"\n$/);
+  expect(stderr).toMatch(/^kept=1 repeated=2\npico: .*a repeated charge charges again:\n {2}call "<b>&\\"é"\n {2}call "bill"\n/);
+  expect(stderr).toMatch(/\npico: the failure of the call "<b>&\\"é" is final.*:\n {2}step "fetch"\n$/);
   expect((await scene.queue.job(duplicateOf).describe()).message?.text()).toBe("12345678901234567890");
   expect((await scene.run("job", [scene.ref])).stderr).toContain(`has been rerun, and goes on as ${duplicateOf}`);
   expect(JSON.parse((await scene.run("job", [scene.ref, "--json"])).stdout).replacedBy).toBe(duplicateOf);
@@ -132,7 +152,7 @@ test.each([[[]], [["--text", "e"]]])("--children %j leaves a child dead whose pa
   expect(stdout).toBe(filter.length === 0 ? "" : `${scene.ref}\n`);
   expect(stderr).toContain("redriven=2\n");
   expect(stderr).toContain(filter.length === 0 ? "has skipped 1 dead child" : 'the call "pay" keeps 1 dead child');
-  if (filter.length > 0) expect(stderr).toContain("rerun it from that step instead");
+  if (filter.length > 0) expect(stderr).toContain("the earliest step that the job has undone");
 });
 
 test.each(["a reference", "all letters"])("--children with %s keeps its count after a lost response", async (selection) => {

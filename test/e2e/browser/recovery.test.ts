@@ -105,6 +105,35 @@ describeInBrowser("recovering a workflow", () => {
   );
 
   test(
+    "after a refund, an edit preselects no step, and both dialogs list the kept steps",
+    async () => {
+      const queue = await createQueue("refunded");
+      const ref = await queue.send("order");
+      const refund = (job, error) => job.step("refund", () => 1).then(() => Promise.reject(error));
+      await work({
+        refunded: (job) => job.step("charge", () => 1).then(() => job.step("ship", fail).catch((error) => refund(job, error))),
+      });
+      const page = await dashboard.open(`#/queues/refunded?job=${ref}`);
+      const keptSteps = () => page.getByRole("list", { name: "Steps that are kept" }).getByRole("listitem").allTextContents();
+      await button(page, "Rerun from here: ship").click();
+      await page.getByRole("dialog").getByText('The failure of the step "ship" is final').waitFor();
+      expect([await keptSteps(), await repeatedSteps(page)]).toEqual([["step charge"], ["step ship", "step refund"]]);
+      await button(page, "Cancel").click();
+
+      await button(page, "Edit").click();
+      await button(page, "Replace the letter").click();
+      await page.getByText("Choose the step from which the job runs again").waitFor();
+      expect((await queue.job(ref).describe()).state).toBe("dead");
+      await page.getByLabel("Run again from").selectOption("step charge");
+      await page.getByText("keeps 0 of the stored steps").waitFor();
+      expect([await keptSteps(), await repeatedSteps(page)]).toEqual([[], ["step charge", "step ship", "step refund"]]);
+      await button(page, "Replace the letter").click();
+      await stateIs(page, "replaced");
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "Redrive takes the dead child along, and shows the call that it has skipped",
     async () => {
       const orders = await createQueue("orders");

@@ -5,7 +5,7 @@ import { nameOf } from "../job/job-facts.js";
 
 const CONSEQUENCE =
   "A redrive still runs this child, with all its effects, even if its result is never used. " +
-  "If the parent is dead too, you can rerun it from this call instead.";
+  "If the parent is dead too, you can rerun it instead, from the earliest step that it has undone, or else from this call.";
 
 /** Returns no nodes if there is no reason. */
 export function lateRedriveWarning(reason) {

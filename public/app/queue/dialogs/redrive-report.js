@@ -6,7 +6,8 @@ import { queueHref } from "../../routes.js";
 
 const SHOWN_CALLS_MAX = 100;
 const SKIPPED_TEXT = "The children of these calls stay dead, because their parent has gone on without them:";
-const REMEDY_TEXT = "If such a parent dies again, open it, and choose Rerun from here at that call.";
+const REMEDY_TEXT =
+  "If such a parent dies again, open it, and choose Rerun from here at the earliest step that it has undone, or else at that call.";
 
 export function showRedriveReport({ redriven, skipped }) {
   const summary =

@@ -16,13 +16,15 @@ const UNSTORED_TEXT = "Whatever it has done outside them runs again under a new 
 const CALL_TEXT =
   "A repeated call sends its children again, and those that still run are cancelled. " +
   "A child with an id of yours may be dropped as a duplicate of the old one, so edit that child instead.";
+const UNDONE_TEXT =
+  "If the job has undone any step, as with a refund, run it again from the earliest of those. A kept step still counts as done.";
 const CHILD_TEXT = "This job is a child. If its parent is dead too, redrive the parent afterwards, so that it gets the new result.";
 
 /** `from` is the name of a step. Rejects if the job cannot be rerun from there. Opens nothing once `signal` aborts. */
 export async function openRerunDialog(name, listed, { from, onReplaced, signal }) {
   const { letter, preview, parentNote } = await prepare(name, listed, from, signal);
   if (isUnwanted(signal)) return;
-  const content = [element("p", {}, REPLACE_TEXT), ...previewNodes(preview), parentNote];
+  const content = [element("p", {}, REPLACE_TEXT), finalFailureNote(preview), ...previewNodes(preview), parentNote];
   const submit = () => replace(name, letter, { from }, onReplaced);
   openDialog({ title: `Rerun job ${nameOf(letter)}`, content, submitLabel: "Rerun", isDanger: true, submit });
 }
@@ -74,8 +76,10 @@ async function replace(name, letter, request, onReplaced) {
 }
 
 /**
- * Lets the user choose the step from which an edited job runs. At first, all stored steps are kept. `ofStart` is the preview that keeps no
- * step. Returns `{ nodes, read() }`. `read` returns the members of the request, and throws unless their preview is shown.
+ * Lets the user choose the step from which an edited job runs. At first, all stored steps are kept. After a final failure, nothing is
+ * chosen, because only the user knows which steps the job has undone. `ofStart` is the preview that keeps no step.
+ *
+ * Returns `{ nodes, read() }`. `read` returns the members of the request, and throws unless their preview is shown.
  */
 async function makeStartChoice(name, letter, ofStart) {
   if (ofStart.repeated.length === 0) return { nodes: [], read: () => ({}) };
@@ -94,21 +98,35 @@ async function makeStartChoice(name, letter, ofStart) {
   };
   const options = steps.map((step) => element("option", {}, `${step.kind} ${step.name}`));
   const choice = element("select", { onchange: showChosen }, element("option", {}, "where it died, keeping all stored steps"), options);
-  await showChosen();
+  if (ofStart.finalFailures === undefined) await showChosen();
+  else choice.selectedIndex = -1;
   const read = () => {
+    if (chosen() === undefined) throw new Error("Choose the step from which the job runs again.");
     if (!isShown) throw new Error("The steps that would run again are not listed yet. Wait for them, or choose another step.");
     return chosen();
   };
-  return { nodes: [field("Run again from", choice), box], read };
+  return { nodes: [finalFailureNote(ofStart), field("Run again from", choice), box], read };
 }
 
-function previewNodes({ kept, repeated }) {
+function finalFailureNote({ finalFailures: [failure] = [] }) {
+  if (failure === undefined) return false;
+  return element("p", { class: "warning" }, `The failure of the ${failure.kind} "${failure.name}" is final. ${UNDONE_TEXT}`);
+}
+
+function previewNodes({ kept, repeated, finalFailures }) {
+  const keptList = finalFailures !== undefined && kept.length > 0 ? [stepList("Steps that are kept", kept)] : [];
   if (repeated.length === 0)
-    return [element("p", {}, "The new job keeps all the stored steps."), element("p", { class: "warning" }, UNSTORED_TEXT)];
-  const items = repeated.map(({ kind, name }) => element("li", {}, `${kind} `, element("strong", {}, name)));
+    return [element("p", {}, "The new job keeps all the stored steps."), ...keptList, element("p", { class: "warning" }, UNSTORED_TEXT)];
   return [
-    element("p", {}, `The new job keeps ${formatCount(kept.length)} of the stored steps. These run again:`),
-    element("ul", { class: "recovery-list", "aria-label": "Steps that run again", tabindex: "0" }, items),
+    element("p", {}, `The new job keeps ${formatCount(kept.length)} of the stored steps.`),
+    ...keptList,
+    element("p", {}, "These are discarded, and run again:"),
+    stepList("Steps that run again", repeated),
     element("p", { class: "warning" }, REPEAT_TEXT, repeated.some(({ kind }) => kind === "call") && ` ${CALL_TEXT}`),
   ];
+}
+
+function stepList(label, steps) {
+  const items = steps.map(({ kind, name }) => element("li", {}, `${kind} `, element("strong", {}, name)));
+  return element("ul", { class: "recovery-list", "aria-label": label, tabindex: "0" }, items);
 }

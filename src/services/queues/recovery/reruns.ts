@@ -35,6 +35,7 @@ import { SETTLED_RERUNS_MAX } from "../state/deduplication/rerun-links.ts";
 import type { RerunRow } from "../state/format/record.ts";
 import type { StepStreams } from "../workflows/steps/step-streams.ts";
 import { cannotRerun } from "./cannot-rerun.ts";
+import { findFinalFailures } from "./final-failures.ts";
 import { chooseKeptSteps, type KeptSteps, requireNoStoredSteps } from "./kept-steps.ts";
 import { toReplacement } from "./replacement-record.ts";
 import { StepCopier } from "./step-copier.ts";
@@ -80,12 +81,14 @@ export class Reruns {
   }
 
   async preview(origin: JobOrigin, from: string | null, options: PreviewOptions = {}): Promise<RerunPreview> {
-    const dead = await this.#findDead(origin);
     const { streams } = this.deps;
-    return streams.withLock(
-      streams.nameOf(dead.first),
-      async () => (await this.#chooseSteps(await this.#findDead(origin), from, options)).preview,
-    );
+    const stream = streams.nameOf((await this.#findDead(origin)).first);
+    return streams.withLock(stream, async () => {
+      const dead = await this.#findDead(origin);
+      const { preview } = await this.#chooseSteps(dead, from, options);
+      const finalFailures = await findFinalFailures(streams, stream, dead.job);
+      return { ...preview, ...(finalFailures.length > 0 && { finalFailures }) };
+    });
   }
 
   /** Returns the replacement. A repeat returns the same one. */
