@@ -112,7 +112,7 @@ describe("a redrive", () => {
       await job.step("charge", () => {});
       await load();
       // The refund has its effect, but its value cannot be stored.
-      await job.step("ship", ship).catch(() => job.step("refund", scene.does("refund", 1n)));
+      await job.step("ship", ship).catch(() => job.step("refund", scene.does("refund", Number.NaN)));
     };
     for (const parts of [{ load() {}, ship: refuse }, { load: refuse }, { load() {}, ship: scene.does("ship") }]) {
       await scene.deliver((job) => handle(job, parts));
