@@ -118,7 +118,7 @@ describeInBrowser("recovering a workflow", () => {
       await button(page, "Rerun from here: ship").click();
       await page.getByRole("dialog").getByText('The failure of the step "ship" is final').waitFor();
       expect([await keptSteps(), await repeatedSteps(page)]).toEqual([["step charge"], ["step ship", "step refund"]]);
-      await button(page, "Cancel").click();
+      await page.keyboard.press("Escape");
 
       await button(page, "Edit").click();
       await button(page, "Replace the letter").click();
