@@ -286,8 +286,9 @@ class Delivery:
 
     def has_failed(self, name: str) -> bool:
         """Whether the step has a stored failure that has not been reopened."""
-        with self._state.changed:
-            return any(record["name"] == name for record in self._state.records.failures())
+        state = self._state
+        with state.changed:
+            return name not in state.log.reopened_names and any(record["name"] == name for record in state.records.failures())
 
     def end_if_only_losers_run(self) -> bool:
         """Call it when the handler has returned. If steps still run, and a wait has ended since each began, no other can start anymore."""
