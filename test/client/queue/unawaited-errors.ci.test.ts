@@ -109,7 +109,7 @@ const CASES: readonly Case[] = [
   },
   { what: "a call to a missing queue", second: 'job.call("child", client.queue("missing"), 1)', error: "missing" },
   { what: "too many children", second: 'job.callEach("child", children, Array(10_001).fill({ value: true }))', error: "10000" },
-  { what: "a step's value that is not JSON", second: 'job.step("count", () => 1n)', error: '"count"' },
+  { what: "a step's value that is not JSON", second: 'job.step("count", () => NaN)', error: '"count"' },
   { what: "a step's value that is too large", second: 'job.step("text", () => "x".repeat(2 ** 21))', error: '"text"' },
   { what: "a name that is used twice", second: 'job.step("first", () => 1)', error: '"first"' },
   { what: "an invalid duration", second: 'job.sleep("nap", "soon")', error: '"nap"' },
