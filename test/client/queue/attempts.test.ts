@@ -15,6 +15,7 @@ describe("a result", () => {
     [[undefined, undefined], "[null,null]"],
     [{ at: new Date(0), absent: undefined }, '{"at":"1970-01-01T00:00:00.000Z"}'],
     [{ id: 1234567890123456789n }, '{"id":"1234567890123456789"}'],
+    [{ rows: [], parse() {} }, '{"rows":[]}'],
     [undefined, "null"],
   ])("and a report are encoded as JSON: %#", async (value, json) => {
     const server = new ScriptedQueue().work((message) => message.report(value).then(() => value));
@@ -34,11 +35,10 @@ describe("a result", () => {
     ["bytes", new Uint8Array(1)],
     ["an Error", new Error("no")],
     ["a promise", Promise.resolve(1)],
-    ["a function", () => {}],
   ])("and a report with %s are refused, as a body is", async (_, tags) => {
     const server = new ScriptedQueue().work((message) => message.report({ tags }).then(() => ({ tags })));
     await server.deliver("0.1", WITH_OUTPUT);
-    expect(server.written.join()).not.toContain("tags");
+    expect(server.written).toEqual([expect.stringMatching(/"progress":\[\{"picoResultError":"[^{}]*cannot serialize[^{}]*"\}\]\}$/)]);
     expect(server.outcomes).toEqual(["ack 0.1"]);
     expect(server.errors).toEqual([
       expect.stringMatching(/the job goes on.*cannot serialize .* in member "tags"/),

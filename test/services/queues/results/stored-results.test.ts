@@ -43,13 +43,13 @@ test.each(ENDS)("if the node crashes, and then %s", async (_how, end) => {
   expect((await queue.call("GET", "/schedules/nightly")).lastRun).toMatchObject({ outcome: "succeeded" });
 });
 
-test("a cancel of such a job changes nothing, and keeps its id", async () => {
+test("a cancel of such a job changes nothing, but frees its id", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const ref = await queue.post({ output: true, id: "a" });
   await storeResult(queue);
   expect(await queue.cancel(ref)).toEqual({ changed: false, previousState: "done" });
-  expect(await queue.fates(await queue.post({ id: "a" }))).toEqual(["duplicate"]);
+  expect(await queue.fates(await queue.post({ id: "a" }))).toEqual(["ready"]);
 });
 
 test("it does not run again after a release, although that is its first attempt again", async () => {
