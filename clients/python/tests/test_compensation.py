@@ -26,7 +26,7 @@ async def has_record(handle, record):
 
 
 async def refund_during_backoff(job, handle, effects, seconds_before_refund=0):
-    """The first attempt of `ship` fails only after `reserve` has failed for good. Its retry is due at once, and would succeed."""
+    """The first attempt of `ship` fails only after `reserve` has failed permanently. Its retry is due at once, and would succeed."""
 
     async def ship():
         if job.attempt == 1:

@@ -134,7 +134,7 @@ def test_the_log_has_a_warning_for_each_attempt_and_one_error_with_the_original_
         ("ERROR", CarrierError),
     ]
     assert f"attempt 1 of the step 'ship' of job {job.ref} failed, and the step will be retried" in caplog.messages[0]
-    assert caplog.messages[1].endswith("failed for good")
+    assert caplog.messages[1].endswith("failed permanently")
 
 
 def test_a_backoff_puts_the_job_to_sleep_and_a_user_can_end_it(queue, job, start_worker):

@@ -13,7 +13,7 @@ function hasRecord(scene, record) {
   return eventually(async () => (await scene.records()).includes(record));
 }
 
-/** Starts `ship`, whose first attempt fails only after `reserve` has failed for good. Its retry is due at once, and would succeed. */
+/** Starts `ship`, whose first attempt fails only after `reserve` has failed permanently. Its retry is due at once, and would succeed. */
 function startOrder(scene, job) {
   const ship = () => (job.attempt === 1 ? hasRecord(scene, "failed reserve").then(fail) : scene.does("ship")());
   return [job.step("reserve", refuse), job.step("ship", ship)];

@@ -219,7 +219,7 @@ describe("a step in its backoff", () => {
     expect([await scene.deliver(handler), scene.ran, scene.errors]).toEqual(["delayed", ["ship"], ["no luck"]]);
   });
 
-  test("fails for good when its signal aborts", async () => {
+  test("fails permanently when its signal aborts", async () => {
     await using scene = await Scene.withJob();
     const ship = failsOnce(scene, "ship");
     const errors = [];
@@ -270,7 +270,7 @@ describe("a step that nothing awaits", () => {
     expect([await scene.deliver(handler), await scene.deliver(handler), scene.ran]).toEqual(["ready", "succeeded", ["notify"]]);
   });
 
-  test("kills the job if it fails for good", async () => {
+  test("kills the job if it fails permanently", async () => {
     await using scene = await Scene.withJob();
     expect(await scene.deliver((job) => void job.step("notify", refuse))).toBe("dead");
     expect(await scene.job.describe()).toMatchObject({ failedStep: "notify", error: expect.stringContaining("refused") });

@@ -155,7 +155,7 @@ class Generator {
     return { op: "race", name: this.#name("race"), branches: [[ship], [deadline]], sequels, abortsLoser: this.#chance(0.5) };
   }
 
-  /** Another step fails for good while the shipment is being retried. Around the refund, the handler has slow work outside steps. */
+  /** Another step fails permanently while the shipment is being retried. Around the refund, the handler has slow work outside steps. */
   #shipmentBesideFailure(): Block {
     const refund = this.#plainStep("refund");
     const reserve: Step = { ...this.#plainStep("reserve"), failureCount: 1000, isPermanent: true };

@@ -15,7 +15,7 @@ const SILENT_LOOKUPS_MAX = 150;
 const UPKEEP_LOOKUPS = 55;
 const LATE_LOOKUPS = 13;
 const DELIVERIES_MAX = 60;
-/** A step fails anew in a worker that has replaced a killed one, so its job may need a second redrive. */
+/** A step fails again in a worker that has replaced a killed one, so its job may need a second redrive. */
 const REDRIVES_MAX = 2;
 const REJECTION = "rejected for a rerun";
 

@@ -164,10 +164,10 @@ class Job(Record[Body_co], StepRunner):
         An unknown or invalid option makes the job a dead letter when the step is called.
 
         Args:
-            attempts_max: The step fails for good after this many attempts. `math.inf` sets no limit. The default is the job's limit.
+            attempts_max: The step fails permanently after this many attempts. `math.inf` sets no limit. The default is the job's limit.
             backoff: The wait before the step's first retry, which doubles with each attempt. The default is the queue's.
             stop: A `threading.Event` or an `asyncio.Event`. The step is retried until that is set, even if it seems to have lost a race.
-                It then fails for good, and `on_error` gets nothing. A function that is running is not interrupted. The worker's own stop
+                It then fails permanently, and `on_error` gets nothing. A function that is running is not interrupted. The worker's own stop
                 event fails no step, and hands the job to the next worker instead.
         """
         return _StepsWithOptions(self, StepOptions(attempts_max, backoff, stop, unknown))

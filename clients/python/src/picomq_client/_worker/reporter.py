@@ -68,7 +68,7 @@ class Reporter:
         if isinstance(error, RetryLater) and not attempt.is_last:
             log.warning(f"{text}, and asks for a retry in %g s: %s", *subject, error.delay, error)
         else:
-            log.warning(f"{text} for good" if attempt.is_last else f"{text}, and the step will be retried", *subject, exc_info=error)
+            log.warning(f"{text} permanently" if attempt.is_last else f"{text}, and the step will be retried", *subject, exc_info=error)
 
     def log_failure(self, error: BaseException, job: Job, *, is_removed: bool = False, may_still_succeed: bool = False) -> None:
         """A job that was cancelled or purged is neither retried nor a dead letter."""

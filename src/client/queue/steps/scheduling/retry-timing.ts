@@ -31,7 +31,7 @@ export interface RetrySituation {
 
 export function retryTimingOf(step: Operation, situation: RetrySituation): RetryTiming {
   const { openOperations, records, isReplayBehind, hasOvertakingAhead } = situation;
-  // The next attempt of the enclosing step starts this one anew.
+  // The next attempt of the enclosing step starts this one again.
   if (step.hasOutlivedOuter && openOperations.some((other) => other === step.outer)) return "held";
   if (!step.isOvertaken) return isReplayBehind && (step.hasFailedBefore || hasOvertakingAhead) ? "afterInactivity" : "now";
   if (!step.isAwaited || openOperations.some(({ seen }) => step.wasOvertakenBefore(seen))) return "held";

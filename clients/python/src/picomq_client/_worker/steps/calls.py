@@ -83,7 +83,7 @@ class Call:
         self.overtaking: Overtaking | None = None
         #: Whether code outside the branches of `overtaking` has made a call since.
         self.is_passed = False
-        #: Whether a step has failed for good beside this one since. The handler is then probably in an `except`.
+        #: Whether a step has failed permanently beside this one since. The handler is then probably in an `except`.
         self.has_failed_sibling = False
         #: What `Order.seen` was when a long quiet last showed that the handler still needs this step, in this delivery.
         self.needed_at = 0
