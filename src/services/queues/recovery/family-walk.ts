@@ -12,8 +12,9 @@ import type { Job, QueueService } from "../definitions/queue-service.ts";
 import { originOf } from "../definitions/record-headers.ts";
 import { ignoreMissingJob } from "../jobs/jobs.ts";
 import { retryTagOf } from "../jobs/retry-tag.ts";
-import type { FailedCall, FailedChild } from "../workflows/children/failed-calls.ts";
-import { readFailedCalls } from "./read-failed-calls.ts";
+import type { FailedChild } from "../workflows/children/failed-calls.ts";
+import { ChildSelection, readSelected, toSelectedLists } from "./child-selection.ts";
+import { type CallsRead, readFailedCalls } from "./read-failed-calls.ts";
 
 /** Each lookup holds a job's record. */
 const CONCURRENT_LOOKUPS_MAX = 32;
@@ -25,7 +26,7 @@ export const WalkPosition = t.Object({
   /** Present if further dead letters follow the roots. It is the cursor of their list, or null for its first page. */
   letters: t.Optional(t.Union([t.String(), t.Null()])),
   /** The jobs from a root down to the current one, each with the position of the last child that has been reached. */
-  path: t.Array(t.Object({ queue: t.String(), ref: t.String(), reached: t.Integer() })),
+  path: t.Array(t.Object({ queue: t.String(), ref: t.String(), reached: t.Integer(), selection: ChildSelection })),
 });
 export type WalkPosition = Static<typeof WalkPosition>;
 
@@ -57,10 +58,17 @@ export interface Batch {
   readonly skipped: SkippedCall[];
 }
 
+/** The children from which a job can still take a result, by their positions. `children` may lack those that this request cannot reach. */
+interface AwaitedChildren {
+  readonly children: readonly FailedChild[];
+  readonly selection: ChildSelection;
+}
+
 /** A job on the path, with the children that it has yet to visit. */
 interface Visit {
   readonly member: Member;
   readonly children: Lookups<FailedChild>;
+  readonly selection: ChildSelection;
   /** Whether the job is the last on a path of jobs in the roots' queue. */
   readonly isInRootQueue: boolean;
   reached: number;
@@ -119,25 +127,28 @@ export class FamilyWalk {
 
   /** Looks at up to `jobsMax` jobs. `next` is null if none is left. Call it once. */
   async visit(jobsMax: number): Promise<Batch & { readonly next: WalkPosition | null }> {
-    await this.#restorePath();
+    await this.#restorePath(jobsMax);
     for (let count = 0; count < jobsMax; count++) {
       const parent = this.#path.at(-1);
       if (parent !== undefined) await this.#visitNextChild(parent);
       else if (!(await this.#visitNextRoot())) return { ...this.#batch, next: null };
     }
-    const path = this.#path.map(({ member: { queue, ref }, reached }) => ({ queue, ref, reached }));
+    const path = this.#path.map(({ member: { queue, ref }, reached, selection }) => ({ queue, ref, reached, selection }));
     const roots = this.#roots.remaining.map(({ ref }) => ref);
     return { ...this.#batch, next: { roots, path, ...(this.#letters !== undefined && { letters: this.#letters }) } };
   }
 
   /** The path ends early at a job that has ended since, or has gone on without the next one. */
-  async #restorePath(): Promise<void> {
-    for (const { reached, ...name } of this.start.path) {
+  async #restorePath(jobsMax: number): Promise<void> {
+    for (const { reached, selection, ...name } of this.start.path) {
       const member = await lookUpMember(this.queues, name, "replacedBy").catch(ignoreMissingJob);
       if (member === null) return;
-      const children = awaitedChildrenOf(await this.#failedCallsOf(member));
-      this.#enter(member, children, reached);
-      if (!children.some(({ position }) => position === reached)) return;
+      const job = { ref: member.ref, tag: member.death?.retryTag ?? null };
+      const wanted = { from: reached, count: jobsMax };
+      const children = member.ref === name.ref ? await readSelected(this.queues.jobs(name.queue), job, selection, wanted) : null;
+      const awaited = children === null ? awaitedChildrenOf(member, await this.#failedCallsOf(member)) : { children, selection };
+      this.#enter(member, awaited, reached);
+      if (!awaited.children.some(({ position }) => position === reached)) return;
     }
   }
 
@@ -185,24 +196,24 @@ export class FamilyWalk {
   }
 
   async #descendInto(member: Member): Promise<void> {
-    const calls = await this.#failedCallsOf(member);
-    for (const { name, queue, deadCount, hasParentGoneOn } of calls) {
+    const read = await this.#failedCallsOf(member);
+    for (const { name, queue, deadCount, hasParentGoneOn } of read.calls) {
       // The queue's own redrive counts the letters that it skips.
       if (this.isOfAllLetters && queue === this.queue) continue;
       const isListed = this.#batch.skipped.some(({ ref, call }) => ref === member.ref && call === name);
       if (hasParentGoneOn && deadCount > 0 && !isListed)
         this.#batch.skipped.push({ queue: member.queue, ref: member.ref, call: name, dead: deadCount });
     }
-    if (calls.length > 0) this.#enter(member, awaitedChildrenOf(calls), -1);
+    if (read.calls.length > 0) this.#enter(member, awaitedChildrenOf(member, read), -1);
     else this.#addToBatch(member, this.#staysInRootQueue(member));
   }
 
-  #enter(member: Member, children: readonly FailedChild[], reached: number): void {
+  #enter(member: Member, { children, selection }: AwaitedChildren, reached: number): void {
     this.#seen.set(idOf(member), member);
     const remaining = children.filter(({ position }) => position > reached);
     // A child's queue may have been deleted.
     const lookups = new Lookups(remaining, (name) => lookUpMember(this.queues, name, "duplicateOf").catch(ignoreMissingJob));
-    this.#path.push({ member, children: lookups, isInRootQueue: this.#staysInRootQueue(member), reached });
+    this.#path.push({ member, children: lookups, selection, isInRootQueue: this.#staysInRootQueue(member), reached });
   }
 
   #addToBatch(member: Member, isInRootQueue: boolean): void {
@@ -220,9 +231,9 @@ export class FamilyWalk {
     return queue === this.queue && (this.#path.at(-1)?.isInRootQueue ?? true);
   }
 
-  async #failedCallsOf({ queue, ref }: JobName): Promise<FailedCall[]> {
+  async #failedCallsOf({ queue, ref }: JobName): Promise<CallsRead> {
     if (!this.#hasStepsByQueue.has(queue)) this.#hasStepsByQueue.set(queue, await this.queues.hasSteps(queue));
-    if (this.#hasStepsByQueue.get(queue) === false) return [];
+    if (this.#hasStepsByQueue.get(queue) === false) return { calls: [], recordCount: 0 };
     return readFailedCalls(this.queues.jobs(queue), ref);
   }
 }
@@ -247,11 +258,11 @@ function deathOf(job: Job): Member["death"] {
   return { retryTag, atMs: job.deadAtMs };
 }
 
-/** Returns the children from which the parent can still take a result, by their positions. */
-function awaitedChildrenOf(calls: readonly FailedCall[]): FailedChild[] {
-  return calls
+function awaitedChildrenOf(parent: Member, { calls, recordCount }: CallsRead): AwaitedChildren {
+  const children = calls
     .flatMap(({ children, hasParentGoneOn }) => (hasParentGoneOn ? [] : children))
     .sort((left, right) => left.position - right.position);
+  return { children, selection: { recordCount, tag: parent.death?.retryTag ?? null, lists: toSelectedLists(children) } };
 }
 
 function idOf({ queue, ref }: JobName): string {

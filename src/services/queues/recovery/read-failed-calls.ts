@@ -6,17 +6,24 @@ import { fromStepRecord } from "../workflows/steps/step-format.ts";
 
 const STEP_PAGE_BYTES = 256 * KIB;
 
-export async function readFailedCalls(jobs: JobService, ref: string): Promise<FailedCall[]> {
+export interface CallsRead {
+  readonly calls: readonly FailedCall[];
+  /** The number of the job's records. */
+  readonly recordCount: number;
+}
+
+export async function readFailedCalls(jobs: JobService, ref: string): Promise<CallsRead> {
   const calls = new FailedCalls();
-  for (let from = 0; ; ) {
-    const { steps, next, more } = await jobs.listSteps(ref, from, STEP_PAGE_BYTES, { withMarks: true });
+  let recordCount = 0;
+  for (;;) {
+    const { steps, next, more } = await jobs.listSteps(ref, recordCount, STEP_PAGE_BYTES, { withMarks: true });
     for (const text of steps) calls.add(fromStepRecord({ text, timestampMs: 0 }));
+    recordCount = next;
     if (!more) break;
-    from = next;
   }
   const listed = calls.list();
   // The job's own state can only speak for a call, so most jobs need no lookup.
-  if (!listed.some(({ hasParentGoneOn }) => hasParentGoneOn)) return listed;
+  if (!listed.some(({ hasParentGoneOn }) => hasParentGoneOn)) return { calls: listed, recordCount };
   const parent = await jobs.find(ref);
-  return parent.state === "done" ? listed : calls.list(parent);
+  return { calls: parent.state === "done" ? listed : calls.list(parent), recordCount };
 }

@@ -1,6 +1,7 @@
 /** The redrive of a family in several requests. */
 import { expect, spyOn, test } from "bun:test";
 import { FamilyWalk } from "../../../../src/services/queues/recovery/family-walk.ts";
+import { FailedCalls } from "../../../../src/services/queues/workflows/children/failed-calls.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { JobRequests } from "../job-requests.ts";
 import { type Delivered, Family } from "../workflows/children/family.ts";
@@ -54,6 +55,51 @@ test("each request redrives a part, and none takes a child that has died again, 
   }
   expect(counts).toEqual([2, 3, 1]);
   expect(await family.parents.fates(parent.ref)).toEqual(["ready"]);
+});
+
+test("a parent's steps are read only once, however many parts its children take", async () => {
+  await using family = await Family.create();
+  const parent = await family.startParent();
+  const dead = [];
+  for (const name of ["first", "second"]) {
+    const refs = [];
+    for (let index = 0; index < 10; index++) {
+      refs.push(await family.sendChild(parent));
+      if (index % 4 === 1) await family.finishChild("done");
+      else {
+        await killAll(family.children);
+        dead.push(refs[index]);
+      }
+    }
+    await family.store(parent, { ...family.callOf(refs, name), seen: 0 });
+  }
+  await family.untilOpen(parent, 0);
+  await kill(family.parents, parent);
+  using _ = limitParts(3);
+  using add = spyOn(FailedCalls.prototype, "add");
+  const responses = await Array.fromAsync(parts(family, { ref: parent.ref }));
+  expect(add).toHaveBeenCalledTimes(2 + 20);
+  expect(responses.map(({ redriven }) => redriven)).toEqual([0, 2, 3, 3, 3, 3, 1]);
+  expect(await family.children.refsReceived()).toEqual(dead);
+});
+
+test("a redrive leaves the remaining children of a job that has gone on without them between two parts", async () => {
+  await using family = await Family.create();
+  const grandchildren = new JobRequests(family.cluster, family.parents.node, "grandchildren");
+  await grandchildren.call("PUT", "", {});
+  const younger = new Family(family.cluster, family.children, grandchildren);
+  const root = await family.calling();
+  const parent = await family.children.receiveOne();
+  const refs = [await younger.sendChild(parent), await younger.sendChild(parent), await younger.sendChild(parent)];
+  await younger.store(parent, younger.callOf(refs));
+  await killAll(grandchildren);
+  await younger.untilOpen(parent, 0);
+  await kill(family.parents, root);
+  using _ = limitParts(3);
+  const { next } = await family.parents.call("POST", "/family-redrive", { ref: root.ref });
+  await younger.store(parent, step("refund"));
+  await Array.fromAsync(parts(family, { cursor: next }));
+  expect(await grandchildren.fates(...refs)).toEqual(["ready", "dead", "dead"]);
 });
 
 test("a descendant in the queue of the letters is redriven before its parent in another queue", async () => {

@@ -33,7 +33,7 @@ export const listUnfinishedCalls = routeOf(FAMILY)({
   },
   async handle(call) {
     const { child } = call.query();
-    const all = await readFailedCalls(jobsOf(call), call.params.ref);
+    const { calls: all } = await readFailedCalls(jobsOf(call), call.params.ref);
     const wanted = all.filter(({ children }) => child === undefined || children.some(({ ref }) => ref === child));
     return { calls: wanted.map(({ name, hasEnded, hasParentGoneOn }) => ({ name, failed: hasEnded, final: hasParentGoneOn })) };
   },

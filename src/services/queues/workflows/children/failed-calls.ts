@@ -10,6 +10,7 @@
  * The records cannot tell a race from branches that all matter. But a parent that has died of a child's death was still waiting for it.
  */
 import { CallDependents, callOfRound } from "../../../../wire/call-dependents.ts";
+import { CALL_CHILDREN_MAX } from "../../../../wire/jobs.ts";
 import type { Job } from "../../definitions/queue-service.ts";
 import { callOfPartial, parseCall, parseEndedStep } from "../steps/call-format.ts";
 import type { StoredStep } from "../steps/step-format.ts";
@@ -17,8 +18,18 @@ import type { StoredStep } from "../steps/step-format.ts";
 export interface FailedChild {
   readonly queue: string;
   readonly ref: string;
-  /** Orders the children of all calls. It stays the same when the job stores further records. */
+  /** Orders the children of all calls. It stays the same when the job stores further records. See `positionOf`. */
   readonly position: number;
+}
+
+/** Returns the position of a child that is first listed at this index of the record at this offset. */
+export function positionOf(offset: number, index: number): number {
+  return offset * CALL_CHILDREN_MAX + index;
+}
+
+/** The reverse of `positionOf`. */
+export function listingOf(position: number): { readonly offset: number; readonly index: number } {
+  return { offset: Math.floor(position / CALL_CHILDREN_MAX), index: position % CALL_CHILDREN_MAX };
 }
 
 export interface FailedCall {
@@ -59,7 +70,6 @@ export class FailedCalls {
   readonly #endedWaits = new Set<string>();
   readonly #dependents = new CallDependents();
   #nextOffset = 0;
-  #nextPosition = 0;
   /** The offsets at which sleeps and waits have ended. */
   readonly #wakeOffsets: number[] = [];
   /** The highest `seen` of any operation. */
@@ -90,7 +100,7 @@ export class FailedCalls {
   #addOperation(step: StoredStep, offset: number): void {
     // The workers of 0.6.0 stored no marks.
     const seen = step.seen ?? (this.#wakeOffsets.at(-1) ?? -1) + 1;
-    if (step.type === "call") this.#addList(step, seen);
+    if (step.type === "call") this.#addList(step, offset, seen);
     // A round only continues an earlier call.
     if (step.type === "call" && callOfRound(step.name) !== null) return;
     this.#seenMax = Math.max(this.#seenMax, seen);
@@ -104,7 +114,7 @@ export class FailedCalls {
     if (this.#startedWaits.has(name) && this.#endedWaits.has(name)) this.#wakeOffsets.push(offset);
   }
 
-  #addList(step: StoredStep, seen: number): void {
+  #addList(step: StoredStep, offset: number, seen: number): void {
     if (this.#listsByRecordName.has(step.name)) return;
     const { queue, refs } = parseCall(step);
     const name = callOfPartial(step.name) ?? callOfRound(step.name) ?? step.name;
@@ -114,7 +124,9 @@ export class FailedCalls {
     if (name === step.name || step.seen !== undefined) call.seen = seen;
     // The whole list replaces the partial ones.
     if (name === step.name) call.children.clear();
-    for (const ref of refs) call.children.set(ref, { position: call.children.get(ref)?.position ?? this.#nextPosition++, isDead: false });
+    for (const [index, ref] of refs.entries()) {
+      call.children.set(ref, { position: call.children.get(ref)?.position ?? positionOf(offset, index), isDead: false });
+    }
   }
 
   #addEnd(step: StoredStep, offset: number): void {
