@@ -75,6 +75,26 @@ test("large delayed jobs become entries without their bodies, and are delivered 
   expect((await records.load([positions[0]], 1)).get(positions[0]).body).toHaveLength(2_000_000);
 });
 
+test.each([
+  ["small records share one read", 10, [0]],
+  ["large records are read one by one", 2_000_000, [0, 1, 2]],
+])("lookups of %s", async (_, sizeBytes, expectedReads) => {
+  const body = new Uint8Array(sizeBytes);
+  const reads = [];
+  const readRange = async (_, from, to) => {
+    reads.push(from);
+    const next = sizeBytes > 10 ? from + 1 : to;
+    return {
+      records: [0, 2].filter((offset) => offset >= from && offset < next).map((offset) => ({ offset, key: null, headers: [], body })),
+      next,
+    };
+  };
+  const records = new Records({ readRange }, budgetOf(100_000_000).budget, new AbortController().signal);
+  const found = await Promise.all([2, 0, 1].map((offset) => records.loadOne({ streamId: 1, offset })));
+  expect(found.map((record) => record?.offset ?? null)).toEqual([2, 0, null]);
+  expect(reads).toEqual(expectedReads);
+});
+
 test("a store that hangs for long gets only a few budgets of reads, and small reads do not wait for large ones", async () => {
   const { clock, reserve, holders } = budgetOf(4_000_000);
   for (let name = 0; name < 20; name++) await reserve(name, 3_000_000);
