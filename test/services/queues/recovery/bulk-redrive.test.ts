@@ -3,6 +3,7 @@ import { expect, spyOn, test } from "bun:test";
 import { Intake } from "../../../../src/services/queues/core/intake/intake.ts";
 import { PAGE_RECORDS } from "../../../../src/services/queues/dead-letters/reader.ts";
 import { OffsetOverrides } from "../../../../src/services/queues/state/entries/offset-overrides.ts";
+import { FailedCalls } from "../../../../src/services/queues/workflows/children/failed-calls.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../../src/wire/queue-settings.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HOUR_MS } from "../../payloads/payload-cluster.ts";
@@ -41,6 +42,20 @@ test.each([
   expect(await family.children.fates(parent.child)).toEqual(["dead"]);
   await family.children.call("POST", `/messages/${parent.child}/retry`);
   expect(await family.children.fates(parent.child)).toEqual(["ready"]);
+});
+
+test("further questions about a parent's children read its steps again only once it has changed", async () => {
+  await using family = await Family.create();
+  const parent = await withDeadChild(family);
+  const ask = async () => (await family.children.call("POST", "/abandoned", { refs: [parent.child] })).refs;
+  using add = spyOn(FailedCalls.prototype, "add");
+  expect([await ask(), await ask()]).toEqual([[parent.child], [parent.child]]);
+  expect(add).toHaveBeenCalledTimes(2);
+  await family.sleep(parent);
+  expect(await ask()).toEqual([]);
+  await family.parents.call("POST", `/messages/${parent.ref}/retry`);
+  await refund(family, { ...parent, ...(await family.parents.receiveOne()) });
+  expect(await ask()).toEqual([parent.child]);
 });
 
 test.each([

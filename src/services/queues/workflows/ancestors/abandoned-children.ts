@@ -39,11 +39,31 @@ interface Question {
   readonly child: ChildOfParent;
 }
 
+/** What a parent's steps say about its children that have given it no result. */
+interface ParentCalls {
+  readonly calls: readonly { readonly queue: string; readonly isOver: boolean }[];
+  readonly isOverByChild: ReadonlyMap<string, boolean>;
+}
+
+interface KeptCalls extends ParentCalls {
+  /** Names the parent, and changes with everything that the calls depend on. */
+  readonly version: string;
+  readonly recordCount: number;
+}
+
 export class AbandonedChildren {
+  /** Those of the largest parent that was read lately. A redrive asks about its children page by page, and each page would read all its steps. */
+  #keptCalls: KeptCalls | null = null;
+
   constructor(
     private readonly context: QueueContext,
     private readonly deps: AbandonedChildrenDeps,
   ) {}
+
+  /** Frees the memory of an earlier redrive. */
+  keepUp(): void {
+    this.#keptCalls = null;
+  }
 
   /** Tells for each job of this queue whether it is abandoned. Throws if the queue of a parent is unavailable. */
   async check(jobs: readonly SentJob[], generation = 1): Promise<boolean[]> {
@@ -114,18 +134,11 @@ export class AbandonedChildren {
     const latest = this.context.state.reruns.latestOf(first);
     const found = await jobs.findJobOrCopy(latest).catch(ignoreMissingJob);
     if (found === null || (found.job.deadAtMs !== undefined && (await letters.statusOf(found)) === "finished")) return null;
-    const failedCalls = new FailedCalls();
     const stream = streams.nameOf(latest);
-    await streams.withLock(stream, async () => {
-      for await (const [, step] of streams.readAll(stream)) failedCalls.add(step);
-    });
-    // A running parent that has got a call's failure may be acting on it now.
-    const isRunning = found.job.state === "leased";
-    const calls = failedCalls.list(found.job).map((call) => ({ ...call, isOver: call.hasParentGoneOn || (isRunning && call.hasEnded) }));
-    const callsByRef = new Map(calls.flatMap((call) => call.children.map(({ ref }) => [ref, call])));
+    const { calls, isOverByChild } = await streams.withLock(stream, () => this.#readCalls(stream, found.job));
     const wants = ({ queue, refs }: ChildOfParent): boolean => {
-      const listing = refs.map((ref) => callsByRef.get(ref)).find((call) => call !== undefined);
-      if (listing !== undefined) return !listing.isOver;
+      const isListedAsOver = refs.map((ref) => isOverByChild.get(ref)).find((isOver) => isOver !== undefined);
+      if (isListedAsOver !== undefined) return !isListedAsOver;
       // The child belongs to a call that the rerun has dropped.
       if (!isSameOrigin(latest, first)) return false;
       // Its call is not stored yet, or lists a duplicate of it.
@@ -133,6 +146,25 @@ export class AbandonedChildren {
       return ofQueue.length === 0 || ofQueue.some(({ isOver }) => !isOver);
     };
     return { job: withoutBody(found.job), wants };
+  }
+
+  /** Runs under the lock of the parent's steps. */
+  async #readCalls(stream: string, parent: Job): Promise<ParentCalls> {
+    const { streams } = this.deps;
+    const recordCount = await streams.tailOf(stream);
+    const version = JSON.stringify([stream, recordCount, parent.state, parent.failedStep, parent.error]);
+    if (this.#keptCalls?.version === version) return this.#keptCalls;
+    const failedCalls = new FailedCalls();
+    for await (const [, step] of streams.readAll(stream)) failedCalls.add(step);
+    const isOverByChild = new Map<string, boolean>();
+    const calls = failedCalls.list(parent).map(({ queue, children, hasParentGoneOn, hasEnded }) => {
+      // A running parent that has got a call's failure may be acting on it now.
+      const isOver = hasParentGoneOn || (parent.state === "leased" && hasEnded);
+      for (const { ref } of children) isOverByChild.set(ref, isOver);
+      return { queue, isOver };
+    });
+    if (recordCount >= (this.#keptCalls?.recordCount ?? 0)) this.#keptCalls = { version, recordCount, calls, isOverByChild };
+    return { calls, isOverByChild };
   }
 }
 
