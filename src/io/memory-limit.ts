@@ -3,10 +3,9 @@
  * machine's memory. The runtime's own figure ignores ancestors, such as a systemd slice or a Kubernetes pod.
  */
 
-import { readFileSync } from "node:fs";
 import { totalmem } from "node:os";
-import { posix } from "node:path";
 import { KIB } from "../lib/units.ts";
+import { directoriesOf, type Hierarchy, type ReadText, readText, VERSION_2_HIERARCHY, version1Hierarchy } from "./control-groups.ts";
 
 export interface MemoryLimit {
   readonly bytes: number;
@@ -16,13 +15,7 @@ export interface MemoryLimit {
   readonly found?: MemoryLimit | undefined;
 }
 
-/** Returns a file's text, or null if it cannot be read. */
-export type ReadText = (path: string) => string | null;
-
-interface CgroupVersion {
-  /** Whether a line of `/proc/self/cgroup` with these controllers names the group that limits memory. */
-  isGroup(controllers: string): boolean;
-  isMount(type: string, options: string): boolean;
+interface CgroupVersion extends Hierarchy {
   /** The files of a group that can have a limit, each with a pattern that captures it. */
   readonly limits: Readonly<Record<string, RegExp>>;
 }
@@ -31,8 +24,7 @@ interface CgroupVersion {
 const NUMBER = /^(\d+)$/m;
 
 const VERSION_1: CgroupVersion = {
-  isGroup: (controllers) => controllers.split(",").includes("memory"),
-  isMount: (type, options) => type === "cgroup" && options.split(",").includes("memory"),
+  ...version1Hierarchy("memory"),
   // The statistics include the limits of ancestors that a container cannot see.
   limits: { "memory.limit_in_bytes": NUMBER, "memory.stat": /^hierarchical_memory_limit (\d+)$/m },
 };
@@ -43,8 +35,7 @@ const VERSION_1_WITH_SWAP: CgroupVersion = {
 };
 
 const VERSION_2: CgroupVersion = {
-  isGroup: (controllers) => controllers === "",
-  isMount: (type) => type === "cgroup2",
+  ...VERSION_2_HIERARCHY,
   // Above `memory.high` the kernel does not kill a process, but slows it so much that it would miss its heartbeats.
   limits: { "memory.max": NUMBER, "memory.high": NUMBER },
 };
@@ -95,47 +86,4 @@ function limitsOf(version: CgroupVersion, read: ReadText): GroupLimit[] {
     }
   }
   return limits;
-}
-
-/** Returns the directories from the topmost visible group down to that of this process. */
-function directoriesOf(version: CgroupVersion, read: ReadText): string[] {
-  const group = groupOf(version, read);
-  if (group === null) return [];
-  for (const line of linesOf(read("/proc/self/mountinfo"))) {
-    const [mount = "", fileSystem = ""] = line.split(" - ");
-    const [type = "", , options = ""] = fileSystem.split(" ");
-    if (!version.isMount(type, options)) continue;
-    // Without a cgroup namespace, a container sees the full path of its group, but only that group is mounted.
-    const [root = "/", mountPoint = ""] = mount.split(" ").slice(3).map(unescapeMountField);
-    const names = posix.relative(root, group).split("/").filter(Boolean);
-    if (names[0] === "..") continue;
-    return [mountPoint, ...names.map((_, at) => posix.join(mountPoint, ...names.slice(0, at + 1)))];
-  }
-  return [];
-}
-
-function groupOf(version: CgroupVersion, read: ReadText): string | null {
-  for (const line of linesOf(read("/proc/self/cgroup"))) {
-    const match = /^\d+:(?<controllers>[^:]*):(?<path>\/.*)$/.exec(line)?.groups;
-    if (match !== undefined && version.isGroup(match.controllers ?? "")) return match.path ?? null;
-  }
-  return null;
-}
-
-/** The kernel writes spaces and backslashes in these fields as octal escapes. The names of systemd's units often have a backslash. */
-function unescapeMountField(field: string): string {
-  return field.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
-}
-
-function linesOf(text: string | null): string[] {
-  return text?.split("\n") ?? [];
-}
-
-export function readText(path: string): string | null {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    // Other systems have none of these files, and the root group has no limits.
-    return null;
-  }
 }

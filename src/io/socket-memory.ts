@@ -2,7 +2,8 @@
  * Watches the memory that the kernel holds for this process's sockets. Version 2 of control groups counts it against the limit, as in
  * Docker and Kubernetes. A connection that is not read has about 128 KiB there, so 2,000 of them get a node of 256 MiB killed.
  */
-import { lowestVersion2Limit, type ReadText, readText } from "./memory-limit.ts";
+import { type ReadText, readText } from "./control-groups.ts";
+import { lowestVersion2Limit } from "./memory-limit.ts";
 
 /** Sockets may always have this share of the limit. */
 const SOCKET_SHARE_MIN = 1 / 4;

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { enforcedBytesOf, type ReadText, readMemoryLimit } from "../../src/io/memory-limit.ts";
+import type { ReadText } from "../../src/io/control-groups.ts";
+import { enforcedBytesOf, readMemoryLimit } from "../../src/io/memory-limit.ts";
 import { MIB } from "../../src/lib/units.ts";
 
 const MACHINE_BYTES = 8192 * MIB;

@@ -1,6 +1,6 @@
 /**
  * The traffic report in a heartbeat: a node's append rates, in total and for its busiest streams. Its JSON form is
- * `{"total": [records, bytes], "streams": [[stream id, records, bytes], ...]}`, all per second.
+ * `{"total": [records, bytes], "streams": [[stream id, records, bytes], ...], "saturation": 0.5}`. Records and bytes are per second.
  */
 
 /** Maximum number of streams in a report. */
@@ -23,6 +23,8 @@ export interface StreamRates extends AppendRates {
 export interface TrafficReport extends AppendRates {
   /** Busiest first. A stream that moved or was deleted stays listed until its appends leave the window. */
   readonly streams: readonly StreamRates[];
+  /** How busy the node was during the same window, from 0 to 1 (`domain/saturation.ts`). Absent if the node does not measure it. */
+  readonly saturation?: number | undefined;
 }
 
 /** Combines records and bytes into one number, in records, by which streams and nodes are compared. */
@@ -44,10 +46,10 @@ export function encodeTraffic(report: TrafficReport, takenBytes = 0): object {
     if (bytes > TRAFFIC_STREAMS_BYTES_MAX) break;
     streams.push(row);
   }
-  return { total: [report.recordsPerSec, report.bytesPerSec], streams };
+  return { total: [report.recordsPerSec, report.bytesPerSec], streams, saturation: report.saturation };
 }
 
-/** Returns null if the report is missing or any part of it is malformed. Extra members and columns are ignored. */
+/** Returns null if the report is missing or any of its rates is malformed. Extra members and columns are ignored. */
 export function decodeTraffic(value: unknown): TrafficReport | null {
   if (typeof value !== "object" || value === null || !("total" in value) || !("streams" in value)) return null;
   if (!Array.isArray(value.total) || !Array.isArray(value.streams)) return null;
@@ -59,7 +61,8 @@ export function decodeTraffic(value: unknown): TrafficReport | null {
     if (rates === null) return null;
     streams.push({ streamId: row[0], ...rates });
   }
-  return { ...total, streams };
+  const saturation = "saturation" in value ? value.saturation : undefined;
+  return { ...total, streams, ...(isRate(saturation) && saturation <= 1 && { saturation }) };
 }
 
 function toRates(recordsPerSec: unknown, bytesPerSec: unknown): AppendRates | null {

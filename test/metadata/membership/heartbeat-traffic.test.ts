@@ -53,12 +53,22 @@ test("the largest payload fits in a heartbeat, and keeps the busiest streams", (
   const probes = { isStoreFailing: false, storeWriteCount: most };
   const peers = Array.from({ length: REPORTED_CONTACTS_MAX }, () => `-2147483648@${most}`);
   const contacts = { isReachable: false, reached: peers, failed: peers };
-  const text = encodeLoad({ ...load, ...probes, kafka, traffic: { ...rates, streams } }, { index: most, hash: "f".repeat(128) });
+  const text = encodeLoad(
+    { ...load, ...probes, kafka, traffic: { ...rates, streams, saturation: 0.99 } },
+    { index: most, hash: "f".repeat(128) },
+  );
   expect(text.length).toBeLessThanOrEqual(HEARTBEAT_LOAD_BYTES_MAX);
   expect(decodeLoad(text).traffic?.streams.slice(0, 64)).toEqual(streams.slice(0, 64));
   const withContacts = encodeLoad(
-    { ...load, ...probes, kafka, contacts, traffic: { ...rates, streams } },
+    { ...load, ...probes, kafka, contacts, traffic: { ...rates, streams, saturation: 0.99 } },
     { index: most, hash: "f".repeat(128) },
   );
   expect(withContacts.length).toBeLessThanOrEqual(HEARTBEAT_LOAD_BYTES_MAX);
+});
+
+test("the saturation travels in the report, and a malformed one is unknown without affecting the rates", () => {
+  const traffic = { recordsPerSec: 1, bytesPerSec: 2, streams: [] };
+  const decoded = (saturation: number) => decodeLoad(encodeLoad({ ...LOAD, traffic: { ...traffic, saturation } }, null)).traffic;
+  expect([0, 0.85].map((saturation) => decoded(saturation)?.saturation)).toEqual([0, 0.85]);
+  expect([-1, 1.5, Number.NaN].map(decoded)).toStrictEqual([traffic, traffic, traffic]);
 });

@@ -2,6 +2,7 @@
 
 import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { type MemoryPressure, NO_MEMORY_PRESSURE } from "../../../src/domain/memory/memory-level.ts";
+import type { CpuMeter } from "../../../src/domain/saturation.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
@@ -34,6 +35,8 @@ export class NodeGroup {
   log = silentLog;
   /** By node id. Applies to nodes opened from now on. */
   readonly memories = new Map<number, MemoryPressure>();
+  /** By node id. Applies to nodes opened from now on. */
+  readonly cpus = new Map<number, CpuMeter>();
   /** Whether messages from one node to another fail, as at a firewall. */
   isBlocked: (fromNodeId: number, toNodeId: number) => boolean = () => false;
   readonly #reachable = new Map<number, NodeCore>();
@@ -76,6 +79,7 @@ export class NodeGroup {
         settings: coreSettings({ nodeId, ...changes }),
         incarnationLock,
         memoryPressure: this.memories.get(nodeId) ?? NO_MEMORY_PRESSURE,
+        cpu: this.cpus.get(nodeId),
         peers: {
           send: ({ node }, message, signal) => {
             const receiver = this.isBlocked(nodeId, node.nodeId) ? undefined : this.#reachable.get(node.nodeId);

@@ -178,6 +178,7 @@ function coreStats(core: NodeCore): CoreStats {
     payloadSweeps: sweeper.stats,
     reshapes: core.topics.worker.stats,
     appendRates: core.traffic,
+    saturation: core.traffic.saturation ?? null,
     balance: core.balancer.stats,
     disks: core.space.stats,
     engine: engine.stats,

@@ -509,6 +509,11 @@ const PROCESS: readonly MetricDefinition[] = [
     "How late a timer fired, measured ten times a second",
     ({ eventLoopDelays }) => eventLoopDelays,
   ),
+  coreGauge(
+    "pico_saturation_ratio",
+    "How much of its CPU capacity this node used in the last ten seconds, from 0 to 1. Time spent throttled or waiting for a CPU counts as used",
+    ({ saturation }) => saturation,
+  ),
   gauge("process_resident_memory_bytes", "Resident memory", ({ residentBytes }) => residentBytes),
   gauge(
     "pico_memory_limit_bytes",

@@ -72,6 +72,8 @@ export interface CoreStats {
   readonly reshapes: Readonly<ReshapeStats>;
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;
+  /** Null if it is not measured. */
+  readonly saturation: number | null;
   readonly balance: Readonly<BalanceStats>;
   /** One for each file system that the node writes to. */
   readonly disks: readonly DiskStats[];

@@ -10,6 +10,8 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
+import { effectiveSlots } from "../../ownership/balance/balance-node.ts";
+import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import { type PlanMemory, planReshapes } from "./reshape-plan.ts";
 
 /** Time between two rounds. Reports change about as often. */
@@ -19,6 +21,7 @@ export interface AutoscalerDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams">;
   /** Whether this node holds the lease and is serving. */
   readonly isAllowed: () => boolean;
   /** Returns a live node's current traffic report, or null if it has none. */
@@ -50,7 +53,7 @@ export class Autoscaler {
       this.#memory = null;
       return;
     }
-    const input = { view, reports: this.#reports(), nowMs: metadata.databaseNowMs(), isHeld: isGcHeld(metadata) };
+    const input = { view, reports: this.#reports(), takers: this.#takers(), nowMs: metadata.databaseNowMs(), isHeld: isGcHeld(metadata) };
     const { commands, memory } = planReshapes(input, this.#memory);
     this.#memory = memory;
     await Promise.all(commands.map((command) => metadata.proposeUnderLease(command).outcome));
@@ -64,5 +67,13 @@ export class Autoscaler {
       reports.set(name.nodeId, state === "live" && !reports.has(name.nodeId) ? trafficOf(name) : null);
     }
     return reports;
+  }
+
+  #takers(): number[] {
+    const { metadata, liveness } = this.deps;
+    const slotsOf = effectiveSlots(metadata.view);
+    return [...metadata.view.unendedRegistrations()]
+      .filter(({ name, state }) => state === "live" && slotsOf(name.nodeId) > 0 && liveness.takesStreams(name))
+      .map(({ name }) => name.nodeId);
   }
 }

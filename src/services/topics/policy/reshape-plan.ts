@@ -9,6 +9,7 @@ import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { RESHAPE_TIMEOUT_MS } from "../service/manual-reshape.ts";
+import { hasSpareCapacity, ownerLoadOf } from "./saturation.ts";
 import { combineLoad, isBelow, loadBoundsOf, NO_LOAD, type ReportedLoad, scaleRates } from "./segment-load.ts";
 import { mergeLimitOf } from "./thresholds.ts";
 import { planTopic, type Segment, type Step, type TopicPlan, type TopicWatch } from "./topic-plan.ts";
@@ -24,6 +25,8 @@ export interface PlanInput {
   readonly view: Pick<View, "topics" | "streamById" | "ownerOf">;
   /** Every node that may own streams, by id, with null if its report is missing or stale. */
   readonly reports: ReadonlyMap<number, TrafficReport | null>;
+  /** The ids of the nodes to which the balancer may move streams. */
+  readonly takers: readonly number[];
   /** Database time. */
   readonly nowMs: number;
   /** During a GC hold the load is still watched, but nothing is requested. */
@@ -75,13 +78,18 @@ export function planReshapes(input: PlanInput, memory: PlanMemory | null): Resha
   return { commands: allowed.map((step) => commandOf(step, nowMs)), memory: { atMs: nowMs, topics } };
 }
 
-function visit({ view, nowMs }: PlanInput, load: ReportedLoad, topic: TopicEntry, scaling: Scaling, watch: TopicWatch | null): TopicPlan {
+function visit(input: PlanInput, load: ReportedLoad, topic: TopicEntry, scaling: Scaling, watch: TopicWatch | null): TopicPlan {
+  const { view, reports, takers, nowMs } = input;
   const toSegment = (entry: SegmentEntry): Segment => {
     const ageMs = ageOf(entry.createdAtMs, nowMs);
     const ownerId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
-    return { entry, ageMs, skipAgeMs: ageOf(entry.segment.skippedAtMs, nowMs), ...loadBoundsOf(load, entry.streamId, ownerId, ageMs) };
+    const bounds = loadBoundsOf(load, entry.streamId, ownerId, ageMs);
+    const owner = ownerLoadOf(ownerId, reports, bounds.low);
+    return { entry, ageMs, skipAgeMs: ageOf(entry.segment.skippedAtMs, nowMs), owner, ...bounds };
   };
-  return planTopic({ topic, scaling, segments: view.topics.activeOf(topic).map(toSegment) }, watch, nowMs);
+  const segments = view.topics.activeOf(topic).map(toSegment);
+  const hasSpareNode = takers.some((nodeId) => hasSpareCapacity(reports.get(nodeId) ?? null));
+  return planTopic({ topic, scaling, segments, hasSpareNode }, watch, nowMs);
 }
 
 /** A time in the future was taken before the database's clock was set back. It counts as long ago, so that no cooldown hangs on it. */

@@ -10,8 +10,9 @@ import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { isMainLoadOfSaturatedNode, mergeRisksSaturation, type OwnerLoad } from "./saturation.ts";
 import { addRates, isBelow, isKnown, type LoadBounds, NO_LOAD, REPORT_LAG_MS, scaleRates } from "./segment-load.ts";
-import { AT_MAXIMUM, heatOf, mergeLimitOf, mergeReason, splitReason } from "./thresholds.ts";
+import { AT_MAXIMUM, heatOf, mergeLimitOf, mergeReason, saturationReason, splitReason } from "./thresholds.ts";
 
 /** No reshape of a segment is requested sooner than this after a skipped one. */
 const BACKOFF_MS_MIN = 5000;
@@ -26,6 +27,7 @@ export interface Segment extends LoadBounds {
   /** Time since the segment's creation, and since its last skipped reshape. The latter is infinite if there was none. */
   readonly ageMs: number;
   readonly skipAgeMs: number;
+  readonly owner: OwnerLoad;
 }
 
 export interface ElasticTopic {
@@ -33,6 +35,8 @@ export interface ElasticTopic {
   readonly scaling: Scaling;
   /** The active segments, in range order. */
   readonly segments: readonly Segment[];
+  /** Whether some node could take load off a saturated one. */
+  readonly hasSpareNode: boolean;
 }
 
 /** What earlier rounds saw of a topic's load. */
@@ -40,6 +44,8 @@ export interface TopicWatch {
   readonly sinceMs: number;
   /** Since when each hot segment has been above the split threshold, by stream id. */
   readonly hotSinceMs: ReadonlyMap<number, number>;
+  /** Since when each segment has been a main load of a saturated node, by stream id. */
+  readonly saturatedSinceMs: ReadonlyMap<number, number>;
   /** When two neighbours were last not known to be quiet, by the stream id of the lower one. */
   readonly busyAtMs: ReadonlyMap<number, number>;
 }
@@ -60,6 +66,13 @@ export interface TopicPlan {
   readonly dueAtMs: number;
 }
 
+/** A segment whose load calls for a split. */
+interface Overload {
+  readonly segment: Segment;
+  readonly forMs: number;
+  readonly reason: string;
+}
+
 interface Pair {
   readonly members: readonly [Segment, Segment];
   readonly combined: AppendRates;
@@ -76,7 +89,7 @@ export function planTopic(elastic: ElasticTopic, before: TopicWatch | null, nowM
   if (segments.length < scaling.minSegments) return { steps: splitsToMinimum(elastic), watch, dueAtMs: nowMs };
   const pairs = pairsOf(elastic, watch, nowMs);
   if (segments.length > scaling.maxSegments) return { steps: mergesToMaximum(elastic, pairs), watch, dueAtMs: nowMs };
-  const due = pairs.filter(({ waitMs, combined }) => waitMs <= 0 && isBelow(combined, limit));
+  const due = pairs.filter(({ waitMs, members }) => waitMs <= 0 && areQuiet(members, limit, scaling));
   const merges = pickPairs(due, scaling, segments.length - pendingCount(segments, 2) - scaling.minSegments).map((pair) =>
     stepOf("merge", pair.members, mergeReason(pair.combined, limit, pair.quietForMs)),
   );
@@ -86,34 +99,46 @@ export function planTopic(elastic: ElasticTopic, before: TopicWatch | null, nowM
 
 function observe({ scaling, segments }: ElasticTopic, limit: AppendRates, before: TopicWatch | null, nowMs: number): TopicWatch {
   const hotSinceMs = new Map<number, number>();
+  const saturatedSinceMs = new Map<number, number>();
   const busyAtMs = new Map<number, number>();
-  for (const [at, { entry, low, high }] of segments.entries()) {
-    const { streamId } = entry;
-    if (heatOf(low, scaling) > 1) hotSinceMs.set(streamId, before?.hotSinceMs.get(streamId) ?? nowMs);
+  for (const [at, segment] of segments.entries()) {
+    const { streamId } = segment.entry;
+    if (heatOf(segment.low, scaling) > 1) hotSinceMs.set(streamId, before?.hotSinceMs.get(streamId) ?? nowMs);
+    if (isMainLoadOfSaturatedNode(segment, scaling)) saturatedSinceMs.set(streamId, before?.saturatedSinceMs.get(streamId) ?? nowMs);
     const next = segments[at + 1];
-    const busyMs = next === undefined || isBelow(addRates(high, next.high), limit) ? before?.busyAtMs.get(streamId) : nowMs;
+    const busyMs = next === undefined || areQuiet([segment, next], limit, scaling) ? before?.busyAtMs.get(streamId) : nowMs;
     if (busyMs !== undefined) busyAtMs.set(streamId, busyMs);
   }
-  return { sinceMs: before?.sinceMs ?? nowMs, hotSinceMs, busyAtMs };
+  return { sinceMs: before?.sinceMs ?? nowMs, hotSinceMs, saturatedSinceMs, busyAtMs };
+}
+
+function areQuiet([lower, upper]: Pair["members"], limit: AppendRates, scaling: Scaling): boolean {
+  return isBelow(addRates(lower.high, upper.high), limit) && !mergeRisksSaturation(lower, upper, scaling);
 }
 
 /** The hottest segments come first. At the maximum, one note stands for all of them, or they would displace every other decision. */
-function splitsByLoad({ topic, scaling, segments }: ElasticTopic, watch: TopicWatch, nowMs: number): Step[] {
-  const hotForMs = ({ entry }: Segment) => nowMs - (watch.hotSinceMs.get(entry.streamId) ?? Number.POSITIVE_INFINITY);
-  const hot = hottestFirst(
-    segments.filter((segment) => isFree(segment) && hotForMs(segment) >= scaling.splitAfterMs),
-    scaling,
-  );
-  const reasonOf = (segment: Segment) => splitReason(segment.low, scaling, hotForMs(segment));
-  const isBackingOff = (segment: Segment) => segment.skipAgeMs < splitBackoffMs(scaling, hotForMs(segment) - segment.skipAgeMs);
+function splitsByLoad(elastic: ElasticTopic, watch: TopicWatch, nowMs: number): Step[] {
+  const { topic, scaling, segments } = elastic;
+  const overloads = hottestFirst(segments.filter(isFree), scaling).flatMap((segment) => overloadOf(elastic, segment, watch, nowMs) ?? []);
+  const isBackingOff = ({ segment, forMs }: Overload) => segment.skipAgeMs < splitBackoffMs(scaling, forMs - segment.skipAgeMs);
   if (segments.length === scaling.maxSegments) {
-    const noted = hot.some(isBackingOff) ? [] : hot.slice(0, 1);
-    return noted.map((segment) => stepOf("note", [segment], `${AT_MAXIMUM} (${scaling.maxSegments}): ${reasonOf(segment)}`));
+    const noted = overloads.some(isBackingOff) ? [] : overloads.slice(0, 1);
+    return noted.map(({ segment, reason }) => stepOf("note", [segment], `${AT_MAXIMUM} (${scaling.maxSegments}): ${reason}`));
   }
-  return hot
-    .filter((segment) => !isBackingOff(segment) || !wasSplitSkipped(topic, segment))
+  return overloads
+    .filter((overload) => !isBackingOff(overload) || !wasSplitSkipped(topic, overload.segment))
     .slice(0, Math.max(0, scaling.maxSegments - segments.length - pendingCount(segments, 1)))
-    .map((segment) => stepOf("split", [segment], reasonOf(segment)));
+    .map(({ segment, reason }) => stepOf("split", [segment], reason));
+}
+
+/** Saturation is watched even while no node has spare capacity, so that the segment splits as soon as a node is added. */
+function overloadOf({ scaling, hasSpareNode }: ElasticTopic, segment: Segment, watch: TopicWatch, nowMs: number): Overload | null {
+  const { entry, low, owner } = segment;
+  const hotForMs = nowMs - (watch.hotSinceMs.get(entry.streamId) ?? Number.POSITIVE_INFINITY);
+  if (hotForMs >= scaling.splitAfterMs) return { segment, forMs: hotForMs, reason: splitReason(low, scaling, hotForMs) };
+  const saturatedForMs = nowMs - (watch.saturatedSinceMs.get(entry.streamId) ?? Number.POSITIVE_INFINITY);
+  if (!hasSpareNode || saturatedForMs < scaling.splitAfterMs) return null;
+  return { segment, forMs: saturatedForMs, reason: saturationReason(low, owner, saturatedForMs) };
 }
 
 function splitBackoffMs({ splitAfterMs }: Scaling, hotAtSkipMs: number): number {

@@ -23,12 +23,12 @@ test(
   "a hot key is reported instead of split, and a higher minimum is reached in spite of it",
   async () => {
     using loaded = await LoadedTopic.start(1, QUICK);
-    await loaded.run(30, 300, "celebrity");
+    await loaded.run(30, 300, () => "celebrity");
     expect(loaded.active).toHaveLength(1);
     expect(loaded.topic.decisions.length).toBeWithin(2, 5);
     expect(loaded.topic.decisions[0]?.reason).toStartWith("hot key");
     await loaded.configure({ minSegments: 3 });
-    await loaded.run(10, 300, "celebrity");
+    await loaded.run(10, 300, () => "celebrity");
     expect(loaded.active).toHaveLength(3);
   },
   TEST_MS,

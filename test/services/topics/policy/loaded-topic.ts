@@ -12,17 +12,39 @@ import { NodeGroup, ownerOf } from "../../ownership/node-group.ts";
 
 const NAME = "/orders";
 
+export interface LoadModel {
+  /** The records a second that saturate a node. */
+  readonly nodeCapacity: number;
+  /** Each appended record is metered as this many, so that a flood costs the test little. */
+  readonly recordsPerSample: number;
+  /** The clients send batches with all keys, so the busiest node slows the appends to every node. */
+  readonly isCoupled: boolean;
+}
+
+const AMPLE_NODES: LoadModel = { nodeCapacity: Number.POSITIVE_INFINITY, recordsPerSample: 1, isCoupled: false };
+
 export class LoadedTopic {
   readonly group = new NodeGroup();
+  /** How long each node has been busy, by node id. */
+  readonly #busyMs = new Map<number, number>();
   #keyCount = 0;
 
-  static async start(nodeCount: number, scaling: Partial<Scaling>): Promise<LoadedTopic> {
-    const loaded = new LoadedTopic();
-    for (let nodeId = 1; nodeId <= nodeCount; nodeId++) await loaded.group.start(nodeId);
+  constructor(private readonly model: LoadModel) {}
+
+  static async start(nodeCount: number, scaling: Partial<Scaling>, model = AMPLE_NODES): Promise<LoadedTopic> {
+    const loaded = new LoadedTopic(model);
+    for (let count = 0; count < nodeCount; count++) await loaded.addNode();
     const shape = { minSegments: scaling.minSegments ?? 1, maxSegments: scaling.maxSegments ?? 64 };
     await settled(loaded.first.topics.create({ name: NAME, contentType: "text/plain", retention: undefined, shape }));
     await loaded.configure(scaling);
     return loaded;
+  }
+
+  async addNode(): Promise<void> {
+    const nodeId = this.group.nodes.length + 1;
+    const usage = () => ({ mainThreadBusyMs: this.#busyMs.get(nodeId) ?? 0, processMs: 0, quotaCores: Number.POSITIVE_INFINITY });
+    this.group.cpus.set(nodeId, { usage });
+    await this.group.startReachable(nodeId);
   }
 
   /** The lease holder. */
@@ -59,27 +81,59 @@ export class LoadedTopic {
     await settled(this.first.topics.configure(NAME, { retention: {}, scaling, partitions: null }));
   }
 
-  /** Each record has a new key, unless `onlyKey` is given. */
-  async run(seconds: number, recordsPerSec: number, onlyKey?: string): Promise<void> {
+  /**
+   * Offers the records to the owners of their keys, which accept as many as their capacity allows. Each record has a new key, unless
+   * `keyOf` returns one for its position within the second. Returns each node's mean rate of accepted records.
+   */
+  async run(seconds: number, recordsPerSec: number, keyOf: (at: number) => string | undefined = () => undefined): Promise<number[]> {
+    const { nodes, clock } = this.group;
+    const { nodeCapacity, recordsPerSample, isCoupled } = this.model;
+    const rates = nodes.map(() => 0);
     for (let second = 0; second < seconds; second++) {
-      const keys = Array.from({ length: recordsPerSec }, () => new TextEncoder().encode(onlyKey ?? `key-${this.#keyCount++}`));
-      for (const entry of this.active) await this.#append(entry, keys);
-      await this.group.clock.advance(1000);
+      const keys = Array.from({ length: recordsPerSec / recordsPerSample }, (_, at) =>
+        new TextEncoder().encode(keyOf(at) ?? `key-${this.#keyCount++}`),
+      );
+      const offers = nodes.map((node, at) => this.#keysFor(node, at + 1, keys));
+      const fractions = offers.map(({ length }) => Math.min(1, nodeCapacity / (length * recordsPerSample)));
+      for (const [at, offered] of offers.entries()) {
+        const fraction = isCoupled ? Math.min(...fractions) : fractions[at];
+        const accepted = offered.slice(0, Math.round(offered.length * fraction));
+        await this.#append(nodes[at], accepted);
+        const count = accepted.length * recordsPerSample;
+        rates[at] += count / seconds;
+        this.#busyMs.set(at + 1, (this.#busyMs.get(at + 1) ?? 0) + (1000 * count) / nodeCapacity);
+      }
+      await clock.advance(1000);
     }
+    return rates;
   }
 
-  /** Sends a segment's keys straight to its owner. Skips a segment that is changing, whose clients would be waiting. */
-  async #append({ name, streamId, segment }: SegmentEntry, keys: readonly Uint8Array[]): Promise<void> {
-    const { nodes } = this.group;
-    const owner = nodes.find((node, at) => node.isReady && ownerOf(node, name) === at + 1);
-    const entries = nodes.filter(({ isReady }) => isReady).map(({ metadata }) => metadata.view.streamById(streamId));
-    if (owner === undefined || entries.some((entry) => entry?.transfer !== null || entry.segment?.seal !== null)) return;
-    const records = keys.filter((key) => hashKey(key) >= segment.lo && hashKey(key) < segment.hi).map((key) => ({ ...record("x"), key }));
+  /** Returns the keys of the node's own segments. Skips a segment that is changing, whose clients would be waiting. */
+  #keysFor(node: NodeCore, nodeId: number, keys: readonly Uint8Array[]): Uint8Array[] {
+    const views = this.group.nodes.filter(({ isReady }) => isReady).map(({ metadata }) => metadata.view);
+    const isSteady = ({ streamId }: SegmentEntry) =>
+      views.map((view) => view.streamById(streamId)).every((entry) => entry?.transfer === null && entry.segment?.seal === null);
+    const owned = this.active.filter((entry) => node.isReady && ownerOf(node, entry.name) === nodeId && isSteady(entry));
+    return keys.filter((key) => owned.some((entry) => holds(entry, key)));
+  }
+
+  async #append(node: NodeCore, keys: readonly Uint8Array[]): Promise<void> {
+    if (keys.length === 0) return;
+    for (const entry of this.active) {
+      const unsentCount = keys.filter((key) => holds(entry, key)).length * (this.model.recordsPerSample - 1);
+      if (unsentCount > 0) node.streams.stats.traffic.count(entry.name, unsentCount, 0);
+    }
+    const records = keys.map((key) => ({ ...record("x"), key }));
     const request = { name: NAME, records, producer: null, partitionCount: null, mimeType: null, mayRedirect: false };
-    if (records.length > 0) await settled(owner.topics.append({ ...request, listener: "pico" }));
+    await settled(node.topics.append({ ...request, listener: "pico" }));
   }
 
   [Symbol.dispose](): void {
     this.group[Symbol.dispose]();
   }
+}
+
+function holds({ segment }: SegmentEntry, key: Uint8Array): boolean {
+  const hash = hashKey(key);
+  return hash >= segment.lo && hash < segment.hi;
 }

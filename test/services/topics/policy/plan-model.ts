@@ -85,7 +85,10 @@ export class PlanModel {
       this.#window = [...this.#window, appended].slice(-WINDOW_SECONDS);
       fixture.atMs += 1000;
       const reports = new Map([[NODE.nodeId, this.isReporting ? this.#report() : null]]);
-      const plan = planReshapes({ view: fixture.state, reports, nowMs: fixture.atMs, isHeld: this.isHeld }, this.memory);
+      const plan = planReshapes(
+        { view: fixture.state, reports, takers: [NODE.nodeId], nowMs: fixture.atMs, isHeld: this.isHeld },
+        this.memory,
+      );
       this.memory = plan.memory;
       for (const command of plan.commands) this.apply(command);
       if (this.owners !== "wait") for (const entry of [...fixture.state.topics.requested()]) this.#carryOut(entry);

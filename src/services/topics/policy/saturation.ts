@@ -1,0 +1,62 @@
+/**
+ * What the saturation of nodes means for splits and merges. Pure.
+ *
+ * A saturated node accepts less than its clients offer, so its segments may never reach the split threshold. Its main loads are split
+ * anyway, into parts that the balancer can move. That ends by itself, because only a few segments can each be a main load of one node.
+ * A merge must stay clear of these conditions by a wide margin, so that its child is not split again.
+ */
+import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
+import { type AppendRates, type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
+import { addRates } from "./segment-load.ts";
+import { heatOf } from "./thresholds.ts";
+
+/** A node is saturated from the first value on, and has spare capacity up to the second. */
+const SATURATED_MIN = 0.8;
+const SPARE_CAPACITY_MAX = 0.6;
+/** A segment is a main load from this share of its node's appends on. Two rounds of splits take a node's only segment below it. */
+const MAIN_SHARE_MIN = 0.3;
+/** Below this fraction of the split threshold, a segment is not what keeps its node busy, even if the node has no other appends. */
+const MAIN_HEAT_MIN = 0.01;
+/** A merged segment must be below this fraction of one of the two limits above, unless its node keeps spare capacity. */
+const MERGE_MARGIN = 0.5;
+
+/** A segment's part in the load of its owner. */
+export interface OwnerLoad {
+  /** Null for an unowned segment. */
+  readonly nodeId: number | null;
+  /** 0 if it is unknown. */
+  readonly saturation: number;
+  /** The segment's share of the owner's appends. */
+  readonly share: number;
+}
+
+export interface LoadedSegment {
+  /** The load that the segment is known to have. */
+  readonly low: AppendRates;
+  readonly owner: OwnerLoad;
+}
+
+export function ownerLoadOf(nodeId: number | null, reports: ReadonlyMap<number, TrafficReport | null>, load: AppendRates): OwnerLoad {
+  const report = nodeId === null ? null : (reports.get(nodeId) ?? null);
+  if (report === null || weightOf(report) === 0) return { nodeId, saturation: report?.saturation ?? 0, share: 0 };
+  // The load of a segment that has just moved includes appends that its previous owner took.
+  return { nodeId, saturation: report.saturation ?? 0, share: Math.min(1, weightOf(load) / weightOf(report)) };
+}
+
+/** False if the node's saturation is unknown. */
+export function hasSpareCapacity(report: TrafficReport | null): boolean {
+  return report?.saturation !== undefined && report.saturation <= SPARE_CAPACITY_MAX;
+}
+
+export function isMainLoadOfSaturatedNode({ low, owner }: LoadedSegment, scaling: Scaling): boolean {
+  return owner.saturation >= SATURATED_MIN && owner.share >= MAIN_SHARE_MIN && heatOf(low, scaling) >= MAIN_HEAT_MIN;
+}
+
+/** The lower segment's owner gets the merged one. A segment is assumed to cause its share of its owner's saturation. */
+export function mergeRisksSaturation(lower: LoadedSegment, upper: LoadedSegment, scaling: Scaling): boolean {
+  const costOf = ({ owner }: LoadedSegment): number => owner.saturation * owner.share;
+  const saturation = lower.owner.saturation + (upper.owner.nodeId === lower.owner.nodeId ? 0 : costOf(upper));
+  if (saturation <= SPARE_CAPACITY_MAX) return false;
+  const share = (costOf(lower) + costOf(upper)) / saturation;
+  return share >= MERGE_MARGIN * MAIN_SHARE_MIN && heatOf(addRates(lower.low, upper.low), scaling) >= MERGE_MARGIN * MAIN_HEAT_MIN;
+}
