@@ -28,6 +28,7 @@ export const PICO_HEADERS = {
   position: "pico-position",
   partial: "pico-partial",
   key: "pico-key",
+  eventTime: "pico-event-time",
   payload: "pico-payload",
   delayMs: "pico-delay-ms",
   messageId: "pico-message-id",

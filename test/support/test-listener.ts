@@ -70,6 +70,7 @@ export function testContext(
     access: "auth_off",
     isReady: () => true,
     tagsEventIds: () => true,
+    eventTimes: { isSupported: () => true, requireSupport: () => {}, admit: (_name, records) => records },
     clock,
     random: systemRandom,
     log: collectedLog,

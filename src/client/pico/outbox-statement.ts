@@ -79,7 +79,9 @@ export function toRow(stream: string, record: OutboxRecord, subject: string, che
   const key = toNullableText(fields.key, `the key of ${subject}`, TEXT_REMEDY);
   const body = toNullableText(fields.body, `the body of ${subject}`, BODY_REMEDY);
   // The checks of an append: unknown members, the form and number of the headers, and unpaired surrogates.
-  check(record, subject);
+  if (check(record, subject).eventTimeMs !== undefined) {
+    throw invalidInput(`${subject} has an event time, which the outbox cannot hold; put the time in the body or a header`);
+  }
   const row = { stream, key, body, headers: toHeaderMap(fields.headers ?? [], subject) };
 
   const size = sizeOf(row);

@@ -1,7 +1,7 @@
 /**
  * Chooses the format in which a reader requests pages. The binary one is faster, but only JSON shows whether a body that looks like
  * a claim check is one. So a reader starts with binary, and at the first such body requests that page again and stays with JSON.
- * Event times are only in JSON too, and so is the decoding of a record that looks as if it had a schema.
+ * The decoding of a record that looks as if it had a schema is only in JSON too.
  */
 
 import { resemblesClaimCheck } from "../../domain/claim-check.ts";
@@ -26,6 +26,10 @@ function mayHaveSchema({ key, headers, body }: PicoRecord): boolean {
   return [key, body].some((bytes) => bytes?.[0] === 0 || bytes?.[0] === 1) || headers.some(({ name }) => name.endsWith("_schema_id"));
 }
 
+type FormatParameters =
+  | { readonly format: "json"; readonly decode: string | undefined }
+  | { readonly format: "binary"; readonly event_times: "true" };
+
 export class PageFormat<SomeRecord extends PicoRecord> {
   /** The parameter of requests for JSON. */
   readonly decode: "text" | "fields" | undefined;
@@ -41,9 +45,9 @@ export class PageFormat<SomeRecord extends PicoRecord> {
   }
 
   async read(
-    get: (format: "binary" | "json", decode?: string) => Promise<HttpResponse>,
+    get: (parameters: FormatParameters) => Promise<HttpResponse>,
   ): Promise<{ readonly response: HttpResponse; readonly records: SomeRecord[] }> {
-    const response = await (this.#isJson ? get("json", this.decode) : get("binary"));
+    const response = await (this.#isJson ? get({ format: "json", decode: this.decode }) : get({ format: "binary", event_times: "true" }));
     if (response.status === 204) return { response, records: [] };
     if (this.#isJson) return { response, records: this.readJson(utf8Decoder.decode(response.body)) };
     const records = this.readBinary(response.body);

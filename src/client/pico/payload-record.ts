@@ -8,7 +8,7 @@ import { encodeBase64 } from "../core/base64.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
 import type { PayloadSource, PayloadUploadOptions } from "../payload/source.ts";
 import { uploadPayload } from "../payload/upload.ts";
-import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "./record-input.ts";
+import { type PicoHeaderInput, type PicoRecordFields, rejectEventTime, toNewRecord } from "./record-input.ts";
 import { warnIfRecordsShareId } from "./repeated-ids.ts";
 
 /** The options of `appendPayload`: those of the upload, and the key and headers of the record that refers to the payload. */
@@ -27,6 +27,7 @@ export async function uploadPayloadRecord(
   source: PayloadSource,
   options: PayloadRecordOptions,
 ): Promise<Uint8Array<ArrayBuffer>> {
+  rejectEventTime(options, "put the time in a header");
   const given = toNewRecord({ key: options.key ?? null, headers: options.headers ?? [] });
   const { key, headers } = toNewRecord({ ...given, headers: [...given.headers, ...fileNameHeaders(source, options, given.headers)] });
   const encode = (bytes: Uint8Array | null): string | null => (bytes === null ? null : encodeBase64(bytes));

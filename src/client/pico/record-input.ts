@@ -3,6 +3,7 @@
 import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../domain/limits.ts";
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { toEventTimeMs } from "../../wire/event-time.ts";
 import {
   type BytesInput,
   binaryOf,
@@ -35,26 +36,42 @@ export interface PicoRecordFields {
   readonly headers?: readonly PicoHeaderInput[];
 }
 
-/** A record to append: a body alone, an object with a key, headers and body, or a record that was read. */
+/** When something happened: a `Date`, milliseconds since 1970, or RFC 3339 text with its zone. */
+export type EventTimeInput = Date | number | string;
+
+/** A record to append: a body alone, an object with a key, headers, body and event time, or a record that was read. */
 export type PicoRecordInput =
   | BytesInput
   | (PicoRecordFields & {
       /** Null makes the record a tombstone, which differs from an empty body. @default null */
       readonly body?: BytesInput | null;
+      /** When it happened. Kafka's consumers get it as the record's timestamp. @default null */
+      readonly eventTimeMs?: EventTimeInput | null | undefined;
     });
 
-/** The key and headers of records whose bodies are JSON values. Each is the same for all values, or a function of the value. */
+/** The key, headers and event time of records whose bodies are JSON values. Each is the same for all values, or a function of the value. */
 export interface JsonRecordOptions<Value = unknown> {
   /** @default null */
   readonly key?: BytesInput | null | ((value: Value) => BytesInput | null);
   /** Up to 256 for each record. There are none by default. */
   readonly headers?: readonly PicoHeaderInput[] | ((value: Value) => readonly PicoHeaderInput[]);
+  /** When it happened. @default null */
+  readonly eventTimeMs?: EventTimeInput | null | undefined | ((value: Value) => EventTimeInput | null);
 }
 
 const RECORD_MEMBERS: readonly string[] = ["key", "headers", "body"];
+/** The names of the event time in the client and in a JSON page. */
+const EVENT_TIME_MEMBERS: readonly string[] = ["eventTimeMs", "event_time"];
 /** A record that was read also has these numbers, under their names in the client or in a JSON page. */
-const POSITION_MEMBERS: readonly string[] = ["seq", "segment", "timestampMs", "timestamp", "eventTimeMs", "event_time"];
+const POSITION_MEMBERS: readonly string[] = ["seq", "segment", "timestampMs", "timestamp"];
+/** What programs call an event time by mistake. */
+const OTHER_TIME_NAMES: readonly string[] = ["eventTime", "event_time_ms", "timestamp", "timestampMs", "time"];
+const TIME_NAMES: readonly string[] = [...EVENT_TIME_MEMBERS, ...OTHER_TIME_NAMES];
+const JSON_OPTIONS: readonly string[] = ["key", "headers", "eventTimeMs"];
+/** Those of a stream and of a topic, because a program may pass the same options to either. */
+const APPEND_OPTIONS: readonly string[] = ["producer", "expectedTail", "close", "create", "partitions", "signal"];
 const RECORD_FORM = "{ key, headers, body }";
+const TIME_REMEDY = "give the record its time in eventTimeMs";
 const HEADERS_FORM = '[{ name: "source", value: "shop" }]';
 
 /** The result shares memory with the input, so encode it immediately. */
@@ -67,8 +84,9 @@ export function toNewRecord(input: PicoRecordInput, subject = "the record"): New
     throw invalidInput(`${subject} is ${describeValue(given)}, but must be a string, bytes or ${RECORD_FORM}; ${remedy}`);
   }
   for (const name of Object.keys(given)) {
-    if (RECORD_MEMBERS.includes(name) || isDispensable(given, name)) continue;
-    const remedy = `a record is ${RECORD_FORM}, so put the data in body; ${JSON_REMEDY}`;
+    if (RECORD_MEMBERS.includes(name) || isEventTime(given, name) || isDispensable(given, name)) continue;
+    const isTime = OTHER_TIME_NAMES.includes(name) && given.body !== undefined;
+    const remedy = isTime ? TIME_REMEDY : `a record is ${RECORD_FORM}, so put the data in body; ${JSON_REMEDY}`;
     throw invalidInput(`${subject} has the member ${JSON.stringify(name)}, which would not be stored; ${remedy}`);
   }
   const record = {
@@ -76,7 +94,8 @@ export function toNewRecord(input: PicoRecordInput, subject = "the record"): New
     headers: toHeaders(given.headers ?? [], subject),
     body: toNullable(given.body, `the body of ${subject}`, JSON_REMEDY),
   };
-  return checkSize(record, subject);
+  const eventTime = given.eventTimeMs ?? given.event_time ?? null;
+  return checkSize(eventTime === null ? record : { ...record, eventTimeMs: toEventTime(eventTime, subject, wasRead(given)) }, subject);
 }
 
 /** Like `toNewRecord`, for a record that the program gives to a stream or topic, and not to a queue. */
@@ -97,6 +116,29 @@ export function toNewRecords(records: PicoRecordInput | readonly PicoRecordInput
 /** For the calls that take whole records. Others take the key and headers as options, so this mistake is easy to make. */
 export function rejectRecordInOptions(options: unknown): void {
   rejectDataInOptions(options, RECORD_MEMBERS, `put it in each record, as in ${RECORD_FORM}`);
+  rejectDataInOptions(options, TIME_NAMES, TIME_REMEDY);
+}
+
+/** Checks the options of an `append`. */
+export function checkAppendOptions(options: unknown): void {
+  rejectRecordInOptions(options);
+  rejectUnknownOptions(options, APPEND_OPTIONS);
+}
+
+/** Checks the options of a `jsonProducer`, which has many that do not concern its records. */
+export function checkJsonProducerOptions(options: unknown): void {
+  rejectDataInOptions(options, [...OTHER_TIME_NAMES, "event_time"], TIME_REMEDY);
+}
+
+/** For a call that cannot store an event time. */
+export function rejectEventTime(options: unknown, remedy: string): void {
+  rejectDataInOptions(options, TIME_NAMES, remedy);
+}
+
+function rejectUnknownOptions(options: unknown, names: readonly string[]): void {
+  if (!isObject(options)) return;
+  const unknown = Object.keys(options).find((name) => !names.includes(name) && (options[name] ?? null) !== null);
+  if (unknown !== undefined) throw invalidInput(`this call has no option ${JSON.stringify(unknown)}; use ${names.join(", ")}`);
 }
 
 /** Converts the arguments of a producer's `write` or `append`. */
@@ -107,18 +149,42 @@ export function toProducedRecord(input: PicoRecordInput, extra: unknown): NewRec
 
 /** Converts the arguments of an `appendJson`. */
 export function toJsonRecords<Value>(values: Value | readonly Value[], options: JsonRecordOptions<Value>): NewRecord[] {
-  return listOfValues(values).map((value) => toJsonRecord(value as Value, {}, options));
+  rejectDataInOptions(options, ["body"], "the value is the body");
+  rejectUnknownOptions(options, [...JSON_OPTIONS, ...APPEND_OPTIONS]);
+  return listOfValues(values).map((value) => toJsonRecord(value as Value, options ?? {}));
 }
 
 /** A member of `own` replaces that of `defaults`. */
 export function toJsonRecord<Value>(value: Value, defaults: JsonRecordOptions<Value>, own: JsonRecordOptions<Value> = {}): NewRecord {
   rejectDataInOptions(own, ["body"], "the value is the body");
+  rejectUnknownOptions(own, JSON_OPTIONS);
   const body = encodeJson(value);
   const { key: keyOption = defaults.key ?? null, headers: headersOption = defaults.headers ?? [] } = own ?? {};
   const key = typeof keyOption === "function" ? keyOption(value) : keyOption;
   // A misspelled member would otherwise cost every record its key, and so its order.
   if (key === undefined) throw invalidInput("the key function returned undefined; return a string or bytes, or null for no key");
-  return toAppendedRecord({ key, headers: typeof headersOption === "function" ? headersOption(value) : headersOption, body });
+  const headers = typeof headersOption === "function" ? headersOption(value) : headersOption;
+  const { eventTimeMs: timeOption = defaults.eventTimeMs ?? null } = own ?? {};
+  const eventTimeMs = typeof timeOption === "function" ? timeOption(value) : timeOption;
+  if (eventTimeMs === undefined) throw invalidInput("the eventTimeMs function returned undefined; return a time, or null for none");
+  return toAppendedRecord({ key, headers, body, eventTimeMs });
+}
+
+/** Without a body, the object is more likely a value that was meant to be stored as JSON than a tombstone. */
+function isEventTime(record: Readonly<Record<string, unknown>>, name: string): boolean {
+  return EVENT_TIME_MEMBERS.includes(name) && record.body !== undefined;
+}
+
+function wasRead(record: Readonly<Record<string, unknown>>): boolean {
+  return typeof record.seq === "number";
+}
+
+function toEventTime(time: unknown, subject: string, isExact: boolean): number {
+  const invalid = (problem: string): Error => {
+    const shown = typeof time === "string" ? JSON.stringify(time) : String(time);
+    return invalidInput(`the event time of ${subject}, ${shown}, ${problem}`);
+  };
+  return time instanceof Date ? toEventTimeMs(time.getTime(), invalid, true) : toEventTimeMs(time, invalid, isExact);
 }
 
 /** True if nothing is lost without this member: it is undefined, or it only describes a record that was read. */
@@ -127,6 +193,8 @@ function isDispensable(record: Readonly<Record<string, unknown>>, name: string):
   if (value === undefined) return true;
   if (record.body === undefined) return false;
   if (name === "payload") return value === null || (isObject(value) && typeof value.sha256 === "string" && record.body !== null);
+  // Without a sequence number, a timestamp is more likely meant as the event time.
+  if (value !== null && OTHER_TIME_NAMES.includes(name) && !wasRead(record)) return false;
   return value === null || (POSITION_MEMBERS.includes(name) && typeof value === "number");
 }
 

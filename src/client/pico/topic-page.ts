@@ -2,8 +2,10 @@
  * A page of a topic-wide read, and its two encodings. The binary one is version 2 of the batch format: version 1 with a u32 segment
  * id before each record's sequence number.
  */
+
 import { ByteReader, utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { readEventTime } from "../../wire/pico-binary-batch.ts";
 import { malformed } from "../core/errors/stream-error.ts";
 import type { Page } from "../core/stream/stream-handle.ts";
 import { parseJson, readInteger } from "../core/values.ts";
@@ -42,8 +44,16 @@ export function readBinaryTopicPage(body: Uint8Array): TopicRecord[] {
       const segment = reader.u32();
       const seq = reader.u64();
       const timestampMs = reader.u64();
+      const eventTimeMs = readEventTime(reader);
       records.push(
-        new TopicRecord(segment, { seq, timestampMs, key: readField(reader), headers: readHeaders(reader), body: readField(reader) }),
+        new TopicRecord(segment, {
+          seq,
+          timestampMs,
+          eventTimeMs,
+          key: readField(reader),
+          headers: readHeaders(reader),
+          body: readField(reader),
+        }),
       );
     }
     reader.expectEnd();

@@ -113,7 +113,7 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   }
 
   async #get(parameters: Parameters, signal: AbortSignal | undefined): Promise<TopicPage> {
-    const { response, records } = await this.#format.read((format, decode) => this.#request({ ...parameters, format, decode }, signal));
+    const { response, records } = await this.#format.read((encoding) => this.#request({ ...parameters, ...encoding }, signal));
     const { headers } = response;
     return {
       next: requireText(headers, NAMES.position),

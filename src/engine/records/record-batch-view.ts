@@ -25,7 +25,7 @@
  *                           each header: varint name length, name (UTF-8), varint value length + 1 (0 = null), value
  *     then        the bodies, concatenated, to the end of the batch
  *
- * A record's create time is the timestamp that a Kafka producer gave it, and otherwise its append time. Without bit 2, no earlier
+ * A record's create time is the event time that its sender gave it, and otherwise its append time. Without bit 2, no earlier
  * record has a create time above the batch's first timestamp. So the running maximum of create times is known at every record.
  *
  * A sparse batch states that some of its offsets have no record, so a gap is never mistaken for a lost object. In a WAL, such a
@@ -299,7 +299,7 @@ export class RecordCursor {
     if (this.#hasCreateTimes) this.#createTimeMs = this.#signedVarint();
   }
 
-  /** The timestamp that a Kafka producer gave the record, or else its append time. */
+  /** The event time that its sender gave the record, or else its append time. */
   get createTimeMs(): number {
     return this.#hasCreateTimes ? this.#createTimeMs : this.timestampMs;
   }

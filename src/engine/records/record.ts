@@ -12,6 +12,8 @@ export interface NewRecord {
   readonly body: Uint8Array | null;
   /** Present if the record refers to a payload, and its body is the claim check. Only the server sets it. */
   readonly isReference?: true;
+  /** The time that its sender gave the record, in Unix ms. Kafka calls it the create time. */
+  readonly eventTimeMs?: number | undefined;
 }
 
 export interface StoredRecord extends NewRecord {
@@ -19,8 +21,15 @@ export interface StoredRecord extends NewRecord {
   readonly offset: number;
   /** Server time of the append, in Unix ms. Never decreases within a stream. */
   readonly timestampMs: number;
-  /** The timestamp that a Kafka producer gave the record, in Unix ms. Absent for other records. */
-  readonly eventTimeMs?: number | undefined;
+}
+
+export function hasEventTime({ eventTimeMs }: NewRecord): boolean {
+  return eventTimeMs !== undefined;
+}
+
+/** Returns the highest event time, or 0 if there is no higher one. */
+export function latestEventTimeMs(records: readonly NewRecord[]): number {
+  return records.reduce((latestMs, { eventTimeMs = 0 }) => Math.max(latestMs, eventTimeMs), 0);
 }
 
 /** Returns a record that shares no memory with the original's buffer. It has `body` instead of its own, if that is given. */

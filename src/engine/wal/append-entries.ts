@@ -8,7 +8,7 @@ import type { WritePurpose } from "../../io/disk/budget.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { KafkaStamp } from "../records/kafka-producers.ts";
 import { BATCH_BYTES_TARGET, type NewRecords, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
-import type { NewRecord } from "../records/record.ts";
+import { hasEventTime, latestEventTimeMs, type NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
 import { gapBatch } from "../records/sparse-batch-writer.ts";
 import { TailFold } from "../records/tail-fold.ts";
@@ -18,6 +18,8 @@ import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts
 
 /** The headers of an entry and its batch, without base, producer and `Stream-Seq`, rounded up. */
 const ENTRY_HEADER_BYTES = 104;
+/** The delta of a record's create time. */
+const CREATE_TIME_BYTES_MAX = 8;
 /** A longer gap takes several entries, because a batch counts its offsets in a u32. */
 export const GAP_OFFSETS_MAX = 2 ** 30;
 
@@ -57,12 +59,18 @@ export interface AppendRun {
 export function estimateAppendBytes({ records, runs }: StreamAppend): number {
   if (records instanceof PackedRecords) return ENTRY_HEADER_BYTES + records.metaBytes + records.bodyBytes;
   let bytes = ENTRY_HEADER_BYTES * (1 + (runs?.length ?? 0));
-  for (const record of records) bytes += estimateRecordBytes(record);
+  let previous: NewRecord | undefined;
+  for (const record of records) {
+    bytes += estimateRecordBytes(record);
+    if (previous !== undefined && !canShareBatch(previous, record)) bytes += ENTRY_HEADER_BYTES;
+    previous = record;
+  }
   return bytes;
 }
 
-function estimateRecordBytes({ key, headers, body }: NewRecord): number {
+function estimateRecordBytes({ key, headers, body, eventTimeMs }: NewRecord): number {
   let bytes = RECORD_FRAMING_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
+  if (eventTimeMs !== undefined) bytes += CREATE_TIME_BYTES_MAX;
   for (const { name, value } of headers) bytes += 2 + name.length + (value?.length ?? 0);
   return bytes;
 }
@@ -90,7 +98,6 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
     const isLast = index === batches.length - 1;
     const baseOffset = nextOffset;
     nextOffset += batch.length;
-    const createTimes = batch instanceof PackedBatch ? batch.createTimes : null;
     const head = {
       streamId,
       changeNumber: tail.changeNumber + index + 1,
@@ -102,7 +109,7 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
       senderRecordCount: isLast && append.producer?.isSender === true ? records.length : undefined,
       streamSeq: isLast ? append.streamSeq : null,
       closes: isLast && append.closes,
-      maxCreateTimeMs: createTimes === null ? undefined : Math.max(0, createTimes.maxMs),
+      maxCreateTimeMs: maxCreateTimeOf(batch),
       kafkaStamp: isLast ? append.kafkaStamp : undefined,
       transaction: isLast ? append.transaction : undefined,
     };
@@ -175,14 +182,26 @@ function batchesOf(records: NewRecords): readonly (readonly NewRecord[] | Packed
   return records.length === 0 ? [[]] : records.batches;
 }
 
-/** Splits at `BATCH_BYTES_TARGET`, as packing does. */
+/** Returns undefined if the batch has no create times. */
+function maxCreateTimeOf(batch: readonly NewRecord[] | PackedBatch): number | undefined {
+  if (batch instanceof PackedBatch) return batch.createTimes === null ? undefined : Math.max(0, batch.createTimes.maxMs);
+  return batch[0]?.eventTimeMs === undefined ? undefined : latestEventTimeMs(batch);
+}
+
+/** A batch has create times for all of its records or for none. */
+function canShareBatch(record: NewRecord, next: NewRecord): boolean {
+  return hasEventTime(record) === hasEventTime(next);
+}
+
+/** Splits at `BATCH_BYTES_TARGET`, as packing does, and between records that cannot share a batch. */
 function splitRecords(records: readonly NewRecord[]): (readonly NewRecord[])[] {
   const batches: (readonly NewRecord[])[] = [];
   let start = 0;
   let bytes = 0;
   for (let at = 0; at < records.length - 1; at++) {
-    bytes += estimateRecordBytes(records[at] as NewRecord);
-    if (bytes < BATCH_BYTES_TARGET) continue;
+    const record = records[at] as NewRecord;
+    bytes += estimateRecordBytes(record);
+    if (bytes < BATCH_BYTES_TARGET && canShareBatch(record, records[at + 1] as NewRecord)) continue;
     batches.push(records.slice(start, at + 1));
     start = at + 1;
     bytes = 0;
@@ -195,6 +214,6 @@ function storedForm(records: readonly NewRecord[] | PackedBatch, needsRunningMax
   if (records instanceof PackedBatch) return records;
   const [first] = records;
   if (first === undefined) return null;
-  if (records.length === 1 && isPlainRecord(first) && !needsRunningMax) return first.body;
+  if (records.length === 1 && isPlainRecord(first) && !hasEventTime(first) && !needsRunningMax) return first.body;
   return records;
 }

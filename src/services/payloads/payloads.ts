@@ -166,7 +166,7 @@ export class Payloads implements PayloadService {
       const ticket = openTicket(key, record.ticket);
       tickets.set(record.ticket, ticket);
       const body = encodeClaimCheck(payloadPath(ticket), ticket.sizeBytes, ticket.sha256, ticket.contentType);
-      return { key: record.key, headers: record.headers, body, isReference: true };
+      return { key: record.key, headers: record.headers, body, isReference: true, eventTimeMs: record.eventTimeMs };
     });
     const errors = await mapConcurrently([...tickets.values()], CONCURRENT_CHECKS_MAX, (ticket) => this.#checkUpload(ticket, signal));
     const terms = [...tickets.values()].map(({ scopeId, period, expiresAtMs }) => ({ scopeId, period, expiresAtMs }));

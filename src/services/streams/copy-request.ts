@@ -1,8 +1,7 @@
 /** Turns a part of another stream into one append. `sessions/copy-rule.ts` decides whether it is written. */
-import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
+import type { StoredRecord } from "../../engine/records/record.ts";
 import { isReference } from "../../engine/records/record-batch.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
-import { TimedRecordPacker } from "../../engine/records/timed-records.ts";
 import type { Steps } from "../../lib/async/work-queue.ts";
 import type { AppendRequest, CopiedRun } from "./stream-service.ts";
 
@@ -18,9 +17,6 @@ export interface CopiedPart {
   readonly keepsOffsets: boolean;
 }
 
-/** A batch has create times for all of its records or for none, and one with create times has no references. */
-type RunKind = "plain" | "timed" | "references";
-
 export function* copyRequest(name: string, part: CopiedPart): Steps<AppendRequest> {
   const { from, next, records, keepsOffsets } = part;
   const copy = { from, next, keepsOffsets, runs: yield* splitIntoRuns(part) };
@@ -34,19 +30,12 @@ export function copyStamp({ producerId, from, next }: CopiedPart): ProducerStamp
 
 function* splitIntoRuns({ from, next, records, keepsOffsets }: CopiedPart): Steps<CopiedRun[]> {
   const runs: CopiedRun[] = [];
-  const packer = new TimedRecordPacker();
-  let untimed: NewRecord[] = [];
-  let first: StoredRecord | null = null;
+  let start = 0;
   for (const [at, record] of records.entries()) {
-    const kind = kindOf(record);
-    first ??= record;
-    if (kind === "timed") packer.add(record, record.eventTimeMs ?? record.timestampMs);
-    else untimed.push(record);
     if (!continuesRun(record, records[at + 1], keepsOffsets)) {
-      const { offset, timestampMs } = first;
-      runs.push({ offset, timestampMs, records: kind === "timed" ? packer.take() : untimed, hasReferences: kind === "references" });
-      untimed = [];
-      first = null;
+      const { offset, timestampMs } = records[start] ?? record;
+      runs.push({ offset, timestampMs, records: records.slice(start, at + 1), hasReferences: isReference(record) });
+      start = at + 1;
     }
     if (at % STEP_RECORDS === STEP_RECORDS - 1) yield;
   }
@@ -57,11 +46,6 @@ function* splitIntoRuns({ from, next, records, keepsOffsets }: CopiedPart): Step
 }
 
 function continuesRun(last: StoredRecord, record: StoredRecord | undefined, keepsOffsets: boolean): boolean {
-  if (record === undefined || kindOf(record) !== kindOf(last)) return false;
+  if (record === undefined || isReference(record) !== isReference(last)) return false;
   return !keepsOffsets || (record.offset === last.offset + 1 && record.timestampMs === last.timestampMs);
-}
-
-function kindOf(record: StoredRecord): RunKind {
-  if (isReference(record)) return "references";
-  return record.eventTimeMs === undefined ? "plain" : "timed";
 }

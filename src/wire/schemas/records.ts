@@ -37,7 +37,7 @@ export const recordFields = {
   segment: t.Optional(Count("The partition or segment, if the record is one of a whole topic")),
   seq: Count("The record's position in its stream, partition or segment"),
   timestamp: Timestamp("When it was appended"),
-  event_time: t.Optional(Timestamp("The timestamp that a Kafka producer gave it")),
+  event_time: t.Optional(Timestamp("The time that its sender gave it, over HTTP or Kafka")),
   ...contentFields,
   payload: t.Optional(PayloadReference),
 };
@@ -48,6 +48,9 @@ export const PicoRecord = t.Object(
     decoded: t.Optional(t.Unknown({ description: "With `decode`, a body that has a schema: any JSON for `true`, and otherwise its text" })),
     decoded_key: t.Optional(t.Unknown({ description: "The same for the key" })),
     decoded_fields: t.Optional(t.Unknown({ description: "With `decode=fields`, the types of a schema, in the first record that has it" })),
+    decoded_types: t.Optional(
+      t.Unknown({ description: "Beside `decoded_fields`, the paths that tell kinds of records apart, and their names" }),
+    ),
     decoded_with_types: t.Optional(
       t.Unknown({ description: "With `decode=fields`, the text that conditions on `@type` read, or null if it would be too large" }),
     ),

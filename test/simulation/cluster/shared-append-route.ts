@@ -1,10 +1,12 @@
 /** Serves the body of `POST /_sys/append` with the server's own code, without HTTP. Forwarded parts cross the network of the peer channel. */
+
 import { SharedAppend, type SharedAppendDeps } from "../../../src/api/http/pipeline/shared-append.ts";
 import { ForwardedEntries } from "../../../src/api/http/proxy/forwarded-entries.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import { WorkQueue } from "../../../src/lib/async/work-queue.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { eventTimeRules } from "../../../src/services/streams/event-time-rules.ts";
 import type { AppendOutcome } from "../../../src/wire/many-streams.ts";
 import { isRejection } from "../clients/client.ts";
 import type { NodeEnvironment } from "./build-node.ts";
@@ -23,6 +25,7 @@ export function openSharedAppend(core: NodeCore, clock: Clock, { world, process 
     service: core.streams,
     topics: core.topics,
     router: core.router,
+    eventTimes: eventTimeRules(core.metadata),
     work: new WorkQueue(clock),
     bodies: { bytesMax: REQUEST_BYTES_DEFAULT },
     log: { error: (_message, fields) => check(fields?.error) },

@@ -31,10 +31,10 @@ export function* picoJsonRecordChunks(record: StoredRecord, opening = "{", closi
 }
 
 /** Like `encodePicoBinaryRecord`. The body is not copied. */
-export function picoBinaryRecordParts(record: StoredRecord): readonly Uint8Array[] {
+export function picoBinaryRecordParts(record: StoredRecord, withEventTime = false): readonly Uint8Array[] {
   const { body } = record;
   const out = new ByteWriter();
-  encodePicoBinaryRecord(out, { ...record, body: body === null ? null : EMPTY_BYTES });
+  encodePicoBinaryRecord(out, { ...record, body: body === null ? null : EMPTY_BYTES }, withEventTime);
   if (body === null) return [out.written()];
   out.patchU32(out.length - BODY_LENGTH_BYTES, body.length);
   return [out.written(), body];

@@ -89,11 +89,11 @@ export function* encodePicoJsonItems(page: ReadPage): Steps<string> {
 }
 
 /** The records as part of a binary batch. `count` is given for the first part, which starts with the batch's header. */
-export function* encodePicoBinaryItems(page: ReadPage, count: number | null): Steps<readonly Uint8Array[]> {
+export function* encodePicoBinaryItems(page: ReadPage, count: number | null, withEventTimes: boolean): Steps<readonly Uint8Array[]> {
   const out = new ByteWriter(1024);
   if (count !== null) encodePicoBinaryHeader(out, count);
-  if (isOversized(page)) return [out.written(), ...recordsOf(page).flatMap(picoBinaryRecordParts)];
-  yield* visitRecords(page, (cursor) => void encodePicoBinaryRecord(out, cursor.record()));
+  if (isOversized(page)) return [out.written(), ...recordsOf(page).flatMap((record) => picoBinaryRecordParts(record, withEventTimes))];
+  yield* visitRecords(page, (cursor) => void encodePicoBinaryRecord(out, cursor.record(), withEventTimes));
   return [out.copy()];
 }
 

@@ -1,15 +1,25 @@
 /**
- * Finds members of a Pico JSON batch that were meant as data and would be dropped. Other unknown members are ignored, and so
- * is any member whose value is null.
+ * Finds members of a Pico JSON batch that would be dropped. A member whose value is null is ignored, and so is one that only describes
+ * a record that was read.
  */
 
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidBody, type PicoError } from "../../../lib/errors.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
+import { DeadLetters, SharedReceived } from "../../../wire/schemas/queues.ts";
+import { PicoRecord } from "../../../wire/schemas/records.ts";
 
 const RECORD_DATA = ["key", "key_b64", "headers", "body", "body_b64"];
 /** A record read from a page also has `seq` and its times. */
 const RECORD_MEMBERS: ReadonlySet<string> = new Set([...RECORD_DATA, "seq", "timestamp", "event_time"]);
+/** What a read or a queue's delivery says about a record, apart from its data and its event time. */
+const READ_MEMBERS: ReadonlySet<string> = new Set(
+  [PicoRecord, SharedReceived.properties.messages.items, DeadLetters.properties.messages.items].flatMap(({ properties }) =>
+    Object.keys(properties),
+  ),
+);
+/** Such as `eventTime`, `timestamp_ms` and `created_at`. */
+const TIME_NAME = /time|date|^ts$|_at$/i;
 const HEADER_MEMBERS: ReadonlySet<string> = new Set(["name", "value", "value_b64"]);
 const BATCH_MEMBERS: ReadonlySet<string> = new Set(["records"]);
 /** A longer name is not a misspelling of any member. */
@@ -18,7 +28,8 @@ const NAME_LENGTH_MAX = 16;
 export function checkBatchMembers(batch: JsonObject): void {
   for (const name of unknownMembers(batch, BATCH_MEMBERS)) {
     if (resembles(name, "records") && typeof batch[name] === "object") throw unknown("batch", name, 'put all records in "records"');
-    if (RECORD_DATA.includes(name)) throw unknown("batch", name, 'it belongs in each element of "records"');
+    if (RECORD_DATA.includes(name) || name === "event_time") throw unknown("batch", name, 'it belongs in each element of "records"');
+    if (TIME_NAME.test(name)) throw unknown("batch", name, 'give each record its time in "event_time"');
   }
 }
 
@@ -30,11 +41,26 @@ export function checkRecordMembers(record: JsonObject, at: string): void {
   }
 }
 
+export function wasRead({ seq, timestamp }: JsonObject): boolean {
+  return typeof seq === "number" && typeof timestamp === "number";
+}
+
+/** For a record of an append, which has passed `checkRecordMembers`. */
+export function rejectDroppedMembers(record: JsonObject, at: string, hasTicket: boolean): void {
+  for (const name in record) {
+    if (record[name] === null || RECORD_DATA.includes(name) || name === "event_time") continue;
+    if ((name === "payload" && hasTicket) || (READ_MEMBERS.has(name) && wasRead(record))) continue;
+    if (TIME_NAME.test(name)) throw unknown(at, name, 'give the record its time in "event_time"');
+    throw unknown(at, name, 'a record has "key", "headers", "body" and "event_time", so put other data in its body or a header');
+  }
+}
+
 export function checkHeaderMembers(header: JsonObject, at: string): void {
   for (const name of unknownMembers(header, HEADER_MEMBERS)) {
     const meant = ["value", "value_b64"].find((member) => resembles(name, member));
     if (meant !== undefined && !hasValue(header, "value")) throw unknown(at, name, `did you mean "${meant}"?`);
     if (header.value === undefined && header.value_b64 === undefined) throw unknown(at, name, missing("value"));
+    throw unknown(at, name, 'a header has only "name", and "value" or "value_b64"');
   }
 }
 

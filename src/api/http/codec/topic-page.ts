@@ -31,15 +31,15 @@ export function* topicJsonChunks(records: Records): Chunks {
 }
 
 /** The parts share the memory of large bodies. */
-export function* encodeTopicBinary(records: Records): Steps<readonly Uint8Array[]> {
+export function* encodeTopicBinary(records: Records, withEventTimes = false): Steps<readonly Uint8Array[]> {
   const parts: Uint8Array[] = [];
   let out = new ByteWriter(1024);
   out.u8(BINARY_VERSION);
   out.u32(records.length);
   yield* visit(records, (segmentId, record) => {
     out.u32(segmentId);
-    if ((record.body?.length ?? 0) <= CHUNK_BYTES) return encodePicoBinaryRecord(out, record);
-    parts.push(out.written(), ...picoBinaryRecordParts(record));
+    if ((record.body?.length ?? 0) <= CHUNK_BYTES) return encodePicoBinaryRecord(out, record, withEventTimes);
+    parts.push(out.written(), ...picoBinaryRecordParts(record, withEventTimes));
     out = new ByteWriter();
   });
   return [...parts, out.written()];

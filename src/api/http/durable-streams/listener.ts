@@ -13,6 +13,7 @@ import { auditRequest } from "../access/audit.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
+import { rejectDroppedFields } from "../pipeline/dropped-fields.ts";
 import { withHandovers } from "../pipeline/handover-protocol.ts";
 import { contextForRead } from "../pipeline/hidden-errors.ts";
 import { revealJobOutput } from "../pipeline/job-outputs.ts";
@@ -128,6 +129,7 @@ function serveStream(protocol: StreamProtocol, exchange: Exchange, name: string)
 function checkWrite(exchange: Exchange): void {
   normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
   rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+  rejectDroppedFields(exchange, "durableStreams");
   rejectSchemaValidation(exchange.headers);
 }
 

@@ -28,7 +28,10 @@ const jsonBodies = new SteppedPageCache<Body>(function* (page) {
   return isOversized(page) ? sharedBody(yield* collectPieces(picoJsonChunks(page))) : yield* encodePicoJsonPage(page);
 });
 const binaryBodies = new SteppedPageCache(function* (page) {
-  return sharedBody(yield* encodePicoBinaryItems(page, page.recordCount));
+  return sharedBody(yield* encodePicoBinaryItems(page, page.recordCount, false));
+});
+const timedBinaryBodies = new SteppedPageCache(function* (page) {
+  return sharedBody(yield* encodePicoBinaryItems(page, page.recordCount, true));
 });
 const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 
@@ -45,6 +48,8 @@ export interface PicoRead {
   readonly pageBytesMax: number;
   /** Validated only when a page is encoded, because a 304 takes precedence over an invalid format. */
   readonly format: string;
+  /** Whether a binary page has event times. A JSON page always has. */
+  readonly withEventTimes: boolean;
   readonly decode: DecodeMode | null;
   readonly live: string | undefined;
   readonly cursor: string | undefined;
@@ -94,14 +99,17 @@ export function pageResponse(
   work: WorkQueue,
   exchange: Exchange,
   page: ReadPage,
-  formatName: string,
+  read: Pick<PicoRead, "format" | "withEventTimes">,
   head: ResponseHeaders,
 ): MaybePromise<Response> {
-  const format = checkFormat(formatName);
+  const format = checkFormat(read.format);
   addContentHeaders(head, page, format);
   const respond = (body: Body) => picoResponse(exchange, 200, body, head);
-  const encode = (): MaybePromise<Body> =>
-    format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
+  const encode = (): MaybePromise<Body> => {
+    if (format === "raw") return rawBodies.get(page);
+    if (format === "json") return jsonBodies.get(work, page);
+    return (read.withEventTimes ? timedBinaryBodies : binaryBodies).get(work, page);
+  };
   return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);
 }
 

@@ -14,7 +14,7 @@ import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../
 import { describePartsByField } from "./stored-parts.ts";
 
 const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
-const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, If-Range, Range, Last-Event-ID, Pico-Create, Pico-Content-Type, Pico-Files, Pico-Key, Pico-Delay-Ms, Pico-Message-Id, Pico-Priority, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
+const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, If-Range, Range, Last-Event-ID, Pico-Create, Pico-Content-Type, Pico-Files, Pico-Key, Pico-Event-Time, Pico-Delay-Ms, Pico-Message-Id, Pico-Priority, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
 const EXPOSED_HEADERS = `Pico-Start-Seq, Pico-Next-Seq, Pico-Skipped, Pico-Thinned-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Subcode, Pico-Stream-Tag, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after, content-range, accept-ranges, content-disposition`;
 
 export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {

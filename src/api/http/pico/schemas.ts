@@ -30,13 +30,14 @@ export const picoAppendHeaders = compileFields(
     [PICO_HEADERS.create]: FlagField("Creates the stream if there is none, with the content type, lifetime and settings in the headers."),
     [PICO_HEADERS.contentType]: TextField("The content type of a stream that a batch creates."),
     [PICO_HEADERS.key]: TextField("Key of the record."),
+    [PICO_HEADERS.eventTime]: TextField("Event time of the record, in Unix milliseconds or RFC 3339."),
     [PICO_HEADERS.delayMs]: U64Field("Queues deliver the record no sooner than this many milliseconds from now, at most 30 days."),
     [PICO_HEADERS.messageId]: TextField("Queues drop the record if a job with the same id is unfinished, or has just ended."),
     [PICO_HEADERS.priority]: TextField("An integer from -100 to 100. Fair queues deliver records with a higher one first."),
   }),
 );
 
-export const PICO_READ_PARAMETERS = ["seq", "count", "bytes", "format", "live", "cursor", "partition"] as const;
+export const PICO_READ_PARAMETERS = ["seq", "count", "bytes", "format", "event_times", "live", "cursor", "partition"] as const;
 
 export const picoReadQuery = compileFields(
   "parameter",
@@ -52,6 +53,12 @@ export const picoReadQuery = compileFields(
     count: U64Field("At most this many records; 0: no limit."),
     bytes: U64Field("At most this many bytes, but at least one record; 0: no limit."),
     format: TextField("json, binary or raw."),
+    event_times: Type.Optional(
+      Type.Union([Type.Literal("true"), Type.Literal("false")], {
+        description: "true or false",
+        title: "Adds the records' event times to a binary page. A JSON page always has them.",
+      }),
+    ),
     decode: TextField(
       "true adds the JSON of records that have a schema in the registry; text gives it as a string, and fields also its types.",
     ),

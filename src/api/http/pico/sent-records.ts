@@ -1,13 +1,18 @@
 /** Turns the body of a PUT or POST into records, with the subject of its token. */
+
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
+import type { RecordHeader } from "../../../engine/records/record.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody, type Steps } from "../../../lib/async/work-queue.ts";
 import { mimeOf } from "../../../lib/encoding/mime.ts";
-import { invalidBody } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { stampSubject } from "../../../services/auth/subject.ts";
 import type { SentRecord } from "../../../services/payloads/payload-service.ts";
+import { toEventTimeMs } from "../../../wire/event-time.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
 import { picoBinaryBatchSteps } from "../../../wire/pico-binary-batch.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { titleCase } from "../../../wire/schema-check.ts";
 import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
 import { packPicoBinaryBatch, packPicoJsonBatch } from "../codec/pico-packed-batch.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
@@ -16,7 +21,7 @@ import type { PicoContext } from "./context.ts";
 import { messageHeadersOf } from "./message-headers.ts";
 import { addressToNamedQueue } from "./queue-source.ts";
 
-type DecodeContext = Pick<PicoContext, "work" | "queues">;
+type DecodeContext = Pick<PicoContext, "work" | "queues" | "eventTimes">;
 export type SentRecords = readonly SentRecord[] | PackedRecords;
 
 /** A parser for each batch format. */
@@ -44,7 +49,7 @@ export function decodePicoBody(
   body: Uint8Array,
 ): MaybePromise<readonly SentRecord[]> {
   const stamp = (records: readonly SentRecord[]) =>
-    addressToNamedQueue(exchange, name, stampSubject(records, exchange.grant?.subject ?? null));
+    addressToNamedQueue(exchange, name, stampSubject(context.eventTimes.admit(name, records), exchange.grant?.subject ?? null));
   const records = decodeWith(DECODERS, context, exchange.headers, body);
   return records instanceof Promise ? records.then(stamp) : stamp(records);
 }
@@ -55,9 +60,14 @@ export function packPicoBody(context: DecodeContext, exchange: Exchange, name: s
   const hasSubject = (exchange.grant?.subject ?? null) !== null;
   if (hasSubject) return decodePicoBody(context, exchange, name, body);
   const records = decodeWith(PACKERS, context, exchange.headers, body);
-  if (exchange.rawQuery === "") return records;
-  const address = (ready: SentRecords) => (ready instanceof PackedRecords ? ready : addressToNamedQueue(exchange, name, ready));
-  return records instanceof Promise ? records.then(address) : address(records);
+  const admit = (ready: SentRecords) =>
+    ready instanceof PackedRecords ? ready : addressToNamedQueue(exchange, name, context.eventTimes.admit(name, ready));
+  return records instanceof Promise ? records.then(admit) : admit(records);
+}
+
+/** Decodes a body without any check that depends on its stream or its sender. */
+export function decodeUnchecked(context: DecodeContext, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
+  return decodeWith(DECODERS, context, headers, body);
 }
 
 function decodeWith<Records>(
@@ -70,13 +80,34 @@ function decodeWith<Records>(
   const ticket = headers[PICO_HEADERS.payload];
   if (ticket !== undefined && ticket !== "") {
     if (body.length > 0) throw invalidBody("body must be empty with Pico-Payload");
-    return [{ key: keyOf(headers), headers: recordHeaders, body: null, ticket }];
+    return [{ ...singleRecord(headers, recordHeaders, null), ticket }];
   }
   if (body.length === 0) return [];
   const mime = mimeOf(headers["content-type"] ?? "");
-  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(context.work, body, parsers.json);
-  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(context.work, body, parsers.binary);
-  return [{ key: keyOf(headers), headers: recordHeaders, body }];
+  if (mime !== PICO_JSON_BATCH_TYPE && mime !== PICO_BINARY_BATCH_TYPE) return [singleRecord(headers, recordHeaders, body)];
+  if (headers[PICO_HEADERS.key] !== undefined) throw notForBatch(PICO_HEADERS.key, "key");
+  if (headers[PICO_HEADERS.eventTime]) throw notForBatch(PICO_HEADERS.eventTime, "event time");
+  return parseBody(context.work, body, mime === PICO_JSON_BATCH_TYPE ? parsers.json : parsers.binary);
+}
+
+export function isBatch(headers: HeaderRecord): boolean {
+  const mime = mimeOf(headers["content-type"] ?? "");
+  return mime === PICO_JSON_BATCH_TYPE || mime === PICO_BINARY_BATCH_TYPE;
+}
+
+function singleRecord(headers: HeaderRecord, recordHeaders: readonly RecordHeader[], body: Uint8Array | null): SentRecord {
+  const record = { key: keyOf(headers), headers: recordHeaders, body };
+  const text = headers[PICO_HEADERS.eventTime];
+  if (text === undefined || text === "") return record;
+  const invalid = (problem: string) =>
+    new PicoError("bad_request", `header Pico-Event-Time ${quoteInput(text)} ${problem}`, { what: PICO_HEADERS.eventTime });
+  return { ...record, eventTimeMs: toEventTimeMs(text, invalid) };
+}
+
+function notForBatch(header: string, field: string): PicoError {
+  return new PicoError("bad_request", `header ${titleCase(header)} does not apply to a batch; put the ${field} in each record`, {
+    what: header,
+  });
 }
 
 function keyOf(headers: HeaderRecord): Uint8Array | null {

@@ -51,7 +51,7 @@ function spanOf({ from, info }: ReadPage, next: number, recordCount: number): Pa
 }
 
 /** Encodes the pages of the span as one body. */
-export function picoPartEncoder(format: PicoFormat, { from, recordCount }: PageSpan): EncodePart {
+export function picoPartEncoder(format: PicoFormat, { from, recordCount }: PageSpan, withEventTimes: boolean): EncodePart {
   let sentCount = 0;
   return function* (page, isLast) {
     const isFirst = sentCount === 0;
@@ -64,7 +64,7 @@ export function picoPartEncoder(format: PicoFormat, { from, recordCount }: PageS
         return [utf8Encoder.encode(isLast ? `${sentCount === 0 ? "[" : items}]` : items)];
       }
       case "binary":
-        return yield* encodePicoBinaryItems(page, page.from === from ? recordCount : null);
+        return yield* encodePicoBinaryItems(page, page.from === from ? recordCount : null, withEventTimes);
       case "raw":
         return partsOf(page);
     }

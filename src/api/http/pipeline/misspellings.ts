@@ -36,6 +36,7 @@ export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = new Map<string, strin
   [PICO.partitions, DS.partitions],
   [PICO.matchSeq, DS.expectedOffset],
   [PICO.key, null],
+  [PICO.eventTime, null],
   [PICO.payload, null],
   [PICO.delayMs, null],
   [PICO.messageId, null],

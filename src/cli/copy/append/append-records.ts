@@ -128,7 +128,8 @@ async function appendMissing(plan: CopyPlan, producer: string, destination: Dest
 }
 
 async function appendToElastic(plan: CopyPlan, producer: string, { remote }: Destination, { from, next, records }: Part): Promise<number> {
-  if (records.length > 0) await remote.write({ from, next, records: await toNewRecords(plan, records), producer, append: true });
+  if (records.length > 0)
+    await remote.write({ from, next, records: await toNewRecords(plan, records.map(withEventTime)), producer, append: true });
   return records.length;
 }
 

@@ -99,6 +99,6 @@ export class EarlyReads {
 /** A Kafka batch may be compressed or part of a transaction, and the copy of a stream may have gaps. */
 function isSmallAndPlain({ records, kafka, copy }: AppendRequest, { count, bytes }: RecordsSize): boolean {
   if (count > OFFERED_RECORDS_MAX || bytes > OFFERED_BYTES_MAX || kafka !== undefined || copy !== undefined) return false;
-  // Only the batches from Kafka have create times.
+  // Of the packed batches, only those from Kafka have create times.
   return !(records instanceof PackedRecords) || records.batches.every(({ createTimes }) => createTimes === null);
 }

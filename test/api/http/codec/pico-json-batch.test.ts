@@ -21,7 +21,7 @@ describe("decoding JSON batches", () => {
   test("absent fields decode to null, empty stays empty, and base64 takes precedence over text", () => {
     expect(decode({ records: [{}] })).toEqual([{ key: null, headers: [], body: null }]);
     expect(decode({ records: [{ body: null, body_b64: null, key: "" }] })).toEqual([{ key: bytes(""), headers: [], body: null }]);
-    expect(decode({ records: [{ body: "a", body_b64: "Yg==", x: 1 }] })[0]?.body).toEqual(bytes("b"));
+    expect(decode({ records: [{ body: "a", body_b64: "Yg==", x: null }] })[0]?.body).toEqual(bytes("b"));
   });
 
   test("headers keep order, repeats and null values", () => {
@@ -80,14 +80,25 @@ describe("decoding JSON batches", () => {
     expect(message).toContain(right);
   });
 
-  test("harmless extra members, tombstones and records read from a page are accepted", () => {
+  test("null members, tombstones and records read from a page are accepted", () => {
     const records = [
-      { body: "a", id: 7, value: "extra", readers: [1], headers: [{ name: "n", value: "v", note: "extra" }] },
+      { body: "a", id: null, headers: [{ name: "n", value: "v", note: null }] },
       { seq: 3, timestamp: 1760000000123, key: "k" },
-      { key: "k", body: null, reason: "deleted" },
+      { segment: 1, seq: 3, timestamp: 1760000000123, key: "k", body: null, decode_error: "no schema" },
       { key: "k", value: null },
     ];
     expect(decode({ tags: [[1], 2], records, source: "import" }).map(({ body }) => body)).toEqual([bytes("a"), null, null, null]);
+  });
+
+  test.each([
+    [{ body: "a", id: 7 }, '"id", which would be dropped; a record has'],
+    [{ body: "a", seq: 3, timestamp: 1760000000123, device: "d" }, '"device"'],
+    [{ body: "a", timestamp: 1760000000123 }, 'its time in "event_time"'],
+    [{ body: "a", eventTime: 1760000000123 }, 'its time in "event_time"'],
+    [{ body: "a", payload: { id: 7 } }, '"payload"'],
+    [{ body: "a", headers: [{ name: "n", value: "v", note: "extra" }] }, '"note"'],
+  ])("%j is rejected, because a member would be dropped", (record, message) => {
+    expect(errorOf(() => decode({ records: [record] })).message).toContain(message);
   });
 
   test("a byte order mark is accepted, and the error for UTF-16 names it", () => {

@@ -52,6 +52,10 @@ const APPEND_HEADERS = {
 };
 
 function rejectAppendHeaders(headers: HeaderRecord): void {
+  if (headers[PICO_HEADERS.eventTime]) {
+    const message = `header ${PICO_HEADERS.eventTime} does not apply to this route; append the job to the queue's source instead`;
+    throw new PicoError("bad_request", message, { what: PICO_HEADERS.eventTime });
+  }
   for (const [header, member] of Object.entries(APPEND_HEADERS)) {
     if (!headers[header]) continue;
     throw new PicoError("bad_request", `header ${header} does not apply to this route; put "${member}" in the body`, { what: header });

@@ -23,7 +23,7 @@ export function replacementOf({ state, queue, queueId }: QueueContext, streamId:
   if (mark === null) return null;
   const rerun = state.reruns.findByReplacement(originOf({ record, segmentId: state.segmentIdOf(streamId) }));
   if (rerun !== undefined) return rerun.error === undefined ? { status: "committed" } : { status: "invalid", error: rerun.error };
-  // Only a record from Kafka has `eventTimeMs`.
+  // A rerun never gives its record an event time.
   if (mark.source !== state.config.settings.source || record.eventTimeMs !== undefined) return null;
   // The queue has been deleted and created again. It has lost the dead job, so this record may be all that is left of it.
   if (mark.queue === queue && mark.queueId !== queueId) return null;
