@@ -26,6 +26,8 @@ export interface ClusterOptions {
   readonly flagsOf?: (nodeId: number) => readonly string[];
   /** More flags for every node. */
   readonly flags?: readonly string[];
+  /** Returns the command to run in place of a node's own. It must keep the process id. */
+  readonly wrap?: (command: readonly string[]) => readonly string[];
 }
 
 export class LocalCluster {
@@ -80,7 +82,8 @@ export class LocalCluster {
     );
     const { pico, durableStreams } = prepared.endpoints;
     if (pico === null) throw new Error("the server has no Pico listener");
-    const server = await ServerProcess.start(prepared, at(`log-${nodeId}`));
+    const command = this.#options.wrap?.(prepared.command) ?? prepared.command;
+    const server = await ServerProcess.start({ ...prepared, command }, at(`log-${nodeId}`));
     return { server, pico, durableStreams, admin: new URL(prepared.probe.url).origin };
   }
 

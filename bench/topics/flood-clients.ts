@@ -2,6 +2,7 @@
 import { PicoClient, type PicoRecord } from "../../src/client/index.ts";
 import { messageOf } from "../../src/lib/errors.ts";
 import type { FloodSample } from "./flood-run.ts";
+import { KeyOrder } from "./key-order.ts";
 
 const PRODUCER_COUNT = 2;
 const MEMBER_COUNT = 3;
@@ -12,14 +13,13 @@ const WRITE_INTERVAL_MS = 20;
 type Lag = Pick<FloodSample, "lagMs" | "lagRecords">;
 
 export class FloodClients {
-  readonly counts = { written: 0, batches: 0, delivered: 0, repeated: 0, outOfOrder: 0 };
+  readonly counts = { written: 0, batches: 0 };
+  readonly order = new KeyOrder();
   readonly errors: string[] = [];
   /** The load of all producers together. It may be changed at any time. */
   recordsPerSec: number;
   readonly #url: string;
   readonly #topic: string;
-  /** A record's body has its number among the records of its key. These are the numbers that the group has received. */
-  readonly #receivedByKey = new Map<string, Set<number>>();
   readonly #leaving = new AbortController();
   readonly #producers: Promise<void>[];
   readonly #members: Promise<void>[];
@@ -83,21 +83,12 @@ export class FloodClients {
   }
 
   #check(record: PicoRecord): void {
-    const { counts } = this;
     const key = Buffer.from(record.key ?? "").toString();
     const [number = Number.NaN, dueMs = Number.NaN] = record.text().split(" ", 2).map(Number);
-    const received = this.#receivedByKey.get(key) ?? new Set();
-    this.#receivedByKey.set(key, received);
-    if (received.has(number)) {
-      counts.repeated += 1;
-      return;
-    }
-    if (number !== received.size) counts.outOfOrder += 1;
-    received.add(number);
     this.#worstLag = {
       lagMs: Math.max(this.#worstLag.lagMs, performance.now() - dueMs),
-      lagRecords: Math.max(this.#worstLag.lagRecords, counts.written - counts.delivered),
+      lagRecords: Math.max(this.#worstLag.lagRecords, this.counts.written - this.order.delivered),
     };
-    counts.delivered += 1;
+    this.order.note(key, number);
   }
 }

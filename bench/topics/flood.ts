@@ -5,18 +5,17 @@
  *
  * One node gets `--rate` records per second, and then ten times as many. The topic splits, and two nodes are added. Later the load falls
  * back, and those nodes are drained, stopped and removed. At last the load falls further, so that the topic merges.
- * A run takes about three minutes, and `scripts/flood-chart.ts` draws it.
+ * A run takes about three minutes, and `scripts/flood-chart.ts` draws it. `backfill/run.ts` floods nodes that cannot keep up.
  *
  * Exits with 1 unless the topic splits, spreads and merges, and the group gets every record once and in its key's order.
  */
 
 import { parseArgs } from "node:util";
-import { messageOf } from "../../src/lib/errors.ts";
 import type { NodesResponse } from "../../src/node/admin/schemas/cluster.ts";
-import { eventually } from "../../test/support/eventually.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { sum } from "../lib/statistics.ts";
+import { isReachedInTime, printChecks, WAIT_SECONDS_MAX } from "./checks.ts";
 import { FloodClients } from "./flood-clients.ts";
 import { FLOOD_RUN_FILE, type FloodPhase, type FloodRun, type FloodSample } from "./flood-run.ts";
 import { configure, create, describe, jsonRequest } from "./requests.ts";
@@ -32,7 +31,6 @@ const SEGMENTS_MIN = Math.ceil(FLOOD_FACTOR / SPLIT_FACTOR);
 const MERGE_AFTER_MS = 15_000;
 /** At the end of the flood, the busiest node may have this multiple of an even share. */
 const SHARE_MAX = 1.3;
-const WAIT_SECONDS_MAX = 60;
 
 const { values } = parseArgs({ options: { rate: { type: "string", default: "400" }, source: { type: "boolean", default: false } } });
 const normalPerSec = Number(values.rate);
@@ -56,7 +54,7 @@ await runPhase("two nodes removed", 15, removeNodes);
 // Evenly loaded neighbours merge only below a tenth of the split threshold, and the normal load keeps them above that.
 await runPhase("a tenth of the load", 50, () => setLoad(normalPerSec / FLOOD_FACTOR));
 await clients.stopProducers();
-await sampleDuring(isReachedInTime(() => clients.counts.delivered >= clients.counts.written));
+await sampleDuring(isReachedInTime(() => clients.order.delivered >= clients.counts.written));
 await Bun.write(FLOOD_RUN_FILE, JSON.stringify({ splitRecordsPerSec, phases, samples } satisfies FloodRun));
 printPhases();
 process.exitCode = checkRun() ? 0 : 1;
@@ -94,17 +92,6 @@ async function listNodes(): Promise<(typeof NodesResponse.static)["nodes"]> {
   return (await fetchJson<typeof NodesResponse.static>(`${admin}/admin/nodes`)).nodes;
 }
 
-/** A goal that is missed must not end the run, which still has to report its figures. */
-async function isReachedInTime(condition: () => boolean | Promise<boolean>): Promise<boolean> {
-  try {
-    await eventually(condition, WAIT_SECONDS_MAX * 1000, 250);
-    return true;
-  } catch (error) {
-    console.error(messageOf(error));
-    return false;
-  }
-}
-
 /** Takes a sample every second, and one when the work is done. */
 async function sampleDuring(work: Promise<unknown>): Promise<void> {
   for (let isDone = false; !isDone; ) {
@@ -137,7 +124,8 @@ function printPhases(): void {
 
 /** Prints each check, and returns whether all have passed. */
 function checkRun(): boolean {
-  const { written, batches, delivered, repeated, outOfOrder } = clients.counts;
+  const { written, batches } = clients.counts;
+  const { delivered, repeated, outOfOrder } = clients.order;
   const floodRates = samples.findLast(({ offeredPerSec }) => offeredPerSec > normalPerSec)?.nodeRates ?? [];
   const topShare = (Math.max(...floodRates) * floodRates.length) / sum(floodRates);
   const mostSegments = Math.max(...samples.map(({ segmentCount }) => segmentCount));
@@ -148,9 +136,6 @@ function checkRun(): boolean {
     { hasPassed: lastSegments < mostSegments, text: `the topic merged into ${lastSegments} segments` },
     { hasPassed: delivered === written, text: `the group got ${delivered} of ${written} records, which were sent in ${batches} batches` },
     { hasPassed: repeated === 0 && outOfOrder === 0, text: `${repeated} records were repeated, and ${outOfOrder} were out of order` },
-    { hasPassed: clients.errors.length === 0, text: `the clients reported ${clients.errors.length} errors` },
   ];
-  for (const { hasPassed, text } of checks) console.log(`${hasPassed ? "ok" : "FAILED"}: ${text}`);
-  for (const error of clients.errors.slice(0, 10)) console.log(error);
-  return checks.every(({ hasPassed }) => hasPassed);
+  return printChecks(checks, clients.errors);
 }

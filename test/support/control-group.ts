@@ -1,9 +1,12 @@
-/** A control group with a memory limit, like that of a container. It needs Linux and root. */
+/** Control groups with a memory limit or a CPU quota, like those of a container. They need Linux and root. */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-const VERSION_1_ROOT = "/sys/fs/cgroup/memory";
-const VERSION_2_ROOT = "/sys/fs/cgroup";
+const ROOT = "/sys/fs/cgroup";
+/** The default of Docker and Kubernetes. */
+const CPU_PERIOD_MICROSECONDS = 100_000;
+
+type Controller = "memory" | "cpu";
 
 export interface ControlGroup {
   /** Returns a command that runs the given one in the group, under the same process id. */
@@ -16,8 +19,8 @@ export interface ControlGroup {
 
 /** The limit is on the parent of the group that the processes join, as with a systemd slice. Throws if no group can be made. */
 export function makeControlGroup(memoryBytes: number): ControlGroup {
-  const isVersion1 = existsSync(VERSION_1_ROOT);
-  const limited = join(isVersion1 ? ownVersion1Group() : VERSION_2_ROOT, `pico-test-${crypto.randomUUID()}`);
+  const isVersion1 = hasVersion1("memory");
+  const limited = newGroupPath("memory");
   const joined = join(limited, "processes");
   mkdirSync(limited);
   try {
@@ -29,13 +32,7 @@ export function makeControlGroup(memoryBytes: number): ControlGroup {
     rmdirSync(limited);
     throw error;
   }
-  const wrap = (command: readonly string[]): string[] => [
-    "sh",
-    "-c",
-    'echo $$ > "$0" && exec "$@"',
-    join(joined, "cgroup.procs"),
-    ...command,
-  ];
+  const wrap = (command: readonly string[]): string[] => commandIn(joined, command);
   return {
     wrap,
     copyExecutable(from, to) {
@@ -49,8 +46,41 @@ export function makeControlGroup(memoryBytes: number): ControlGroup {
   };
 }
 
+/** The group's processes may together use `cores` seconds of CPU time per second. Throws if no group can be made. */
+export function makeCpuQuota(cores: number): Pick<ControlGroup, "wrap"> & Disposable {
+  const group = newGroupPath("cpu");
+  const quotaMicroseconds = Math.round(cores * CPU_PERIOD_MICROSECONDS);
+  mkdirSync(group);
+  try {
+    if (hasVersion1("cpu")) {
+      writeFileSync(join(group, "cpu.cfs_period_us"), String(CPU_PERIOD_MICROSECONDS));
+      writeFileSync(join(group, "cpu.cfs_quota_us"), String(quotaMicroseconds));
+    } else {
+      writeFileSync(join(group, "cpu.max"), `${quotaMicroseconds} ${CPU_PERIOD_MICROSECONDS}`);
+    }
+  } catch (error) {
+    rmdirSync(group);
+    throw error;
+  }
+  return { wrap: (command) => commandIn(group, command), [Symbol.dispose]: () => rmdirSync(group) };
+}
+
+function commandIn(group: string, command: readonly string[]): string[] {
+  return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', join(group, "cgroup.procs"), ...command];
+}
+
+function hasVersion1(controller: Controller): boolean {
+  return existsSync(join(ROOT, controller));
+}
+
+function newGroupPath(controller: Controller): string {
+  return join(hasVersion1(controller) ? ownVersion1Group(controller) : ROOT, `pico-test-${crypto.randomUUID()}`);
+}
+
 /** In a container, this group is often mounted as the root. */
-function ownVersion1Group(): string {
-  const path = /^\d+:memory:(.*)$/m.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1] ?? "/";
-  return existsSync(join(VERSION_1_ROOT, path)) ? join(VERSION_1_ROOT, path) : VERSION_1_ROOT;
+function ownVersion1Group(controller: Controller): string {
+  const root = join(ROOT, controller);
+  const line = new RegExp(`^\\d+:(?:\\w+,)*${controller}(?:,\\w+)*:(.*)$`, "m");
+  const path = line.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1] ?? "/";
+  return existsSync(join(root, path)) ? join(root, path) : root;
 }
