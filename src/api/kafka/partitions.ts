@@ -11,6 +11,7 @@ import { type Grant, mayConsume } from "../../services/auth/grant.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import type { QueueService } from "../../services/queues/definitions/queue-service.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
+import { ElasticTopicError } from "./elastic-topics.ts";
 import { streamNameOf } from "./topic-names.ts";
 import { KafkaError } from "./wire/errors.ts";
 
@@ -90,10 +91,7 @@ export class Partitions {
       return { name, id: entry.streamId, isPlainStream: true, settings: entry.settings, streamIds: [entry.streamId] };
     }
     if (topic.status === "deleting") return null;
-    if (topic.scaling !== null) {
-      const problem = "an elastic topic splits and merges its segments, which Kafka's partitions cannot express";
-      throw new KafkaError("INVALID_TOPIC_EXCEPTION", `${problem}; use it over HTTP, or create a topic with partitions`);
-    }
+    if (topic.scaling !== null) throw new ElasticTopicError();
     return { name, id: topic.topicId, isPlainStream: false, settings: topic.settings, streamIds: topic.active };
   }
 

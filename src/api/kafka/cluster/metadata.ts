@@ -13,6 +13,7 @@ import type { OutputUse } from "../../../services/queues/definitions/queue-servi
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
+import { ElasticTopicError, warnOfElasticTopic } from "../elastic-topics.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { LISTED_PARTITIONS_MAX, METADATA_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
@@ -290,7 +291,9 @@ export class ClusterMetadata {
   /** Logs why a topic is invalid, because the response has no field for the reason. */
   #errorCodeOf(topic: string | null | undefined, error: unknown): number {
     const { errorCode, errorName, message } = toKafkaError(this.context, error);
-    if (errorName === "INVALID_TOPIC_EXCEPTION") {
+    if (error instanceof ElasticTopicError) {
+      warnOfElasticTopic(this.context.notices, topic);
+    } else if (errorName === "INVALID_TOPIC_EXCEPTION") {
       this.context.notices.warn("a Kafka client named an invalid topic", {
         topic: topic?.slice(0, LOGGED_NAME_LENGTH_MAX),
         reason: message,

@@ -5,6 +5,7 @@ import { withOptions } from "../../../metadata/commands/stream-options.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
 import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
 import type { SettingsChange, StoredSections } from "../../../wire/stream-settings.ts";
+import { ElasticTopicError, isElasticTopic } from "../elastic-topics.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
@@ -25,6 +26,8 @@ export class TopicAdmin {
     if (view.streamByName(name)?.isDeleted === true) {
       throw new KafkaError("TOPIC_ALREADY_EXISTS", "a deleted topic keeps this name until its forks are deleted too");
     }
+    // Applications ignore `TOPIC_ALREADY_EXISTS`, and their next error would have no message.
+    if (isElasticTopic(view, name)) throw new ElasticTopicError();
     if (this.#exists(name)) throw alreadyExists();
     if (SUBSCRIPTIONS_PATH.test(name)) {
       throw new KafkaError("INVALID_TOPIC_EXCEPTION", "names under __ds.subscriptions are reserved for the server");

@@ -9,6 +9,7 @@ import { isIdentifier } from "../../../services/groups/group-access.ts";
 import { AWAY_EPOCH, JOIN_EPOCH } from "../../../services/groups/membership/member-epochs.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { TopicIds } from "../cluster/topic-ids.ts";
+import { ElasticTopicError, isElasticTopic, warnOfElasticTopic } from "../elastic-topics.ts";
 import type { ErrorOverrides } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -57,6 +58,7 @@ export class ConsumerGroupRequests {
       if (problem !== null) throw new KafkaError("INVALID_REQUEST", problem);
       const group = await call.open(body.groupId);
       const heartbeat = this.#read(request, call);
+      if (body.memberEpoch >= 0) this.#checkForElasticTopics(heartbeat, call);
       const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, call.client.startNext);
       const isUrgent = !isSettled && PATIENT_CLIENTS.includes(call.client.clientSoftware);
       const intervalMs = Math.min(isUrgent ? UNSETTLED_HEARTBEAT_MS : HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
@@ -92,6 +94,19 @@ export class ConsumerGroupRequests {
       match: (pattern) => this.#patterns.match(pattern, grant),
       onMatchesLeftOut: (leftOut) => this.context.notices.warn(PATTERN_TOO_WIDE, { group: body.groupId, leftOut }),
     };
+  }
+
+  /**
+   * librdkafka requests no metadata for the topics of this protocol, so it would wait for partitions without a word. A member that has
+   * other topics goes on with those.
+   */
+  #checkForElasticTopics({ names, pattern }: ConsumerHeartbeat, { client: { grant } }: GroupCall): void {
+    const { metadata, notices } = this.context;
+    const elastic = (names ?? []).filter((name) => isElasticTopic(metadata.view, name));
+    const [first] = elastic;
+    if (first === undefined) return;
+    warnOfElasticTopic(notices, topicNameOf(first, grant));
+    if (elastic.length === names?.length && !pattern) throw new ElasticTopicError();
   }
 
   #streamIdsOf(topics: NonNullable<RequestBody<"ConsumerGroupHeartbeat">["topicPartitions"]>): Set<number> {

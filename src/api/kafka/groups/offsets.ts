@@ -8,6 +8,7 @@ import type { CommittedOffset, OnApplied } from "../../../services/groups/core/g
 import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/core/record-format.ts";
 import { STALE_EPOCH } from "../../../services/groups/membership/member-epochs.ts";
 import { auditOf } from "../audit.ts";
+import { ElasticTopicError } from "../elastic-topics.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
@@ -178,7 +179,7 @@ function resolveTopic<Partition extends Indexed>(
     streamIds = call.context.partitions.find(authorizeTopic(name, call.client.grant, permission))?.streamIds ?? [];
   } catch (error) {
     if (!(error instanceof KafkaError)) throw error;
-    if (error.errorCode === TOPIC_AUTHORIZATION_FAILED) errorCode = error.errorCode;
+    if (error.errorCode === TOPIC_AUTHORIZATION_FAILED || error instanceof ElasticTopicError) errorCode = error.errorCode;
   }
   const resolveOne = (partition: Partition) => {
     const streamId = streamIds[partition.partitionIndex] ?? 0;

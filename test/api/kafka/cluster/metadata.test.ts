@@ -76,12 +76,11 @@ test("only topics that Kafka can use are listed, and an advertised address repla
   expect(configs.map(({ kafkaTopic }) => kafkaTopic)).toEqual([null, "parts", null]);
 });
 
-test.each([true, false])("the reason for refusing an elastic topic is logged, with automatic creation %p", async (mayCreate) => {
+test.each([true, false])("the reason for refusing a topic is logged, with automatic creation %p", async (mayCreate) => {
   const warnings: unknown[] = [];
   await using node = await startKafkaNode({}, { ...silentLog, warn: (_message, fields) => void warnings.push(fields) });
-  await fetch(`${node.http.pico}/elastic`, { method: "PUT", headers: { "pico-segments": "1..4" } });
-  expect((await describeTopic(node, "elastic", mayCreate)).errorCode).toBe(INVALID);
-  expect(warnings).toContainEqual({ topic: "elastic", reason: expect.stringContaining("an elastic topic") });
+  expect((await describeTopic(node, "a b", mayCreate)).errorCode).toBe(INVALID);
+  expect(warnings).toContainEqual({ topic: "a b", reason: expect.stringContaining("invalid topic name") });
 });
 
 test("a node takes a free port only in place of the default one", async () => {
