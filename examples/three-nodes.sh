@@ -5,11 +5,13 @@
 trap 'kill $(jobs -p); exit 1' INT TERM
 retry() { for _ in $(seq 300); do "$@" && return; sleep 0.2; done; echo "gave up: $*" >&2; return 1; }
 
-pico serve --node-id 1 > node-1.log 2>&1 &
+pico serve --node-id 1 --kafka-listen 127.0.0.1:9092 > node-1.log 2>&1 &
 node1=$!
-pico serve --node-id 2 --listen 127.0.0.1:4447 --ds-listen 127.0.0.1:4448 --admin-listen 127.0.0.1:9082 > node-2.log 2>&1 &
+pico serve --node-id 2 --listen 127.0.0.1:4447 --ds-listen 127.0.0.1:4448 --admin-listen 127.0.0.1:9082 \
+  --kafka-listen 127.0.0.1:9093 > node-2.log 2>&1 &
 node2=$!
-pico serve --node-id 3 --listen 127.0.0.1:4457 --ds-listen 127.0.0.1:4458 --admin-listen 127.0.0.1:9083 > node-3.log 2>&1 &
+pico serve --node-id 3 --listen 127.0.0.1:4457 --ds-listen 127.0.0.1:4458 --admin-listen 127.0.0.1:9083 \
+  --kafka-listen 127.0.0.1:9094 > node-3.log 2>&1 &
 node3=$!
 for port in 9090 9082 9083; do retry curl -sfo /dev/null "http://127.0.0.1:$port/ready"; done
 
@@ -29,7 +31,7 @@ echo second | pico append /orders --endpoint http://127.0.0.1:4457 --retry-sec 6
 #> start=1 next=2
 
 # Replace the dead node: reuse its id or, as here, start a new id and remove the old one.
-pico serve --node-id 4 > node-4.log 2>&1 &
+pico serve --node-id 4 --kafka-listen 127.0.0.1:9092 > node-4.log 2>&1 &
 node4=$!
 retry curl -sfo /dev/null http://127.0.0.1:9090/ready
 pico admin remove-node 1

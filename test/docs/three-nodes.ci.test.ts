@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { freePort } from "../../scripts/free-port.ts";
 import { freePorts } from "../e2e/cluster/node-process.ts";
 import { RUNTIME_SETTINGS } from "../support/clean-environment.ts";
 import { describeOnMinio } from "../support/minio.ts";
@@ -30,6 +31,9 @@ describeOnPostgres("the three-node walkthrough", (server) => {
         ["4457", third.pico],
         ["4458", third.durableStreams],
         ["9083", third.admin],
+        ["9092", await freePort()],
+        ["9093", await freePort()],
+        ["9094", await freePort()],
       ];
       const script = ports.reduce((text, [from, to]) => text.replaceAll(new RegExp(`\\b${from}\\b`, "g"), String(to)), walkthrough);
       const shell = Bun.spawn(["bash", "-c", `set -m\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n${script}`], {

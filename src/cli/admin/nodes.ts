@@ -14,7 +14,8 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
   summary: "list the nodes of the cluster",
   description: [
     "Prints one line per node, ordered by id: its epoch, advertised address and slots, the number of streams it owns (opening), the " +
-      "number being transferred to it (placed), the records and bytes appended per second over the last 10 s (- if unknown), and any zone. " +
+      "number being transferred to it (placed), the records and bytes appended per second over the last 10 s (- if unknown), and any zone " +
+      "and Kafka address. " +
       "Notes on stderr report nodes that are not running or unreachable, a cluster in which no running node accepts streams, and a truncated list.",
     "--long adds a second line per node: its state, heartbeat age, streams in use, bytes not yet uploaded, applied command log index, " +
       "and the node it is recovering, if any.",
@@ -40,7 +41,9 @@ function describe(node: Node): string {
   const { nodeId, nodeEpoch, advertisedAddress, slots, openingCount, placedCount, local } = node;
   const line = `node=${nodeId} epoch=${nodeEpoch} address=${textOrDash(advertisedAddress)} slots=${slots} opening=${openingCount} placed=${placedCount}`;
   const traffic = `recordsPerSec=${node.appendRecordsPerSec ?? "-"} bytesPerSec=${node.appendBytesPerSec ?? "-"}`;
-  return `${line} ${traffic}${node.zone ? ` zone=${textOrDash(node.zone)}` : ""}${local ? " (this node)" : ""}`;
+  const zone = node.zone ? ` zone=${textOrDash(node.zone)}` : "";
+  const kafka = node.kafkaAddress ? ` kafka=${textOrDash(node.kafkaAddress)}` : "";
+  return `${line} ${traffic}${zone}${kafka}${local ? " (this node)" : ""}`;
 }
 
 /** Returns the notes for stderr. A dead node looks like an idle one on stdout, whose format scripts rely on. */

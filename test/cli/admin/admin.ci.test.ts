@@ -160,7 +160,7 @@ test("--long adds node status, failovers and stream moves", async () => {
     ...status,
     appendRecordsPerSec: 12.5,
     appendBytesPerSec: 800,
-    kafkaAddress: null,
+    kafkaAddress: "10.0.0.2:9092",
     zone: null,
     unreachableFrom: [],
     nodeId: 2,
@@ -170,7 +170,7 @@ test("--long adds node status, failovers and stream moves", async () => {
   const gone = { ...UNHEARD_NODE, nodeId: 3, slots: 1, state: "fenced" as const };
   expect((await runAgainst({ nodes: () => ({ nodes: [known, gone], nodeCount: 2 }) }, ["nodes", "--long"])).output).toBe(
     [
-      "node=2 epoch=5 address=- slots=1 opening=0 placed=0 recordsPerSec=12.5 bytesPerSec=800",
+      "node=2 epoch=5 address=- slots=1 opening=0 placed=0 recordsPerSec=12.5 bytesPerSec=800 kafka=10.0.0.2:9092",
       "  state=live heartbeatAgeMs=412 inUse=7 backlog=4096 appliedIndex=12 recovers=3",
       "node=3 epoch=5 address=- slots=1 opening=0 placed=0 recordsPerSec=- bytesPerSec=-",
       "  state=fenced heartbeatAgeMs=null inUse=null backlog=null appliedIndex=null recovers=-",
