@@ -36,7 +36,7 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
   const live = values.isOn("--follow") ? "long-poll" : "off";
   rejectPositionFlags(values, group.name, topic.name);
   // A group accepts a name that does not exist, which would hide a typo.
-  await lookUpShape(topic);
+  const { kind } = await lookUpShape(topic);
 
   const stopping = new AbortController();
   const { signal } = stopping;
@@ -52,7 +52,9 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
       onError,
       signal,
     })) {
-      if (batch.skipped > 0) printNote(self, `skipped ${formatCount(batch.skipped, "trimmed record")} of ${batch.unit}`);
+      // A segment also reports the records of other segments that were trimmed to their end.
+      const trimmedName = kind === "elastic" ? batch.name : batch.unit;
+      if (batch.skipped > 0) printNote(self, `skipped ${formatCount(batch.skipped, "trimmed record")} of ${trimmedName}`);
       const page = { records: recordsOf(batch) };
       await saver?.save(page, signal);
       await printPage(self, page, format);

@@ -21,7 +21,10 @@ export interface GroupBatch<Item> extends UnitLocation, AsyncIterable<Item> {
   readonly records: readonly Item[];
   /** The position after the batch. */
   readonly next: number;
-  /** The number of records before this batch that were trimmed before the group read them. */
+  /**
+   * The number of records of the stream or topic `name` that were trimmed before the group read them. They need not be from this unit: a
+   * segment that was trimmed to its end has no batch, so another segment of the topic reports its records.
+   */
   readonly skipped: number;
   /** True if the batch reached the unit's tail at the time it was read. */
   readonly isUpToDate: boolean;

@@ -17,7 +17,9 @@ const assignmentFields = {
       unit: Unit,
       id: Count("Identifies the unit's stream. It changes if the stream is created again"),
       position: Position,
-      skipped: Count("Records that were trimmed before the group read them"),
+      skipped: Count(
+        "Records of the stream or topic that were trimmed before the group read them, including those of other segments that were trimmed to their end",
+      ),
     }),
     { description: "Where the member starts to read each unit" },
   ),

@@ -93,6 +93,21 @@ test(
 );
 
 test(
+  "records that were trimmed from a sealed segment are reported for the topic, and not for another segment",
+  async () => {
+    await succeed("create /clicks --segments 1..4");
+    await succeed("append /clicks --key ada", "a\n");
+    await succeed("read /clicks --group counters");
+    await succeed("append /clicks --key ada", "b\nc\n");
+    await succeed("topic split /clicks 0");
+    await succeed("trim /clicks --segment 0 --seq 3");
+    const errors = "pico: skipped 2 trimmed records of /clicks\n";
+    expect(await pico("read /clicks --group counters")).toEqual({ exitCode: 0, output: "", errors });
+  },
+  TEST_MS_MAX,
+);
+
+test(
   "a follower is a member until Ctrl-C, and then commits what it has written",
   async () => {
     await succeed("create /mail");
