@@ -1,5 +1,6 @@
 /** Balancing while a topic splits and merges, on whole nodes in simulated time. */
 import { expect, test } from "bun:test";
+import { creditSuccessors } from "../../../../src/services/ownership/balance/segment-traffic.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { LoadedTopic } from "../../topics/policy/loaded-topic.ts";
 import { ownerOf, propose } from "../node-group.ts";
@@ -43,6 +44,28 @@ test(
 );
 
 test(
+  "after an uneven split, the parent's past traffic is credited to its children as theirs is divided",
+  async () => {
+    using loaded = await LoadedTopic.start(1, {});
+    const [parent] = loaded.active;
+    await settled(loaded.first.topics.reshape(loaded.topic.name, [0]));
+    const [lower = 0, upper = 0] = loaded.topic.active;
+    const sampleOf = (...rates: [number, number][]) => {
+      const streams = rates.map(([streamId, recordsPerSec]) => ({ streamId, recordsPerSec, bytesPerSec: 0 }));
+      return new Map([[1, { recordsPerSec: 1000, bytesPerSec: 0, streams }]]);
+    };
+    const past = sampleOf([parent?.streamId ?? 0, 1000]);
+    const creditedWith = (newest: typeof past) =>
+      creditSuccessors(loaded.first.metadata.view, [past, newest])[0]
+        ?.get(1)
+        ?.streams.map(({ recordsPerSec }) => recordsPerSec);
+    expect(creditedWith(past)).toEqual([500, 500]);
+    expect(creditedWith(sampleOf([lower, 90], [upper, 10]))).toEqual([900, 100]);
+  },
+  TEST_MS,
+);
+
+test(
   "segments with a pending request are moved only by a drain",
   async () => {
     using loaded = await LoadedTopic.start(1, { minSegments: 8 });
@@ -51,7 +74,7 @@ test(
     const deadlineMs = first.metadata.databaseNowMs() + 600_000;
     for (const { streamId } of loaded.active)
       await propose(first, { type: "request_reshape", streamIds: [streamId], reason: "test", isManual: true, deadlineMs });
-    await loaded.group.start(2);
+    await loaded.addNode();
     await loaded.run(35, 400);
     expect(loaded.moves).toEqual({ traffic: 0, count: 0, drain: 0 });
     await propose(first, { type: "resize", nodeId: 1, slots: 0 });
