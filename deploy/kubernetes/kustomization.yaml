@@ -6,6 +6,8 @@ resources:
   - pico.yaml
   # For a nightly backup:
   # - backup.yaml
+  # To scale with the load. Then delete `replicas` below:
+  # - autoscaler.yaml
 replicas:
   # The number of nodes. Change it here, because the next apply undoes `kubectl scale`.
   - name: pico

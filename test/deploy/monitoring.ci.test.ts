@@ -38,7 +38,12 @@ const dashboard: Dashboard = JSON.parse(readShipped("deploy/grafana/picomq.json"
 const panelQueries = dashboard.panels.flatMap(({ targets = [] }) =>
   targets.map(({ expr, legendFormat = "" }) => ({ expr, caption: legendFormat })),
 );
+const autoscaler = Bun.YAML.parse(readShipped("deploy/kubernetes/autoscaler.yaml")) as {
+  spec: { triggers: { metadata: { query: string } }[] };
+};
+const autoscalerQueries = autoscaler.spec.triggers.map(({ metadata }) => ({ expr: metadata.query, caption: "" }));
 const queries: readonly Query[] = [
+  ...autoscalerQueries,
   ...rules.map(({ expr, annotations }) => ({ expr, caption: annotations.summary })),
   ...panelQueries,
   ...dashboard.templating.list.filter(({ type }) => type === "query").map(({ query }) => ({ expr: query, caption: "" })),
@@ -132,7 +137,10 @@ test.skipIf(isSkipped)(
   async () => {
     await using folder = await makeTemporaryFolder();
     const path = join(folder.path, "dashboard.yml");
-    const recorded = panelQueries.map(({ expr }, index) => ({ record: `panel:${index}`, expr: expr.replaceAll("$__rate_interval", "1m") }));
+    const recorded = [...panelQueries, ...autoscalerQueries].map(({ expr }, index) => ({
+      record: `panel:${index}`,
+      expr: expr.replaceAll("$__rate_interval", "1m"),
+    }));
     await Bun.write(path, JSON.stringify({ groups: [{ name: "dashboard", rules: recorded }] }));
     expect(await run([PROMTOOL, "check", "rules", "deploy/prometheus/alerts.yml", path])).toMatchObject({ exitCode: 0 });
     expect(await run([PROMTOOL, "check", "config", "--syntax-only", "deploy/prometheus/prometheus.yml"])).toMatchObject({ exitCode: 0 });
