@@ -31,6 +31,7 @@ import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
 import { MemoryShortage } from "./memory-shortage.ts";
 import { openSharedAppend, type ServeSharedAppend } from "./shared-append-route.ts";
+import { SimCpu } from "./sim-cpu.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
 
@@ -82,6 +83,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const shortage = options.memory && new MemoryShortage(world, clock, world.prng.branch(`memory of ${process.name}`), options.memory);
     const base = {
       memoryPressure: shortage?.pressure,
+      cpu: new SimCpu(clock, world.prng.branch(`cpu of ${process.name}`)),
       space,
       clock,
       random,
