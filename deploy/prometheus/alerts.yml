@@ -602,3 +602,24 @@ groups:
           summary: "All work on {{ $labels.instance }} is delayed by up to {{ $value | humanizeDuration }}."
           remedy: Add a node, or remove the CPU limit or competing load. A node that stalls for the failover timeout is fenced.
           runbook: docs/operate/recovery/alerts.md#picoeventloopbusy
+
+      - alert: PicoNodeSaturated
+        expr: avg_over_time(pico_saturation_ratio{job="picomq"}[5m]) > 0.9
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its CPU capacity, so clients may be waiting."
+          remedy: If all nodes are busy, add one. Otherwise look for a stream or a key that is too busy for one node.
+          runbook: docs/operate/recovery/alerts.md#piconodesaturated
+
+      # A segment may move between nodes, so the alert is for the cluster.
+      - alert: PicoHotKey
+        expr: sum by (job) (max_over_time(pico_topic_hot_keys{job="picomq"}[2m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: One key overloads a segment of an elastic topic, and no split can spread its records.
+          remedy: pico topic describe names the key. Slow its producer down, or spread its records over several keys.
+          runbook: docs/operate/recovery/alerts.md#picohotkey

@@ -86,7 +86,7 @@ function fillBody(container, record, { name, segment, mode, size }) {
   );
 }
 
-function keyOf(record) {
+export function keyOf(record) {
   if (typeof record.key === "string") return record.key;
   return typeof record.key_b64 === "string" ? `base64 ${record.key_b64}` : null;
 }

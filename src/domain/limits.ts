@@ -211,6 +211,8 @@ export const NODE_ID_MAX = 2 ** 31 - 1;
 export const SLOTS_MAX = 1_000_000;
 /** A transfer that has not completed by then is cancelled, and the stream keeps its owner. Until then, clients wait at the target. */
 export const TRANSFER_TIMEOUT_MS = 30_000;
+/** How long a segment's owner has to carry out a requested split or merge. A merge may need a transfer first. */
+export const RESHAPE_TIMEOUT_MS = 30_000;
 /** Commands of one kind that a transfer or move may have in flight. */
 export const TRANSFERS_PROPOSED_MAX = 256;
 /** Failovers and moves that a node keeps in its history for operators. */

@@ -434,6 +434,21 @@ tests:
           - { labels: '{alertname="PicoAppendsSlow"}', value: 1 }
           - { labels: '{alertname="PicoEventLoopBusy"}', value: 1 }
 
+  - name: a hot key saturates one node after another, and a short burst does not count
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x40 }
+      - { series: 'pico_topic_hot_keys{job="picomq", instance="a"}', values: 1x5 0x34 }
+      - { series: 'pico_topic_hot_keys{job="picomq", instance="b"}', values: 0x5 1x34 }
+      - { series: 'pico_saturation_ratio{job="picomq", instance="a"}', values: 1x5 0.3x34 }
+      - { series: 'pico_saturation_ratio{job="picomq", instance="b"}', values: 0.3x5 1x34 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PicoHotKey"}', value: 1 }
+          - { labels: '{alertname="PicoNodeSaturated"}', value: 1 }
+
   - name: a disk fills steadily
     interval: 1m
     input_series:

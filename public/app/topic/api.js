@@ -14,6 +14,10 @@ export async function readLayout(name, signal) {
   return (await sendForJson(layoutPath(name), { signal })).value;
 }
 
+export async function readLayoutWithHotKeys(name, signal) {
+  return (await sendForJson(`${layoutPath(name)}?hotKeys=true`, { signal })).value;
+}
+
 export async function readConfig(name, signal) {
   return (await sendForJson(configPath(name), { signal })).value;
 }

@@ -1,7 +1,7 @@
 /** A topic's state, refreshed on each poll of the node feed. The Live tail and Append tabs use it as they use a stream's. */
 import { errorMessage, RequestError } from "../requests.js";
 import { headOfStream } from "../streams-api.js";
-import { readLayout } from "./api.js";
+import { readLayoutWithHotKeys } from "./api.js";
 
 export class TopicFeed {
   noun = "topic";
@@ -45,7 +45,9 @@ export class TopicFeed {
     const signal = this.#signal;
     const number = ++this.#startedCount;
     this.#inFlightCount += 1;
-    const [result] = await Promise.allSettled([Promise.all([headOfStream(this.name, null, signal), readLayout(this.name, signal)])]);
+    const [result] = await Promise.allSettled([
+      Promise.all([headOfStream(this.name, null, signal), readLayoutWithHotKeys(this.name, signal)]),
+    ]);
     this.#inFlightCount -= 1;
     if (signal.aborted || number < this.#appliedCount) return;
     this.#appliedCount = number;

@@ -9,7 +9,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { printColumnNames } from "../streams/column-names.ts";
 import { printColumnNotes } from "./column-notes.ts";
-import { decisionTable, layoutJson, type SegmentExtent, segmentTable } from "./layout-lines.ts";
+import { decisionTable, hotKeyTable, layoutJson, type SegmentExtent, segmentTable } from "./layout-lines.ts";
 import { describeCommon, settingsJson, settingsLines } from "./settings-lines.ts";
 
 const EXTENT_REQUESTS_MAX = 8;
@@ -25,6 +25,7 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
     "For a topic, a table follows with each partition or active segment: its share of the keys, the node that owns it, its recent " +
       'appends per second, and its first and next sequence numbers. A "-" is unknown. The latest splits and merges come last, with ' +
       "their reasons, including those that were skipped.",
+    "A key that carries most of the load of an overloaded segment is listed as a hot key. It is named only if the token may read the topic.",
   ],
   operands: [STREAM_OPERAND],
   flags: [
@@ -50,14 +51,16 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
       await printLines(self, isJson ? [JSON.stringify(json)] : lines);
       return 0;
     }
-    const layout = await topic.describe({ activeOnly: !values.isOn("--all") });
+    const layout = await topic.describe({ activeOnly: !values.isOn("--all"), hotKeys: true });
     const extents = await readExtents(client, layout, self.clock);
     if (isJson) {
       const segments = layout.segments.map((segment) => ({ ...segment, start: null, next: null, ...extents.get(segment.id) }));
       await printLines(self, [JSON.stringify({ ...json, ...layoutJson(layout), segments })]);
       return 0;
     }
-    const tables = [segmentTable(layout, extents), decisionTable(layout.decisions)].filter((table) => table.length > 0);
+    const tables = [segmentTable(layout, extents), hotKeyTable(layout.hotKeys ?? []), decisionTable(layout.decisions)].filter(
+      (table) => table.length > 0,
+    );
     await printLines(self, [...lines, ...(layout.isClosed ? ["closed=true"] : []), ...tables.flatMap((table) => ["", ...table])]);
     return 0;
   },

@@ -1,7 +1,9 @@
 /** Draws a topic's segments as a table, and lists its latest decisions. */
-import type { TopicDecision, TopicLayout, TopicSegment } from "../../client/topic/layout.ts";
+import type { TopicDecision, TopicHotKey, TopicLayout, TopicSegment } from "../../client/topic/layout.ts";
 import { HASH_SPACE } from "../../domain/key-hash.ts";
+import { decodeUtf8 } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { keyMembersOf } from "../../wire/key-members.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { alignColumns } from "../output/table.ts";
 
@@ -43,6 +45,20 @@ export function segmentTable(layout: TopicLayout, extents: ReadonlyMap<number, S
   return [...alignColumns([columns.map(([heading]) => heading), ...rows]), ...omitted];
 }
 
+/** Returns no lines if there are no hot keys. */
+export function hotKeyTable(hotKeys: readonly TopicHotKey[]): readonly string[] {
+  if (hotKeys.length === 0) return [];
+  const rows = hotKeys.map(({ segment, share, key }) => [String(segment), `${Math.round(share * 100)}%`, describeKey(key)]);
+  return alignColumns([["SEGMENT", "OF ITS LOAD", "HOT KEY"], ...rows]);
+}
+
+/** Text is quoted, so that no key looks like another, or like a missing one. */
+function describeKey(key: Uint8Array | null): string {
+  if (key === null) return "-";
+  const text = decodeUtf8(key);
+  return text === null ? `base64 ${key.toBase64()}` : toPlainLine(JSON.stringify(text));
+}
+
 /** Returns no lines if there are no decisions. */
 export function decisionTable(decisions: readonly TopicDecision[]): readonly string[] {
   if (decisions.length === 0) return [];
@@ -73,6 +89,6 @@ function describeShare({ lo, hi }: TopicSegment): string {
 }
 
 /** The layout for `--json`. */
-export function layoutJson({ isClosed, ...layout }: TopicLayout): Readonly<Record<string, unknown>> {
-  return { ...layout, closed: isClosed };
+export function layoutJson({ isClosed, hotKeys, ...layout }: TopicLayout): Readonly<Record<string, unknown>> {
+  return { ...layout, closed: isClosed, hotKeys: hotKeys?.map(({ key, ...members }) => ({ ...members, ...keyMembersOf(key) })) };
 }

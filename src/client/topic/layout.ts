@@ -1,6 +1,8 @@
 /** The document of `/_sys/topics/{name}`: a topic's segments, their owners and the latest decisions. */
 
+import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
+import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/errors/stream-error.ts";
 import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 import type { TopicKind } from "./settings.ts";
@@ -25,6 +27,18 @@ export interface TopicLayout {
   readonly omittedSegments: number;
   /** The latest splits and merges, and those that were skipped, newest first. */
   readonly decisions: readonly TopicDecision[];
+  /** Only with the option `hotKeys`. */
+  readonly hotKeys?: readonly TopicHotKey[];
+}
+
+/** A key that carries more than half of the load of an overloaded segment. No split can spread its records. */
+export interface TopicHotKey {
+  /** The id of the segment. */
+  readonly segment: number;
+  /** The key's estimated share of the segment's load, up to 1. */
+  readonly share: number;
+  /** The key's first 1,024 bytes. Null if the token may not read the topic's records, or if they are routed by their producer. */
+  readonly key: Uint8Array | null;
 }
 
 /** One segment of an elastic topic, or one partition of a partitioned topic. */
@@ -88,7 +102,17 @@ export function readLayout(body: Uint8Array): TopicLayout {
     segments: readObjects(document, "segments").map(readSegment),
     omittedSegments: readOptionalInteger(document, "omittedSegments") ?? 0,
     decisions: readObjects(document, "decisions").map(readDecision),
+    ...(document.hotKeys !== undefined && { hotKeys: readObjects(document, "hotKeys").map(readHotKey) }),
   };
+}
+
+function readHotKey(item: JsonObject): TopicHotKey {
+  return { segment: readInteger(item, "segment"), share: Number(item.share), key: readKey(item) };
+}
+
+function readKey({ key, key_b64: base64 }: JsonObject): Uint8Array | null {
+  if (typeof key === "string") return utf8Encoder.encode(key);
+  return typeof base64 === "string" ? decodeBase64(base64) : null;
 }
 
 function readSegment(item: JsonObject): TopicSegment {

@@ -141,6 +141,18 @@ export interface ReadyRequest {
   readonly signal: AbortSignal;
 }
 
+/** A key that carries most of the load of a segment. */
+export interface HotKey {
+  /** Of the segment's load. */
+  readonly share: number;
+  /** Null until the key is appended again, and if the records are routed by their producer instead of a key. */
+  readonly key: Uint8Array | null;
+}
+
+export interface SegmentHotKey extends HotKey {
+  readonly segmentId: number;
+}
+
 export interface TopicService {
   /** Looks the name up in this node's view, which may lag. Includes a topic that is being deleted. */
   find(name: string): TopicEntry | null;
@@ -151,6 +163,8 @@ export interface TopicService {
   head(name: string): Promise<TopicEntry>;
   /** Like `head`. Also describes a plain stream. */
   describe(name: string, listener: ListenerKind, isActiveOnly: boolean): Promise<TopicLayout>;
+  /** The keys are records' data, so the caller must check who may see them. Leaves out segments whose owners do not respond promptly. */
+  hotKeysOf(topicId: number, listener: ListenerKind): Promise<readonly SegmentHotKey[]>;
   /** Lists the producers of `pico import` in a topic or a plain stream. */
   importsOf(name: string, listener: ListenerKind): Promise<readonly ImportProducer[]>;
   /** Returns a segment, so that it can be used as a stream. Throws `gone` if it has been removed. */

@@ -48,6 +48,20 @@ const ImportProducer = t.Object({
   lastUsedMs: Timestamp("When that request was accepted"),
 });
 
+const HotKey = t.Object(
+  {
+    segment: Count("The id of the overloaded segment"),
+    share: t.Number({ minimum: 0, maximum: 1, description: "The key's estimated share of the segment's load" }),
+    key: t.Optional(
+      t.String({
+        description: "The key's first 1,024 bytes. Absent if the token may not read the records, or if they are routed by their producer",
+      }),
+    ),
+    key_b64: t.Optional(t.String({ description: "The same in base64, instead of `key`, if the bytes are not UTF-8" })),
+  },
+  { $id: "TopicHotKey" },
+);
+
 export const Layout = t.Object(
   {
     name: t.String({ description: "Name as stored, not percent-encoded" }),
@@ -61,10 +75,14 @@ export const Layout = t.Object(
     segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
     decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
     listsStoredParts: t.Optional(t.Boolean({ description: "The error `fenced` lists the `parts` that other segments have stored" })),
+    hotKeys: t.Optional(
+      t.Array(HotKey, { description: "The keys that carry more than half of an overloaded segment's load. Only with `hotKeys=true`" }),
+    ),
     imports: t.Optional(t.Array(ImportProducer, { description: "Only with `imports=true`" })),
   },
   { $id: "TopicLayout" },
 );
 
 export type TopicLayout = Document<typeof Layout>;
+export type HotKeyLayout = Document<typeof HotKey>;
 export type SegmentLayout = Document<typeof Segment>;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { decisionTable, segmentTable } from "../../../src/cli/topic/layout-lines.ts";
+import { decisionTable, hotKeyTable, segmentTable } from "../../../src/cli/topic/layout-lines.ts";
 import type { TopicLayout, TopicSegment } from "../../../src/client/index.ts";
 
 const UNKNOWN = { owner: null, address: null, load: null, startSeq: 0, finalSeq: null, createdAtMs: 0, sealedAtMs: null, reason: null };
@@ -24,6 +24,16 @@ test("active segments are drawn in key order with at least one cell each, and se
     "2        [...............................#]  <0.1%   -      -          -        -      -     active",
     "0        [################################]  100.0%  -      -          -        -      -     sealed -> 1,2",
     "and 1 older sealed segment",
+  ]);
+});
+
+test("a hot key is shown as quoted text that a terminal cannot act on, or in base64", () => {
+  const keys = [new TextEncoder().encode("a\n\u001b[2J\u202e"), new Uint8Array([0xff, 0]), null];
+  expect(hotKeyTable(keys.map((key, segment) => ({ segment, share: 0.61, key })))).toEqual([
+    "SEGMENT  OF ITS LOAD  HOT KEY",
+    '0        61%          "a\\n\\u001b[2J\\u202e"',
+    "1        61%          base64 /wA=",
+    "2        61%          -",
   ]);
 });
 

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { encodeStreamPath } from "../../../src/wire/stream-name.ts";
+import { eventually } from "../../support/eventually.ts";
 import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";
@@ -29,6 +30,24 @@ describeInBrowser("topics", () => {
     await dialog.getByRole("button", { name: label, exact: true }).click();
     await dialog.waitFor({ state: "detached" });
   }
+
+  test(
+    "a hot key is listed as text",
+    async () => {
+      const headers = { "content-type": "text/plain", "pico-segments": "1..1" };
+      expect((await fetch(`${dashboard.picoUrl}/hot`, { method: "PUT", headers })).status).toBe(201);
+      const json = { "content-type": "application/json" };
+      await fetch(`${dashboard.picoUrl}/_streams/hot`, { method: "PATCH", headers: json, body: '{"splitRecordsPerSec":1}' });
+      const page = await dashboard.open("#/streams/hot");
+      const cell = page.getByRole("region", { name: "Hot keys" }).getByRole("cell", { name: HOSTILE, exact: true });
+      const body = JSON.stringify({ records: Array(50).fill({ key: HOSTILE, body: "x" }) });
+      await eventually("the key is listed", async () => {
+        await fetch(`${dashboard.picoUrl}/hot`, { method: "POST", headers: { "content-type": "application/vnd.picomq.batch+json" }, body });
+        return cell.isVisible();
+      });
+    },
+    TEST_MS_MAX,
+  );
 
   test(
     "an elastic topic is created, split and merged, and its chart links to each segment",

@@ -3,11 +3,14 @@
 import { Type as t } from "@sinclair/typebox";
 import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidBody } from "../../../lib/errors.ts";
+import type { SegmentHotKey } from "../../../services/topics/topic-service.ts";
+import { keyMembersOf } from "../../../wire/key-members.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
-import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
+import type { HotKeyLayout, TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import { Layout, SegmentId } from "../../../wire/schemas/topic-layout.ts";
 import { eitherOnStream, onStream } from "../access/permissions.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
+import type { Exchange } from "../server/exchange.ts";
 import { failure, GONE, invalid, JSON_TOO_LARGE, NOT_FOUND } from "./framework/operation-spec.ts";
 import { type QueryValues, readQuery, STREAM_NAME } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
@@ -28,6 +31,10 @@ const QUERY = {
   state: {
     description: "`active` leaves the sealed segments out.",
     schema: Expecting("active, or absent to list sealed segments too", t.String({ pattern: "^(active)?$" })),
+  },
+  hotKeys: {
+    description: "`true` also lists the hot keys. They are named only to a token that may read the topic's records.",
+    schema: Expecting("true, or absent", t.String({ pattern: "^(true)?$" })),
   },
   imports: {
     description: "`true` also lists the producers of `pico import`, which needs the segments' owners to respond.",
@@ -76,7 +83,7 @@ const describe = route({
     404: NOT_FOUND,
     410: GONE,
   },
-  handle: ({ protocol, params, query }) => layoutOf(protocol, params.name, query()),
+  handle: ({ protocol, exchange, params, query }) => layoutOf(protocol, exchange, params.name, query()),
 });
 
 const reshape = route({
@@ -105,7 +112,7 @@ const reshape = route({
   async handle({ protocol, context, exchange, params: { name }, uncheckedBody }) {
     const query = readQuery(QUERY, exchange);
     await context.topics.reshape(name, readReshape(await uncheckedBody()));
-    return layoutOf(protocol, name, query);
+    return layoutOf(protocol, exchange, name, query);
   },
 });
 
@@ -119,11 +126,21 @@ function readReshape(body: JsonObject): readonly number[] {
 
 async function layoutOf(
   { context: { topics }, listener }: StreamProtocol,
+  { grant }: Exchange,
   name: string,
-  { state, imports }: QueryValues<typeof QUERY>,
+  { state, hotKeys, imports }: QueryValues<typeof QUERY>,
 ): Promise<TopicLayout> {
   const layout = await topics.describe(name, listener, state === "active");
-  return imports ? { ...layout, imports: await topics.importsOf(name, listener) } : layout;
+  const mayRead = grant === null || grant.allows("view", name);
+  return {
+    ...layout,
+    ...(hotKeys && { hotKeys: (await topics.hotKeysOf(layout.id, listener)).map((hotKey) => describeHotKey(hotKey, mayRead)) }),
+    ...(imports && { imports: await topics.importsOf(name, listener) }),
+  };
+}
+
+function describeHotKey({ segmentId, share, key }: SegmentHotKey, mayRead: boolean): HotKeyLayout {
+  return { segment: segmentId, share: Math.round(share * 100) / 100, ...keyMembersOf(mayRead ? key : null) };
 }
 
 export const LAYOUT_ROUTES: RouteFamily = { ...FAMILY, routes: [describe, reshape] };

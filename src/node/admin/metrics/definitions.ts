@@ -183,6 +183,11 @@ const TOPICS: readonly MetricDefinition[] = [
   labelled("gauge", "pico_topic_segments", "Segments and partitions of all topics in the cluster", ["state"], ({ core }) =>
     Object.entries(core?.topics.segments ?? {}).map(([state, value]) => ({ labels: { state }, value })),
   ),
+  coreGauge(
+    "pico_topic_hot_keys",
+    "Overloaded segments of this node in which one key carries more than half of the load",
+    ({ hotKeyCount }) => hotKeyCount,
+  ),
   coreCounter("pico_topic_splits_total", "Segments that this node split", ({ reshapes }) => reshapes.split),
   coreCounter("pico_topic_merges_total", "Pairs of segments that this node merged", ({ reshapes }) => reshapes.merge),
   coreCounter(

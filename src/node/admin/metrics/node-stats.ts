@@ -69,6 +69,7 @@ export interface CoreStats {
   readonly tables: TableStats;
   readonly payloads: PayloadStats;
   readonly payloadSweeps: SweepStats;
+  readonly hotKeyCount: number;
   readonly reshapes: Readonly<ReshapeStats>;
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;

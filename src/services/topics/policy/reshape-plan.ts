@@ -3,12 +3,12 @@
  *
  * A topic's segments are visited only if it has load, has changed, or is due for a merge, so an idle topic costs a few comparisons.
  */
+import { RESHAPE_TIMEOUT_MS } from "../../../domain/limits.ts";
 import type { Scaling, TopicCommand } from "../../../metadata/commands/topic-commands.ts";
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { RESHAPE_TIMEOUT_MS } from "../service/manual-reshape.ts";
 import { hasSpareCapacity, ownerLoadOf } from "./saturation.ts";
 import { combineLoad, isBelow, loadBoundsOf, NO_LOAD, type ReportedLoad, scaleRates } from "./segment-load.ts";
 import { mergeLimitOf } from "./thresholds.ts";
@@ -84,7 +84,7 @@ function visit(input: PlanInput, load: ReportedLoad, topic: TopicEntry, scaling:
     const ageMs = ageOf(entry.createdAtMs, nowMs);
     const ownerId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
     const bounds = loadBoundsOf(load, entry.streamId, ownerId, ageMs);
-    const owner = ownerLoadOf(ownerId, reports, bounds.low);
+    const owner = ownerLoadOf(ownerId, ownerId === null ? null : (reports.get(ownerId) ?? null), bounds.low);
     return { entry, ageMs, skipAgeMs: ageOf(entry.segment.skippedAtMs, nowMs), owner, ...bounds };
   };
   const segments = view.topics.activeOf(topic).map(toSegment);

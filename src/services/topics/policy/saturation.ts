@@ -36,8 +36,7 @@ export interface LoadedSegment {
   readonly owner: OwnerLoad;
 }
 
-export function ownerLoadOf(nodeId: number | null, reports: ReadonlyMap<number, TrafficReport | null>, load: AppendRates): OwnerLoad {
-  const report = nodeId === null ? null : (reports.get(nodeId) ?? null);
+export function ownerLoadOf(nodeId: number | null, report: TrafficReport | null, load: AppendRates): OwnerLoad {
   if (report === null || weightOf(report) === 0) return { nodeId, saturation: report?.saturation ?? 0, share: 0 };
   // The load of a segment that has just moved includes appends that its previous owner took.
   return { nodeId, saturation: report.saturation ?? 0, share: Math.min(1, weightOf(load) / weightOf(report)) };

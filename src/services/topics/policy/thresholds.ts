@@ -6,7 +6,6 @@
  */
 import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
-import type { OwnerLoad } from "./saturation.ts";
 import { scaleRates, zipRates } from "./segment-load.ts";
 
 /** Fractions of the split threshold. Between the two, neighbours merge only if together they carry less than the average segment. */
@@ -34,7 +33,7 @@ export function splitReason({ recordsPerSec, bytesPerSec }: AppendRates, scaling
   return `load of ${rate}, above ${threshold} for ${formatSeconds(forMs)}`;
 }
 
-export function saturationReason(load: AppendRates, { nodeId, share }: OwnerLoad, forMs: number): string {
+export function saturationReason(load: AppendRates, nodeId: number | null, share: number, forMs: number): string {
   const part = `${Math.round(share * 100)}% of the appends of node ${nodeId}`;
   return `load of ${formatRates(load)}, ${part}, which has been saturated for ${formatSeconds(forMs)}`;
 }

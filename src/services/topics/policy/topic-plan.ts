@@ -138,7 +138,7 @@ function overloadOf({ scaling, hasSpareNode }: ElasticTopic, segment: Segment, w
   if (hotForMs >= scaling.splitAfterMs) return { segment, forMs: hotForMs, reason: splitReason(low, scaling, hotForMs) };
   const saturatedForMs = nowMs - (watch.saturatedSinceMs.get(entry.streamId) ?? Number.POSITIVE_INFINITY);
   if (!hasSpareNode || saturatedForMs < scaling.splitAfterMs) return null;
-  return { segment, forMs: saturatedForMs, reason: saturationReason(low, owner, saturatedForMs) };
+  return { segment, forMs: saturatedForMs, reason: saturationReason(low, owner.nodeId, owner.share, saturatedForMs) };
 }
 
 function splitBackoffMs({ splitAfterMs }: Scaling, hotAtSkipMs: number): number {

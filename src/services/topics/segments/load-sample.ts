@@ -1,9 +1,10 @@
-/** A random sample of the keys recently appended to a segment, from which its owner chooses where to split it. */
+/** A random sample of the keys recently appended to a segment, from which its owner chooses where to split it, and finds a hot key. */
 
-import type { HashRange } from "../../../domain/key-hash.ts";
+import { type HashRange, hashKey } from "../../../domain/key-hash.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { Random } from "../../../lib/random.ts";
 import { trafficWeight } from "../../../metadata/membership/heartbeat-traffic.ts";
+import type { HotKey } from "../topic-service.ts";
 import { sizeOf } from "./merge-runs.ts";
 
 /** The sample covers the current period and the one before it. */
@@ -11,8 +12,10 @@ const PERIOD_MS = 10_000;
 const SAMPLES_PER_PERIOD = 512;
 /** Fewer records say too little about the load. */
 const SAMPLES_MIN = 32;
-/** A key with more than this share of the load is hot: a split would leave most of the load in one child. */
+/** A key with more than this share of the load is hot: a split leaves most of the load in one child. */
 const HOT_KEY_SHARE = 0.5;
+/** Only this much of a hot key is kept and shown. */
+export const HOT_KEY_BYTES_MAX = 1024;
 
 /** A reservoir sample of one period's records. */
 interface Period {
@@ -22,15 +25,24 @@ interface Period {
   seenCount: number;
 }
 
+interface HashShare {
+  readonly hash: number;
+  readonly share: number;
+}
+
 export interface Cut {
   /** The first hash of the upper child. */
   readonly at: number;
+  /** The share of the load that the less busy child gets. */
+  readonly smallerShare: number;
   /** The share of the load that one hot key carries, or null if there is none. */
   readonly hotKeyShare: number | null;
 }
 
 export class LoadSample {
   #periods: Period[] = [];
+  /** The sample has only hashes, because keys may be large. So a key is copied from the first append after its hash was found hot. */
+  #watched: { readonly hash: number; key: Uint8Array | null } | null = null;
 
   constructor(private readonly random: Pick<Random, "fraction">) {}
 
@@ -46,6 +58,7 @@ export class LoadSample {
       period.hashes[slot] = hashes[at] ?? 0;
       period.weights[slot] = recordsPerHash * trafficWeight(1, record === undefined ? 0 : sizeOf(record));
     }
+    if (this.#watched?.key === null) this.#watched.key = copyKey(records, hashes, this.#watched.hash);
   }
 
   #currentPeriod(nowMs: number): Period {
@@ -56,32 +69,62 @@ export class LoadSample {
     return period;
   }
 
-  /** Returns the median of the load, or the middle of the range if too little is known. The range must hold at least two hashes. */
+  /**
+   * Returns the cut that divides the load most evenly, or the middle of the range if too little is known. A cut next to a hot key
+   * leaves no other hash on that side, not even one that the sample has missed, so two splits isolate the key.
+   */
   cut(range: HashRange): Cut {
     const middle = midpoint(range.lo, range.hi);
-    if (this.#periods.reduce((count, { hashes }) => count + hashes.length, 0) < SAMPLES_MIN) return { at: middle, hotKeyShare: null };
-    const loads = this.#loadsByHash();
-    const total = loads.reduce((sum, [, weight]) => sum + weight, 0);
-    const topShare = loads.reduce((top, [, weight]) => Math.max(top, weight), 0) / total;
-    let best = { at: middle, imbalance: Number.POSITIVE_INFINITY };
+    const shares = this.#sharesByHash();
+    if (shares.length === 0) return { at: middle, smallerShare: 0.5, hotKeyShare: null };
+    const hot = shares.find(isHot);
+    let best = { at: middle, smallerShare: 0 };
     let below = 0;
-    for (const [index, [hash, weight]] of loads.entries()) {
-      const next = loads[index + 1]?.[0];
-      below += weight;
-      const imbalance = Math.abs(total - 2 * below);
-      if (next !== undefined && imbalance < best.imbalance) best = { at: midpoint(hash, next + 1), imbalance };
+    for (const [index, lower] of shares.entries()) {
+      const upper = shares[index + 1];
+      below += lower.share;
+      const smallerShare = Math.min(below, 1 - below);
+      if (upper !== undefined && smallerShare > best.smallerShare) best = { at: boundaryBetween(lower, upper), smallerShare };
     }
-    return { at: best.at, hotKeyShare: topShare > HOT_KEY_SHARE ? topShare : null };
+    return { ...best, hotKeyShare: hot?.share ?? null };
   }
 
-  /** The estimated load of each sampled hash, by ascending hash. */
-  #loadsByHash(): [hash: number, weight: number][] {
+  /** Returns null if no key is hot. Otherwise keeps the key in memory, until `forgetHotKey` or until it is no longer found hot. */
+  watchHotKey(): HotKey | null {
+    const hot = this.#sharesByHash().find(isHot);
+    if (hot?.hash !== this.#watched?.hash) this.#watched = hot === undefined ? null : { hash: hot.hash, key: null };
+    return hot === undefined ? null : { share: hot.share, key: this.#watched?.key ?? null };
+  }
+
+  forgetHotKey(): void {
+    this.#watched = null;
+  }
+
+  /** The estimated share of each sampled hash, by ascending hash. Empty if too little is known. */
+  #sharesByHash(): HashShare[] {
+    if (this.#periods.reduce((count, { hashes }) => count + hashes.length, 0) < SAMPLES_MIN) return [];
     const loads = new Map<number, number>();
     for (const { hashes, weights, seenCount } of this.#periods) {
       for (const [at, hash] of hashes.entries()) loads.set(hash, (loads.get(hash) ?? 0) + ((weights[at] ?? 0) * seenCount) / hashes.length);
     }
-    return [...loads].sort(([left], [right]) => left - right);
+    const total = loads.values().reduce((sum, load) => sum + load, 0);
+    return Array.from(loads, ([hash, load]) => ({ hash, share: load / total })).sort((left, right) => left.hash - right.hash);
   }
+}
+
+function isHot({ share }: HashShare): boolean {
+  return share > HOT_KEY_SHARE;
+}
+
+function boundaryBetween(lower: HashShare, upper: HashShare): number {
+  if (isHot(lower)) return lower.hash + 1;
+  return isHot(upper) ? upper.hash : midpoint(lower.hash, upper.hash + 1);
+}
+
+/** Copies, because the key is a view of the whole request. Returns null if no record has a key with this hash. */
+function copyKey(records: NewRecords, hashes: readonly number[], hash: number): Uint8Array | null {
+  const key = records instanceof PackedRecords ? null : (records[hashes.indexOf(hash)]?.key ?? null);
+  return key === null || hashKey(key) !== hash ? null : Uint8Array.from(key.subarray(0, HOT_KEY_BYTES_MAX));
 }
 
 function midpoint(lo: number, hi: number): number {

@@ -1,4 +1,5 @@
 /** Splits or merges segments at an operator's request: asks their owner through the command log, and waits for the result. */
+import { RESHAPE_TIMEOUT_MS } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
@@ -10,9 +11,6 @@ import type { View } from "../../../metadata/state/view.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { ViewWatch } from "../view-watch.ts";
 import { layoutHeld } from "./lifecycle.ts";
-
-/** How long the owner has to carry out a request. A merge may need a transfer first. */
-export const RESHAPE_TIMEOUT_MS = 30_000;
 
 export interface ManualReshapeDeps {
   readonly clock: Clock;

@@ -5,7 +5,7 @@
  */
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
-import { TRANSFER_TIMEOUT_MS } from "../../../domain/limits.ts";
+import { RESHAPE_TIMEOUT_MS, TRANSFER_TIMEOUT_MS } from "../../../domain/limits.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -20,7 +20,9 @@ import { pendingRequestOf, type ReshapeRequest, type TopicEntry } from "../../..
 import { isSegment } from "../../../metadata/tables/topic-table.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
+import { relievesSegment } from "../policy/overload.ts";
 import type { Cut } from "../segments/load-sample.ts";
+import type { HotKeyWatch } from "./hot-keys.ts";
 
 /** Interval of the fallback poll. Applied commands wake the loop. */
 const POLL_MS = 1000;
@@ -43,6 +45,7 @@ export interface SegmentWorkerDeps {
   readonly liveness: Pick<OwnerLiveness, "takesStreams">;
   readonly changes: SegmentChanges;
   readonly cut: (entry: SegmentEntry) => Cut;
+  readonly hotKeys: Pick<HotKeyWatch, "refresh" | "heatOf">;
   /** Resolves once the mirror has the command log up to this index. Undefined if there is no mirror. */
   readonly whenMirrored?: ((index: number) => Promise<void>) | undefined;
   readonly onFatal: (error: unknown) => void;
@@ -63,6 +66,8 @@ export class SegmentWorker {
   readonly stats: ReshapeStats = { split: 0, merge: 0, skipped: 0 };
   /** The tasks in flight, by stream id. */
   readonly #tasks = new Map<number, Task>();
+  /** Why each split was requested that a hot key has prevented, by stream id. Kept while the segment is overloaded. */
+  readonly #preventedSplits = new Map<number, string>();
   #hasWork = false;
   /** Whether the last round reached `TASKS_MAX`, so that segments may be waiting for a turn. */
   #isSaturated = false;
@@ -86,8 +91,9 @@ export class SegmentWorker {
   }
 
   #round(): void {
-    const { metadata, changes } = this.deps;
+    const { metadata, changes, hotKeys } = this.deps;
     const { topics } = metadata.view;
+    hotKeys.refresh();
     const [marked, requested] = [[...topics.marked()], [...topics.requested()]];
     this.#hasWork = marked.length + requested.length > 0;
     for (const topic of marked) {
@@ -97,6 +103,7 @@ export class SegmentWorker {
       else for (const entry of this.#unclosed(topic)) this.#start(entry, () => changes.close(entry));
     }
     for (const entry of requested) this.#start(entry, () => this.#reshape(entry));
+    this.#reviewPreventedSplits();
     for (const entry of topics.drained()) {
       if (!isRemovable(metadata.view, entry) || !this.#isOldEnough(entry)) continue;
       this.#hasWork = true;
@@ -179,10 +186,32 @@ export class SegmentWorker {
 
   #split(entry: SegmentEntry, request: ReshapeRequest): Promise<void> {
     const { lo, hi } = entry.segment;
+    const cut = this.deps.cut(entry);
+    if (cut.hotKeyShare !== null && !request.isManual && !relievesSegment(cut, this.deps.hotKeys.heatOf(entry.streamId) ?? 0)) {
+      this.#preventedSplits.set(entry.streamId, request.reason);
+      return this.#skip(request, `hot key: one key carries ${Math.round(cut.hotKeyShare * 100)}% of the load, and a key cannot be split`);
+    }
     if (hi - lo < 2) return this.#skip(request, "its range holds a single hash");
-    const { at, hotKeyShare } = this.deps.cut(entry);
-    if (hotKeyShare === null || request.isManual) return this.#replace([entry], [lo, at, hi], request);
-    return this.#skip(request, `hot key: one key carries ${Math.round(hotKeyShare * 100)}% of the load, and a key cannot be split`);
+    return this.#replace([entry], [lo, cut.at, hi], request);
+  }
+
+  /** The lease holder waits for minutes after a skipped split, and only the owner can see that the key's neighbours have become busy. */
+  #reviewPreventedSplits(): void {
+    const { metadata, hotKeys, cut } = this.deps;
+    for (const [streamId, reason] of this.#preventedSplits) {
+      const entry = metadata.view.streamById(streamId);
+      const heat = hotKeys.heatOf(streamId);
+      if (heat === null || !isSegment(entry)) this.#preventedSplits.delete(streamId);
+      else if (entry.segment.request === null && relievesSegment(cut(entry), heat))
+        this.#start(entry, () => this.#requestSplit(entry, reason));
+    }
+  }
+
+  async #requestSplit({ streamId }: SegmentEntry, reason: string): Promise<void> {
+    const { metadata } = this.deps;
+    this.#preventedSplits.delete(streamId);
+    const deadlineMs = Math.ceil(metadata.databaseNowMs() + RESHAPE_TIMEOUT_MS);
+    await metadata.propose({ type: "request_reshape", streamIds: [streamId], reason, isManual: false, deadlineMs }).outcome;
   }
 
   async #fetch({ streamId }: SegmentEntry): Promise<void> {

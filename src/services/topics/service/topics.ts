@@ -32,9 +32,10 @@ import { findReadySegments } from "../read/ready-segments.ts";
 import { TopicWaits } from "../read/waits.ts";
 import { Dispatcher } from "../segments/dispatcher.ts";
 import { LocalSegments } from "../segments/local-segments.ts";
-import type { StreamChange, TopicService } from "../topic-service.ts";
+import type { SegmentHotKey, StreamChange, TopicService } from "../topic-service.ts";
 import { ViewWatch } from "../view-watch.ts";
 import { TopicAppender } from "./appender.ts";
+import { findHotKeys, HotKeyWatch } from "./hot-keys.ts";
 import { findImportProducers } from "./import-producers.ts";
 import { describeStream, describeTopic } from "./layout.ts";
 import { TopicLifecycle } from "./lifecycle.ts";
@@ -67,6 +68,7 @@ export interface TopicsDeps {
 export class Topics implements TopicService {
   /** Its loop must run while the node is serving. */
   readonly worker: SegmentWorker;
+  readonly hotKeys: HotKeyWatch;
   /** Call before a graceful stop. See `TopicAppender.drain`. */
   readonly drain: () => Promise<void>;
   readonly create: TopicService["create"];
@@ -92,7 +94,8 @@ export class Topics implements TopicService {
     this.#deps = deps;
     const watch = new ViewWatch(metadata, clock);
     const grow = (name: string, partitions: number) => this.configure(name, { retention: {}, scaling: {}, partitions });
-    const local = new LocalSegments({ ...deps, view, grow });
+    const local = new LocalSegments({ ...deps, view, grow, hotKeyOf: (streamId) => this.hotKeys.hotKeyOf(streamId) });
+    this.hotKeys = new HotKeyWatch({ ...deps, sampleOf: (streamId) => local.sampleOf(streamId) });
     const dispatcher = new Dispatcher({ ...deps, local, isInUse: (streamId) => streams.isNeeded(streamId) });
     this.dispatcher = dispatcher;
     const lifecycle = new TopicLifecycle({ ...deps, watch, changes: streams.segments });
@@ -101,7 +104,8 @@ export class Topics implements TopicService {
     const permits = scarceBytes === null ? null : new WorkPermits(clock, pageReads);
     const reader = new TopicReader({ ...deps, dispatcher, permits });
     const waits = new TopicWaits({ ...deps, view, watch, dispatcher });
-    this.worker = new SegmentWorker({ ...deps, changes: streams.segments, cut: (entry) => local.cut(entry) });
+    const cut = ({ streamId, segment }: SegmentEntry) => local.sampleOf(streamId).cut(segment);
+    this.worker = new SegmentWorker({ ...deps, changes: streams.segments, hotKeys: this.hotKeys, cut });
     this.drain = () => appender.drain();
     this.create = (request) => lifecycle.create(request);
     this.configure = (name, change) => lifecycle.configure(name, change);
@@ -177,6 +181,10 @@ export class Topics implements TopicService {
     const stream = view.streamByName(name);
     if (stream?.isDeleted) throw gone(name);
     return stream === null ? describeTopic(sources, requireTopic(view, name), isActiveOnly) : describeStream(sources, stream);
+  }
+
+  hotKeysOf(topicId: number, listener: ListenerKind): Promise<readonly SegmentHotKey[]> {
+    return findHotKeys({ ...this.#deps, view: this.#deps.metadata.view, dispatcher: this.dispatcher }, topicId, listener);
   }
 
   segment(name: string, segmentId: number): MaybePromise<SegmentEntry> {

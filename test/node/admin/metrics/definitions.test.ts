@@ -126,6 +126,7 @@ const STATS: NodeStats = {
     reshapes: { split: 404, merge: 405, skipped: 406 },
     appendRates: { recordsPerSec: 301.5, bytesPerSec: 302 },
     saturation: 0.75,
+    hotKeyCount: 303,
     balance: { traffic: 303, count: 304, drain: 305 },
     engine: {
       backlogBytes: 114,
@@ -250,6 +251,7 @@ const EXPECTED = {
   pico_event_loop_delay_seconds_count: 7,
   pico_event_loop_delay_seconds_sum: 14,
   pico_saturation_ratio: 0.75,
+  pico_topic_hot_keys: 303,
   process_resident_memory_bytes: 105,
   pico_memory_limit_bytes: 1050,
   pico_memory_heap_bytes: 1051,

@@ -10,6 +10,7 @@ import { type PlanMemory, planReshapes } from "../../../../src/services/topics/p
 import { nodeName, resultOf, START_MS, StateFixture } from "../../../metadata/state-fixture.ts";
 
 const NODE = nodeName(1);
+const PEER_ID = 2;
 const WINDOW_SECONDS = 10;
 const DEFAULTS: Scaling = {
   minSegments: 1,
@@ -36,6 +37,10 @@ export class PlanModel {
   bytesPerRecord = 100;
   /** Busier than any segment, so they come first in the report. */
   plainStreamCount = 0;
+  /** Of the node that owns all segments. */
+  saturation: number | undefined;
+  /** A second node, which has no appends. */
+  peer: { readonly saturation: number | undefined; readonly takesStreams: boolean } | null = null;
   memory: PlanMemory | null = null;
   readonly #topicId: number;
   #nextId = this.fixture.register(NODE).firstStreamId;
@@ -85,10 +90,9 @@ export class PlanModel {
       this.#window = [...this.#window, appended].slice(-WINDOW_SECONDS);
       fixture.atMs += 1000;
       const reports = new Map([[NODE.nodeId, this.isReporting ? this.#report() : null]]);
-      const plan = planReshapes(
-        { view: fixture.state, reports, takers: [NODE.nodeId], nowMs: fixture.atMs, isHeld: this.isHeld },
-        this.memory,
-      );
+      if (this.peer !== null) reports.set(PEER_ID, { recordsPerSec: 0, bytesPerSec: 0, streams: [], saturation: this.peer.saturation });
+      const takers = this.peer?.takesStreams ? [NODE.nodeId, PEER_ID] : [NODE.nodeId];
+      const plan = planReshapes({ view: fixture.state, reports, takers, nowMs: fixture.atMs, isHeld: this.isHeld }, this.memory);
       this.memory = plan.memory;
       for (const command of plan.commands) this.apply(command);
       if (this.owners !== "wait") for (const entry of [...fixture.state.topics.requested()]) this.#carryOut(entry);
@@ -115,7 +119,8 @@ export class PlanModel {
     const toRates = (recordsPerSec: number) => ({ recordsPerSec, bytesPerSec: recordsPerSec * this.bytesPerRecord });
     const busiest = [...rates].sort(([, left], [, right]) => right - left).slice(0, TRAFFIC_STREAMS_MAX);
     const total = [...rates.values()].reduce((sum, rate) => sum + rate, 0);
-    return { ...toRates(total), streams: busiest.map(([streamId, rate]) => ({ streamId, ...toRates(rate) })) };
+    const streams = busiest.map(([streamId, rate]) => ({ streamId, ...toRates(rate) }));
+    return { ...toRates(total), streams, saturation: this.saturation };
   }
 
   #carryOut({ streamId, segment: { request, lo, hi } }: SegmentEntry): void {

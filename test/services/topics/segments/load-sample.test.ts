@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { LoadSample } from "../../../../src/services/topics/segments/load-sample.ts";
+import { hashKey } from "../../../../src/domain/key-hash.ts";
+import { HOT_KEY_BYTES_MAX, LoadSample } from "../../../../src/services/topics/segments/load-sample.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { record } from "../../../support/test-node.ts";
 
@@ -33,6 +34,32 @@ test("a key is hot if it carries most of the load, not if it only filled the las
   ).toBeNull();
 });
 
+test("a cut next to a hot key leaves no hash on that side, and says how little it takes off", () => {
+  const cutWithNeighbours = (from: number) => sampleOf(10_000, (at) => (at % 10 < 8 ? 500_000 : from + at)).cut(RANGE);
+  expect(cutWithNeighbours(0)).toMatchObject({ at: 500_000, smallerShare: expect.closeTo(0.2, 1) });
+  expect(cutWithNeighbours(900_000)).toMatchObject({ at: 500_001, smallerShare: expect.closeTo(0.2, 1) });
+  expect(sampleOf(500, () => 7).cut(RANGE).smallerShare).toBe(0);
+});
+
+test("a hot key is copied from its next append, up to a limit, and is dropped on request", () => {
+  const key = new Uint8Array(2000).fill(0xff);
+  const hash = hashKey(key);
+  const sample = sampleOf(100, () => hash);
+  expect(sample.watchHotKey()).toEqual({ share: 1, key: null });
+  sample.add([{ ...record("x"), key }], [hash], 0);
+  key.fill(0);
+  expect(sample.watchHotKey()?.key).toEqual(new Uint8Array(HOT_KEY_BYTES_MAX).fill(0xff));
+  sample.forgetHotKey();
+  expect(sample.watchHotKey()?.key).toBeNull();
+});
+
+test("a key is not blamed for records that were routed by their producer", () => {
+  const sample = sampleOf(100, () => 7);
+  sample.watchHotKey();
+  sample.add([{ ...record("x"), key: new Uint8Array([1]) }], [7], 0);
+  expect(sample.watchHotKey()).toEqual({ share: 1, key: null });
+});
+
 test("old load is forgotten", () => {
   expect(
     add(
@@ -41,5 +68,5 @@ test("old load is forgotten", () => {
       (at) => 5000 + at,
       60_000,
     ).cut(RANGE),
-  ).toEqual({ at: 5050, hotKeyShare: null });
+  ).toEqual({ at: 5050, smallerShare: expect.closeTo(0.5), hotKeyShare: null });
 });

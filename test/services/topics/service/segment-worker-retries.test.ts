@@ -25,7 +25,8 @@ async function startWorker(remove: () => Promise<void>) {
   await propose({ type: "mark_topic", topicId: streamId, mark: "delete" });
   const attempts = { count: 0 };
   const changes: Pick<SegmentChanges, "remove"> = { remove: () => (++attempts.count < ATTEMPTS_MAX ? remove() : new Promise(() => {})) };
-  const cut = () => ({ at: 1, hotKeyShare: null });
+  const cut = () => ({ at: 1, smallerShare: 0.5, hotKeyShare: null });
+  const hotKeys = { refresh: () => {}, heatOf: () => null };
   const liveness = { takesStreams: () => true };
   const worker = new SegmentWorker({
     clock,
@@ -34,6 +35,7 @@ async function startWorker(remove: () => Promise<void>) {
     liveness,
     changes: changes as SegmentChanges,
     cut,
+    hotKeys,
     onFatal: () => {},
   });
   worker.loop.start();
