@@ -1,5 +1,6 @@
 /** The redrive of a family in several requests. */
 import { expect, spyOn, test } from "bun:test";
+import { Records } from "../../../../src/services/queues/core/records.ts";
 import { FamilyWalk } from "../../../../src/services/queues/recovery/family-walk.ts";
 import { FailedCalls } from "../../../../src/services/queues/workflows/children/failed-calls.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -116,6 +117,19 @@ test("a descendant in the queue of the letters is redriven before its parent in 
   await kill(family.parents, root);
   await Array.fromAsync(parts(family, {}));
   expect([await family.parents.fates(root.ref, child), await family.children.fates(parent.ref)]).toEqual([["dead", "ready"], ["ready"]]);
+});
+
+test("a parent that asks whether its children have been redriven causes no read of their dead letters", async () => {
+  await using family = await Family.create();
+  const parent = await deadFamily(family, [{}, {}]);
+  await family.parents.call("POST", `/messages/${parent.ref}/redrive`);
+  const endsOfChildren = () =>
+    Promise.all(parent.refs.map(async (ref) => (await family.children.call("GET", `/messages/${ref}/output?waitMs=0`)).end?.type));
+  using reads = spyOn(Records.prototype, "loadOne");
+  expect(await endsOfChildren()).toEqual([undefined, undefined]);
+  expect(reads).not.toHaveBeenCalled();
+  await killAll(family.children);
+  expect(await endsOfChildren()).toEqual(["dead", "dead"]);
 });
 
 test("a redrive stops once its job has been discarded", async () => {
