@@ -49,7 +49,9 @@ def test_a_repeated_cancel_does_not_look_the_id_up_again(queue, start_proxy):
     queue.send(7, id=ID)
     proxy = start_proxy(first(1, LOSE_RESPONSE, lambda request: request.method == "DELETE"))
     Client(proxy.url).queue(queue.name).job(id=ID).cancel()
-    assert [request.method for request in proxy.requests] == ["GET", "DELETE", "DELETE"]
+    # The last request reads the job's outcome by its reference.
+    assert [request.method for request in proxy.requests] == ["GET", "DELETE", "DELETE", "GET"]
+    assert ["/ref?" in request.path for request in proxy.requests] == [True, False, False, False]
 
 
 def test_mistakes_name_their_remedy(queue):

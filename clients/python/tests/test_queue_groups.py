@@ -2,7 +2,10 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from picomq_client._worker.outcomes import Outcome
+from picomq_client._worker.queues.deleted import DeletedQueues
 from picomq_client._worker.queues.groups import Groups
 from picomq_client._worker.queues.replies import ReceivedJob, Reply
 from picomq_client._worker.queues.shared_route import SharedRoute
@@ -13,7 +16,7 @@ RECEIVE = {"max": 1, "waitMs": 0}
 
 class ScriptedRoute(SharedRoute):
     def __init__(self, respond):
-        super().__init__(None, None, QUEUES, None)
+        super().__init__(None, None, QUEUES, None, DeletedQueues(len(QUEUES), pytest.fail, pytest.fail))
         self.respond = respond
         self.requests = []
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { PermanentError } from "../../../src/client/index.ts";
+import { PermanentError, StepError } from "../../../src/client/index.ts";
 import { errorReport, errorText } from "../../../src/client/queue/core/error-text.ts";
 
 const refused = Object.assign(new AggregateError([new Error("connect ::1"), new Error("connect 127.0.0.1")]), { code: "ECONNREFUSED" });
@@ -25,4 +25,11 @@ test("a report keeps the stack even after a long message, and that of a verdict'
   const cause = new Error("x".repeat(5000));
   for (const error of [cause, new PermanentError("no", { cause })]) expect(errorReport(error).slice(0, 1000)).toContain(import.meta.file);
   expect(errorReport(new PermanentError("no"))).toBe("no");
+});
+
+test("a step's failure is reported like the error of its function", () => {
+  const stack = "Error: no\n    at ship (/app/orders.ts:1:1)";
+  const failureOf = (name) => new StepError("ship", { attempt: 1, error: { name, message: "no", stack } });
+  expect(errorReport(failureOf("Error"))).toContain("/app/orders.ts");
+  expect(errorReport(failureOf("PermanentError"))).toBe("no");
 });

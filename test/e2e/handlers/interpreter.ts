@@ -88,7 +88,7 @@ function describeFailure(error): string | null {
 async function runLeaf(message, leaf: Leaf, signal?: AbortSignal): Promise<void> {
   const { name } = leaf;
   if (leaf.op === "step" && leaf.isForgotten) {
-    callLeaf(message, leaf);
+    void callLeaf(message, leaf);
     return;
   }
   print(message, "call", { name });
