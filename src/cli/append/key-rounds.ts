@@ -8,7 +8,7 @@ import { type HeapItem, IndexedHeap } from "../../lib/collections/indexed-heap.t
 /** Keys that move more often than this do not choose the partition. */
 const MOVES_MAX = 100;
 /** A round also ends at this many keys, which bounds the memory. */
-const KEYS_MAX = 500_000;
+export const KEYS_MAX = 500_000;
 /** One in this many keys is followed across rounds. If none moves, the cuts that only bounded the memory are needless. */
 const SAMPLE_INTERVAL = 256;
 
@@ -16,6 +16,11 @@ export const UNORDERED_KEYS_NOTE = "a key's records stay in order only within ea
 
 /** For each partition, the position before which a round ends. The last round has no cut. */
 export type Cut = readonly number[];
+
+/** A hash that is long enough to stand for the key. */
+export function fingerprintOf(key: Uint8Array): number {
+  return Number(BigInt.asUintN(53, Bun.hash.wyhash(key)));
+}
 
 /** Keyed records of one partition, in order. It has an array for each field, because a page of every partition is in memory at once. */
 export class KeyPage {
@@ -27,7 +32,7 @@ export class KeyPage {
     if (key === null) return;
     this.positions.push(position);
     this.timestampsMs.push(timestampMs);
-    this.hashes.push(Number(BigInt.asUintN(53, Bun.hash.wyhash(key))));
+    this.hashes.push(fingerprintOf(key));
   }
 }
 

@@ -3,10 +3,12 @@
  * by number. Stored producer ids hold these hashes, so neither the batches nor the hashes may ever change.
  */
 import { PRODUCER_BATCH_BYTES } from "../../client/core/limits.ts";
+import type { PicoRecordInput } from "../../client/pico/record-input.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { encodePicoBinaryAppend, encodePicoBinaryHeader, PICO_BINARY_HEADER_BYTES } from "../../wire/pico-binary-batch.ts";
+import type { FileRow } from "./input/reader.ts";
 
 /** The lengths and counts in a binary batch. */
 const RECORD_FRAMING_BYTES = 12;
@@ -14,7 +16,13 @@ const HEADER_FRAMING_BYTES = 8;
 /** 128 bits. */
 const HASH_DIGITS = 32;
 
-export type Batch = readonly NewRecord[];
+export type Batch = readonly FileRow[];
+
+/** A row also has its place in the file, and the client rejects members that it cannot store. */
+export function toAppended({ key, headers, body, eventTimeMs }: FileRow): PicoRecordInput {
+  // The client would take a small number for seconds.
+  return eventTimeMs === undefined ? { key, headers, body } : { key, headers, body, eventTimeMs: new Date(eventTimeMs) };
+}
 
 export class Batcher {
   /** One for each full batch, which is at most one per MiB or 10,000 records. */
@@ -22,7 +30,7 @@ export class Batcher {
   /** All records so far. */
   count = 0;
   readonly #hasher: Bun.CryptoHasher;
-  #records: NewRecord[] = [];
+  #records: FileRow[] = [];
   /** The first `#encodedCount` records of the unfinished batch. They are kept, because a caller may need the hash after each of many small files. */
   readonly #encoded = new ByteWriter();
   #encodedCount = 0;
@@ -39,7 +47,7 @@ export class Batcher {
   }
 
   /** Returns the batch before `record` if that batch is full. */
-  add(record: NewRecord): Batch | null {
+  add(record: FileRow): Batch | null {
     const bytes = encodedBytesOf(record);
     const isFull =
       this.#records.length === BATCH_RECORDS_MAX ||
@@ -71,9 +79,9 @@ export class Batcher {
     return records;
   }
 
-  /** Hashes the unfinished batch as it would be sent. */
+  /** Hashes the unfinished batch as it would be sent without event times, which 0.10.0 did not import. */
   #digest(): string {
-    const added = encodePicoBinaryAppend(this.#records.slice(this.#encodedCount));
+    const added = encodePicoBinaryAppend(this.#records.slice(this.#encodedCount).map(({ key, headers, body }) => ({ key, headers, body })));
     this.#encoded.bytes(added.subarray(PICO_BINARY_HEADER_BYTES));
     this.#encodedCount = this.#records.length;
     const header = new ByteWriter(0);

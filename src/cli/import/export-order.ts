@@ -1,47 +1,132 @@
 /**
- * Orders exported files so that each key's records stay in order. Their names cannot: a parent segment must come before its children,
- * which have higher ids, and may share a day with them.
+ * Orders exported rows so that each key's records come back in order. Neither the names of files nor the rows' places in them can: a query
+ * engine reads segment 10 before segment 2, and shuffles rows. The columns `timestamp`, `segment` and `seq` do.
  */
-import { type ExportedSource, type FileSlices, sliceExports } from "./export-slices.ts";
-import { formatOfName } from "./file-format.ts";
-import type { RecordOrigin } from "./input/reader.ts";
-import type { RecordScanner } from "./record-scanner.ts";
-import { invalidOperand, type Source, streamDirectoryOf } from "./sources.ts";
+
+import { type FileSlices, type Sequence, sliceExports } from "./export-slices.ts";
+import { type ExportedSource, type SurveyDeps, type SurveyedFile, surveyFiles } from "./export-survey.ts";
+import { KeyLayout } from "./exports/key-layout.ts";
+import { bySegment, byTime, type StartTimes } from "./exports/origin-order.ts";
+import { InvalidFile } from "./input/invalid-file.ts";
+import { areAsExported, groupByOverlap, type SortDeps, sortGroup, sortTable } from "./sorted-sources.ts";
+import { invalidOperand, isInOwnTable, type Source, streamDirectoryOf } from "./sources.ts";
+
+export interface ExportOrderDeps extends SurveyDeps, SortDeps {}
+
+export interface ExportOrderOptions {
+  /** The target's count, or null if it is elastic. */
+  readonly partitions: number | null;
+  /** Whether the user wants the rows in the order of the files. */
+  readonly isFileOrder: boolean;
+  /** Whether the rows get other keys than they had. */
+  readonly hasNewKeys: boolean;
+}
 
 export interface OrderedSources {
   /** The ids of joint imports depend on this order, so it must not change. */
   readonly sources: readonly Source[];
   readonly slices: FileSlices;
+  readonly partitioning: Partitioning;
 }
 
-/** Returns the sources unchanged unless all that have records are exports. Throws `settings` and `InvalidFile`. */
-export async function inExportOrder(
-  sources: readonly Source[],
-  scanner: RecordScanner,
-  note: (text: string) => void,
-): Promise<OrderedSources> {
-  const unchanged: OrderedSources = { sources, slices: new Map() };
+/** Whether exported rows go to the partitions that they came from, or to those of their keys. */
+export interface Partitioning {
+  /** The paths of the sources for which the target has those partitions. */
+  readonly possiblePaths: ReadonlySet<string>;
+  /** Whether the rows belong there. */
+  readonly isRight: boolean;
+  /** Whether any key would get another partition from its hash. */
+  readonly differsFromKeys: boolean;
+}
+
+const BY_KEY: Partitioning = { possiblePaths: new Set(), isRight: false, differsFromKeys: false };
+
+/** The exported files together take the place of the first one. Throws `settings` and `InvalidFile`. */
+export async function inExportOrder(deps: ExportOrderDeps, given: readonly Source[], options: ExportOrderOptions): Promise<OrderedSources> {
+  const sources: Source[] = [];
   const exported: ExportedSource[] = [];
-  for (const source of sources) {
-    if (formatOfName(source.name) === "csv") return unchanged;
-    const [first] = await scanner.open(source);
-    if (first === undefined) continue;
-    if (first.origin === undefined) return unchanged;
-    exported.push({ source, ...first.origin });
+  for (const each of given) {
+    const { source, origin } = await deps.earlier.identify(each);
+    sources.push(source);
+    if (origin !== null) exported.push({ source, first: origin });
   }
-  // Files without records must still be checked, because their notes say why they have none.
-  if (exported.length === 0) return unchanged;
+  if (exported.length === 0) return { sources, slices: new Map(), partitioning: BY_KEY };
+  checkOneStreamEach(exported);
+
+  const layout = new KeyLayout(options.partitions);
+  const files = await surveyFiles(deps, exported, layout);
+  const exportedPaths = new Set(exported.map(({ source }) => source.path));
+  const partitioning = findPartitioning(deps, files, layout, options);
+  if (options.isFileOrder || !hasKnownOrder(files, layout)) return { sources, slices: new Map(), partitioning };
+
+  const startTimes = layout.startTimes();
+  const isExported = ({ path }: Source): boolean => exportedPaths.has(path);
+  const start = sources.findIndex(isExported);
+  const sequences: Sequence[] = [
+    { sources: sources.slice(0, start) },
+    ...(await orderFiles(deps, files, startTimes)),
+    { sources: sources.slice(start).filter((source) => !isExported(source)) },
+  ];
+  const slices = layout.mayNeedRounds ? await sliceExports(deps, sequences, startTimes) : new Map();
+  return { sources: sequences.flatMap((sequence) => sequence.sources), slices, partitioning };
+}
+
+function checkOneStreamEach(exported: readonly ExportedSource[]): void {
   for (const [operand, files] of Map.groupBy(exported, ({ source }) => source.operand)) {
     const [first, second] = new Set(files.map(({ source }) => streamDirectoryOf(source)));
     if (operand === null || second === undefined) continue;
     throw invalidOperand(operand, `holds the exports of several streams, such as ${first} and ${second}; name the ones to import`);
   }
-  const streams = Map.groupBy(exported, ({ source }) => streamDirectoryOf(source));
-  const sorted = [...streams.values()].map((files) => files.sort(byOrigin));
-  return { sources: sorted.flat().map(({ source }) => source), slices: await sliceExports(sorted, scanner, note) };
 }
 
-/** The time comes before the sequence, because a stream that was deleted and recreated counts from 0 again. */
-function byOrigin(left: RecordOrigin, right: RecordOrigin): number {
-  return left.segment - right.segment || left.timestampMs - right.timestampMs || left.seq - right.seq;
+function findPartitioning(
+  { note }: SortDeps,
+  files: readonly SurveyedFile[],
+  layout: KeyLayout,
+  options: ExportOrderOptions,
+): Partitioning {
+  const { partitions, hasNewKeys } = options;
+  if (hasNewKeys || partitions === null || partitions === 1 || layout.highestSegment >= partitions) return BY_KEY;
+  const lacking = files.find(({ missing }) => missing.has("segment"));
+  if (lacking !== undefined) {
+    note(`${lacking.source.name}: lacks the column segment, so each record goes to the partition of its key, which may not be its old one`);
+    return BY_KEY;
+  }
+  const isRight = layout.fitsPartitions(partitions);
+  if (isRight && layout.hasMovedKeys)
+    note("some keys are in several partitions, as in the original, so their records are in order only within each");
+  return { possiblePaths: new Set(files.map(({ source }) => source.path)), isRight, differsFromKeys: !layout.fitsOwnHash(partitions) };
+}
+
+/** Returns false if the order is unknown but does not matter, because no key has two rows. Throws `InvalidFile` if it does matter. */
+function hasKnownOrder(files: readonly SurveyedFile[], layout: KeyLayout): boolean {
+  const missing = new Set(files.flatMap((file) => [...file.missing]));
+  // Without times, only an elastic topic's ids show which of a key's segments came first. Rows with and without times cannot be compared.
+  const areSegmentsEnough = (): boolean =>
+    !missing.has("segment") && files.every(({ newest }) => newest.timestampMs === 0) && (!layout.hasMovedKeys || layout.hasRanges());
+  if (!missing.has("seq") && (!missing.has("timestamp") || areSegmentsEnough())) return true;
+  const lacking = files.find((file) => file.missing.has("seq") || file.missing.has("timestamp"));
+  if (lacking === undefined || !layout.mayRepeatKeys) return false;
+  throw new InvalidFile(
+    `${lacking.source.name}: the order of each key's records is unknown, because rows lack ${[...lacking.missing].join(", ")}; ` +
+      "save the file with the columns segment, seq and timestamp, or add --file-order if its rows are in order",
+  );
+}
+
+async function orderFiles(deps: SortDeps, files: readonly SurveyedFile[], startTimes: StartTimes): Promise<Sequence[]> {
+  const byAge = files.toSorted((left, right) => byTime(left.oldest, right.oldest));
+  if (files.some(({ source }) => isInOwnTable(source.path))) return [{ sources: await sortTable(deps, byAge, startTimes) }];
+  const streams = [...Map.groupBy(byAge, ({ source }) => streamDirectoryOf(source)).values()];
+  if (streams.every(areAsExported)) return streams.map(segmentBySegment);
+  const sequences: Sequence[] = [];
+  for (const group of groupByOverlap(files, startTimes)) {
+    sequences.push(areAsExported(group) ? segmentBySegment(group) : { sources: await sortGroup(deps, group, startTimes) });
+  }
+  return sequences;
+}
+
+function segmentBySegment(files: readonly SurveyedFile[]): Sequence {
+  const ordered = files.toSorted((left, right) => bySegment(left.first, right.first));
+  const segments = Map.groupBy(ordered, ({ first }) => first.segment).values();
+  return { sources: ordered.map(({ source }) => source), segments: [...segments].map((each) => each.map(({ source }) => source)) };
 }

@@ -43,6 +43,11 @@ export class FileParts {
     return new Set(this.#rangesOf(head).map(({ end }) => end));
   }
 
+  /** Whether an earlier import ended with the records that have this hash. */
+  hasHash(hash: string): boolean {
+    return this.#rangesByHash.has(hash.slice(0, HASH_DIGITS));
+  }
+
   /**
    * Finds the last range that each file was imported with. No two files get the same copy, so two files with the same records are both
    * imported. The longest range goes first, and then a file that has not grown.

@@ -18,12 +18,14 @@ import { describeError, remedyOf, unsupported } from "../framework/format-error.
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { EarlierImports } from "./earlier-imports.ts";
 import { inExportOrder } from "./export-order.ts";
+import { RowSorter } from "./exports/row-sorter.ts";
 import { readHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { IMPORT_FORMATS, QUOTINGS, type ReadOptions } from "./input/reader.ts";
 import { RecordScanner } from "./record-scanner.ts";
-import { ImportRun } from "./run.ts";
+import { bar, ImportRun } from "./run.ts";
 import { findSources } from "./sources.ts";
 import { checkTableFiles } from "./table-files.ts";
 
@@ -32,8 +34,8 @@ const REPEAT_PAUSE_SECONDS = 10;
 
 export const IMPORT_COMMAND: CommandDetails = {
   description: [
-    "Appends each row as a JSON object, in order. Files that pico export wrote give back their keys, headers and bodies. A directory " +
-      "stands for the files in it and below it. Files may be compressed with gzip or zstd.",
+    "Appends each row as a JSON object, in order. Exported rows give back their keys, headers, bodies, event times and partitions, with " +
+      "each key's records in their original order. A directory stands for the files in it and below it. Files may be compressed with gzip or zstd.",
     "All files are checked first, so an invalid one appends nothing. If the import is interrupted or killed, run the same command " +
       "again: it appends only the missing records. Later, it appends only new files and the rows that files have gained, unless --label differs.",
     "The delimiter and header of a CSV file are detected, and its cells become strings. Skipped lines are reported on stderr.",
@@ -44,6 +46,7 @@ export const IMPORT_COMMAND: CommandDetails = {
     defineCallFlag("--format", IMPORT_FORMATS.join("|"), "format of the files", "by their names"),
     ENCODING_FLAG,
     defineCallFlag("--label", "TEXT", "makes this a separate import, to append the same records again", null),
+    defineCallFlag("--file-order", null, "append exported rows as they are in the files, and not as they were stored", null),
     RETRY_FLAG,
     ...flagGroup("CSV:", [
       defineCallFlag("--delimiter", "CHARACTER", 'character between cells, or "tab"', "detected"),
@@ -89,7 +92,13 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
     const files = await checkTableFiles(found, { clock: self.clock, signal, note });
-    await run.run(await inExportOrder(files, scanner, note), await readHistory(transport, topic, signal), self.clock.nowMs());
+    const history = await readHistory(transport, topic, signal);
+    using sorter = new RowSorter();
+    const onSurveyed = (fraction: number): void => progress.show(() => `reading   ${bar(fraction)}`);
+    const onSorted = (count: number): void => progress.show(() => `sorting   ${formatCount(count, "record")}`);
+    const deps = { scanner, sorter, earlier: new EarlierImports(scanner, history), note, onSurveyed, onSorted };
+    const order = { partitions, isFileOrder: values.isOn("--file-order"), hasNewKeys: options.keyColumn !== null };
+    await run.run(await inExportOrder(deps, files, order), history, self.clock.nowMs());
   } catch (error) {
     progress.clear();
     if (signal.aborted) {

@@ -117,13 +117,11 @@ test.each([1, 2])("with %d partitions, export fills the payload columns as the s
   expect(rowsIn(`other/${name}`)[0].payload_key).toBe(rows[0].payload_key.replace("picomq/", "eu/"));
 });
 
-test("export refuses the files root of a table too, and import refuses the table's files", async () => {
+test("export refuses the files root of a table too, and import reads the table's files", async () => {
   await succeed("create /tabled --files iceberg");
   await succeed("append /tabled", { input: "a\n" });
   const directory = (await succeed("topic flush /tabled")).output.trim().slice("file://".length);
   expect((await pico("export /tabled -o data/files")).errors).toContain(`the server writes its own files to ${pathOf("data/files")},`);
-  expect(await pico(`import /tabled ${directory}`)).toMatchObject({
-    exitCode: 2,
-    errors: expect.stringContaining("belongs to a table, whose directory can hold a record twice"),
-  });
+  await succeed("create /untabled");
+  expect((await succeed(`import /untabled ${directory}`)).errors).toBe("records=1 appended=1\n");
 });

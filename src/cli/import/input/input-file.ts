@@ -66,6 +66,6 @@ function inTemporaryDirectory<Result>(write: () => Result): Result {
     return write();
   } catch (error) {
     const remedy = "set TMPDIR to a directory with enough room";
-    throw new InvalidFile(`cannot write the decoded file to ${tmpdir()} (${messageOf(error)}); ${remedy}`, { cause: error });
+    throw new InvalidFile(`cannot write a temporary file to ${tmpdir()} (${messageOf(error)}); ${remedy}`, { cause: error });
   }
 }

@@ -6,7 +6,7 @@ import { KIB, MIB } from "../../../lib/units.ts";
 import { InputDecoder } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import { JsonValues } from "../../append/json-values.ts";
-import { exportedRow, findExportNames, type NameOf } from "./exported-row.ts";
+import { ExportedRows, findExportNames, type NameOf } from "./exported-row.ts";
 import { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { type JsonValue, readJsonTable } from "./json-table.ts";
@@ -14,13 +14,14 @@ import type { FileRow, ReadContext } from "./reader.ts";
 import { textLines } from "./text-lines.ts";
 
 export function* readJsonLines(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
+  const exportedRows = new ExportedRows(context, "jsonl");
   let isExported: boolean | null = null;
   for (const { bytes, unit, number } of tableRowsOrValues(file, context)) {
     const members: ReadonlyMap<string, string> | null = isExported === false ? null : membersOf(utf8Decoder.decode(bytes));
-    const nameOf: NameOf | null = members && findExportNames([...members.keys()], `${unit} ${number}`);
+    const nameOf: NameOf | null = members && findExportNames([...members.keys()], `${unit} ${number}`, context.isLiteral);
     if (members !== null && nameOf !== null) {
       isExported = true;
-      yield exportedRow((column) => members.get(nameOf(column)) ?? "null", { unit, number });
+      yield exportedRows.read((column) => members.get(nameOf(column)), { unit, number });
     } else if (isExported === true) {
       throw new InvalidFile(`${unit} ${number} lacks the columns of an export, which those before it have; move it to a separate file`);
     } else {

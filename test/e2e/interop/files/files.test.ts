@@ -82,6 +82,57 @@ describe("exported files", () => {
   });
 });
 
+describe("exports that DuckDB has rearranged", () => {
+  const HEADERS = [
+    { name: "note", value: `it's {"a", \\}` },
+    { name: "", value: "NULL" },
+    { name: "raw", value: Uint8Array.of(0xff, 0x2c) },
+    { name: "none", value: null },
+  ];
+  const batchOf = (step: number) =>
+    Array.from({ length: 30 }, (_, at) => ({
+      key: at === 0 ? Uint8Array.of(0xff) : `k${at % 7}`,
+      headers: at === 1 ? HEADERS : [],
+      body: at === 2 ? null : at === 3 ? "" : `{"step":${step},"at":${at},"name":"Zoë"}`,
+      eventTimeMs: at === 4 ? null : new Date(1_700_000_000_000 - 1001 * step - at),
+    }));
+
+  async function recordsByKey(name: string) {
+    const records = await Array.fromAsync(client().topic(name).records({ live: "off" }));
+    const contents = records.map(({ key, headers, body, eventTimeMs }) => ({ key, headers, body, eventTimeMs }));
+    return Object.groupBy(contents, ({ key }) => key?.toHex() ?? "");
+  }
+
+  test.each([
+    ["json", "application/json"],
+    ["binary", "application/octet-stream"],
+  ])("each key of a %s topic is in order and has its event times, in Parquet, JSON Lines and CSV", async (name, contentType) => {
+    const topic = client().topic(`/elastic-${name}`);
+    await topic.create({ segments: { min: 1, max: 4 }, contentType });
+    // The ids pass 10, so that a glob reads segment 10 before segment 2.
+    for (let parent = 0; parent < 12; parent += 3) {
+      await topic.append(batchOf(parent));
+      await topic.split(parent);
+      await topic.append(batchOf(parent + 1));
+      await topic.merge(parent + 1, parent + 2);
+    }
+    await succeed(`export ${topic.name}`);
+    const rows = `from '${pathOf(`elastic-${name}`)}/*/*.parquet'`;
+    const shuffled = `${rows} order by hash(segment, seq)`;
+    const copies = { "glob.parquet": rows, "shuffled.parquet": shuffled, "shuffled.jsonl": shuffled, "shuffled.csv": shuffled };
+    await query(
+      "set timezone = 'Asia/Kolkata'",
+      ...Object.entries(copies).map(([file, source]) => `copy (${source}) to '${pathOf(`${name}-${file}`)}'`),
+    );
+    const expected = await recordsByKey(topic.name);
+    for (const file of Object.keys(copies)) {
+      await succeed(`create /${name}-${file} --partitions 12`);
+      expect((await succeed(`import /${name}-${file} ${name}-${file}`)).errors).toBe("records=240 appended=240\n");
+      expect(await recordsByKey(`/${name}-${file}`), file).toEqual(expected);
+    }
+  });
+});
+
 describe("files from pyarrow", () => {
   test("every type keeps its digits", async () => {
     const [values, nulls] = await importedBodies("types.parquet");

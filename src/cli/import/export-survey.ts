@@ -1,0 +1,71 @@
+/** The first pass over exported files: which records each one holds, and whether they are still in their order. */
+import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
+import type { KeyLayout } from "./exports/key-layout.ts";
+import { bySegment, byTime } from "./exports/origin-order.ts";
+import { InvalidFile } from "./input/invalid-file.ts";
+import type { OriginColumn, RecordOrigin } from "./input/reader.ts";
+import type { RecordScanner } from "./record-scanner.ts";
+import type { Source } from "./sources.ts";
+
+export interface ExportedSource {
+  readonly source: Source;
+  /** The origin of the file's first row. */
+  readonly first: RecordOrigin;
+}
+
+export interface SurveyedFile extends ExportedSource {
+  readonly oldest: RecordOrigin;
+  readonly newest: RecordOrigin;
+  /** Whether the rows are in the order of their times. */
+  readonly isSorted: boolean;
+  readonly hasOneSegment: boolean;
+  /** The columns that any row lacks. */
+  readonly missing: ReadonlySet<OriginColumn>;
+}
+
+export interface SurveyDeps {
+  readonly scanner: RecordScanner;
+  /** Reports the share of the files that has been read. */
+  readonly onSurveyed: (fraction: number) => void;
+}
+
+/** Adds all rows to `layout`, and returns the files in the order of their segments. Throws `InvalidFile`. */
+export async function surveyFiles(deps: SurveyDeps, files: readonly ExportedSource[], layout: KeyLayout): Promise<SurveyedFile[]> {
+  const surveyed: SurveyedFile[] = [];
+  for (const [index, file] of files.toSorted((left, right) => bySegment(left.first, right.first)).entries()) {
+    surveyed.push(await surveyFile(deps.scanner, file, layout, (share) => deps.onSurveyed((index + share) / files.length)));
+  }
+  return surveyed;
+}
+
+async function surveyFile(
+  scanner: RecordScanner,
+  { source, first }: ExportedSource,
+  layout: KeyLayout,
+  onProgress: (share: number) => void,
+): Promise<SurveyedFile> {
+  const file = { source, first, oldest: first, newest: first, isSorted: true, hasOneSegment: true, missing: new Set<OriginColumn>() };
+  let count = 0;
+  let share = 0;
+  const advance = (fraction: number): void => {
+    share = fraction;
+  };
+  await scanner.scan(
+    source,
+    ({ key, origin }) => {
+      if (origin === undefined) throw new InvalidFile("a file changed during the import");
+      layout.add(key, origin);
+      for (const column of origin.missing ?? []) file.missing.add(column);
+      file.hasOneSegment &&= origin.segment === first.segment;
+      if (byTime(origin, file.newest) >= 0) file.newest = origin;
+      else file.isSorted = false;
+      if (byTime(origin, file.oldest) < 0) file.oldest = origin;
+      count += 1;
+      if (count % BATCH_RECORDS_MAX !== 0) return false;
+      onProgress(share);
+      return true;
+    },
+    { advance },
+  );
+  return file;
+}
