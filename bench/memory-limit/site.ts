@@ -23,7 +23,8 @@ export interface SiteOptions {
   readonly limitBytes: number;
   /** Null for files. */
   readonly minio: MinioServer | null;
-  readonly postgres: PostgresServer;
+  /** Unused for files. */
+  readonly postgres: PostgresServer | null;
 }
 
 export interface SiteNode {
@@ -57,7 +58,7 @@ export class Site {
   async locations(cluster = "original"): Promise<string[]> {
     const { minio, postgres, setup } = this.options;
     const directory = ["--data-dir", join(this.directory, cluster)];
-    if (minio === null) return directory;
+    if (minio === null || postgres === null) return directory;
     const database = this.#databases.get(cluster) ?? (await postgres.makeDatabase());
     this.#databases.set(cluster, database);
     const wal = setup === "bucket" ? ["--wal", "meta"] : [];

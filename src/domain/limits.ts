@@ -28,9 +28,13 @@ export const KAFKA_BATCH_BYTES_DEFAULT = MIB + 12;
 export const PRODUCER_ID_BYTES_MAX = 1024;
 /** `Stream-Seq`, in bytes of UTF-8. */
 export const STREAM_SEQ_BYTES_MAX = 1024;
-/** Producer slots per stream. A producer uses one slot per `PRODUCER_SLOT_BYTES` of its id. When no slot is free, idle producers are evicted. */
-export const PRODUCERS_MAX = 10_000;
+/** The producer slots that every stream has. A producer uses one slot per `PRODUCER_SLOT_BYTES` of its id. */
+export const PRODUCER_SLOTS_MIN = 10_000;
+/** A stream gets up to this many while its node has the memory. Every upload stores them all, within one WAL segment. */
+export const PRODUCER_SLOTS_MAX = 250_000;
 export const PRODUCER_SLOT_BYTES = 64;
+/** The keys that an elastic segment remembers for each producer. Both children of a split inherit a producer that has used more. */
+export const PRODUCER_KEYS_MAX = 8;
 /** Further slots, which only the server's own producers may take. */
 export const SERVER_PRODUCERS_RESERVED = 1000;
 /** No producer is evicted this soon after its last append, because it may still retry that. */
@@ -41,10 +45,10 @@ export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
 export const DISPLACED_SENDER_MS = 2 * 60_000;
 /** Such senders per stream. Beyond that, the oldest are forgotten early. */
 export const DISPLACED_SENDERS_MAX = 10_000;
-/** Kafka's idempotent producers per stream. A new one evicts those that have been idle this long, and at the limit the longest idle. */
-export const KAFKA_PRODUCERS_MAX = 10_000;
+/** A stream keeps this many of Kafka's idempotent producers for `KAFKA_PRODUCER_IDLE_MS`, and further ones for `PRODUCER_RETRY_MS`. */
+export const KAFKA_PRODUCERS_KEPT = 10_000;
 export const KAFKA_PRODUCER_IDLE_MS = 24 * 3600 * 1000;
-/** Per stream. Below `KAFKA_PRODUCERS_MAX`, because the producer of an open transaction is never forgotten. */
+/** Per stream. Below `KAFKA_PRODUCERS_KEPT`, because the producer of an open transaction is never forgotten. */
 export const OPEN_TRANSACTIONS_MAX = 5000;
 /** The runs of offsets that a stream's tail state holds for open and aborted transactions. A run ends where another writer comes between. */
 export const TRANSACTION_RANGES_MAX = 500_000;

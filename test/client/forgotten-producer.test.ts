@@ -1,12 +1,12 @@
 /** A stream forgets a producer only after minutes, so these tests create the stream again and fill it with other producers. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { DurableStreamsClient, PicoClient } from "../../src/client/index.ts";
-import { PRODUCER_ID_BYTES_MAX, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../src/domain/limits.ts";
+import { PRODUCER_ID_BYTES_MAX, PRODUCER_SLOT_BYTES, PRODUCER_SLOTS_MIN } from "../../src/domain/limits.ts";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 /** They leave less room than one more of them would need. */
-const LONG_IDS = Array.from({ length: PRODUCERS_MAX / (PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES) }, (_, at) =>
+const LONG_IDS = Array.from({ length: PRODUCER_SLOTS_MIN / (PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES) }, (_, at) =>
   `${at}`.padEnd(at === 0 ? PRODUCER_ID_BYTES_MAX - PRODUCER_SLOT_BYTES : PRODUCER_ID_BYTES_MAX, "x"),
 );
 let node: MemoryNode;

@@ -19,7 +19,7 @@ import { ENCODING_FLAG, INPUT_ENCODINGS } from "./input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
 import { AppendRun, AppendStopped } from "./run.ts";
 
-/** The size of the producer id pool that all runs share. It is bounded because a stream tracks at most `PRODUCERS_MAX` producers. */
+/** The size of the producer id pool that all runs share. It is bounded because a stream remembers each id for days. */
 export const CLI_PRODUCER_IDS = 1024;
 /** The pool for topics is smaller, because a run uses several ids. */
 export const CLI_TOPIC_PRODUCER_IDS = 256;

@@ -27,7 +27,7 @@ export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
    * Lets independent writers use this id concurrently. A writer that is `fenced` takes the id back at any request, unless a
    * response was lost and its batch may have been written. Omit `epoch`: if others may use the same value, the writer cannot know
    * that the epoch is its own until its first batch succeeds. Use this for many short-lived writers, because a stream remembers
-   * each id for days and holds at most 10,000.
+   * each id for days, and only a limited number.
    * @default false
    */
   readonly isShared?: boolean;

@@ -8,7 +8,7 @@
  *             varint sequence of the first record, varint count of records, varint offset of the first record
  */
 
-import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../domain/limits.ts";
+import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_KEPT, PRODUCER_RETRY_MS } from "../../domain/limits.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PackedTable, type ReadonlyPackedTable, type ValueFormat } from "./packed-table.ts";
 
@@ -44,8 +44,8 @@ const PRODUCER_FORMAT: ValueFormat<KafkaProducer> = { encode: encodeProducer, de
 export const NO_KAFKA_PRODUCERS: KafkaProducers = new PackedTable(PRODUCER_FORMAT);
 
 /**
- * Notes a batch that ends at `nextOffset`. A new producer is never refused: it evicts those that are idle or over the limit, except for
- * those with an `open` transaction.
+ * Notes a batch that ends at `nextOffset`. A new producer evicts those that have been idle long enough, except for those with an `open`
+ * transaction.
  */
 export function noteKafkaBatch(
   producers: PackedTable<KafkaProducer>,
@@ -66,8 +66,15 @@ export function noteKafkaBatch(
 }
 
 /** Whether a new producer evicts the least recently used one, in a stream that has `count` of them. */
-export function isEvictedByNewProducer(idleMs: number, count: number): boolean {
-  return count >= KAFKA_PRODUCERS_MAX || idleMs >= KAFKA_PRODUCER_IDLE_MS;
+function isEvictedByNewProducer(idleMs: number, count: number): boolean {
+  return idleMs >= (count >= KAFKA_PRODUCERS_KEPT ? PRODUCER_RETRY_MS : KAFKA_PRODUCER_IDLE_MS);
+}
+
+/** Whether the producer is new, and would enlarge a table that already has `KAFKA_PRODUCERS_KEPT`. */
+export function needsAdditionalRow(producers: KafkaProducers, producerId: bigint, nowMs: number): boolean {
+  if (producers.size < KAFKA_PRODUCERS_KEPT || producers.has(producerId)) return false;
+  const [oldest] = producers.entries();
+  return oldest !== undefined && !isEvictedByNewProducer(nowMs - oldest[1].lastUsedMs, producers.size);
 }
 
 export function encodeKafkaStamp(out: ByteWriter, stamp: KafkaStamp): void {

@@ -35,6 +35,9 @@ interface RowPosition {
 }
 
 export class PackedTable<Value> {
+  /** The last lookup, or null if the rows have changed since. One append looks its producer up several times. */
+  #found: { readonly producerId: bigint; readonly row: RowPosition | null } | null = null;
+
   constructor(
     private readonly format: ValueFormat<Value>,
     private readonly rows: ByteWriter = new ByteWriter(0),
@@ -105,6 +108,7 @@ export class PackedTable<Value> {
   /** Unlike in a `Map`, the row moves to the end even if it existed. */
   set(producerId: bigint, value: Value): void {
     const previous = this.#find(producerId);
+    this.#found = null;
     if (previous !== null) {
       removeRange(this.rows, previous.start, previous.end);
       removeRange(this.rowLengths, previous.index, previous.index + 1);
@@ -140,11 +144,17 @@ export class PackedTable<Value> {
       visitedCount += 1;
       visitedBytes = reader.at;
     }
+    if (visitedCount > 0) this.#found = null;
     removeRange(rows, sparedBytes, visitedBytes);
     removeRange(rowLengths, sparedCount, visitedCount);
   }
 
   #find(producerId: bigint): RowPosition | null {
+    if (this.#found?.producerId !== producerId) this.#found = { producerId, row: this.#search(producerId) };
+    return this.#found.row;
+  }
+
+  #search(producerId: bigint): RowPosition | null {
     scratch.length = 0;
     scratch.bigU64(producerId);
     const id = scratch.buffer;

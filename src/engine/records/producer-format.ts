@@ -4,6 +4,7 @@
  *     versions 1 to 4:  u64 epoch, u64 last sequence, varint last used (ms since 1970), and from version 2 the routing
  *     version 5:        u8 flags: 1 = the sequence is a u64, 2 = has a routing, 4 = has positions
  *                       u64 epoch, varint or u64 last sequence, varint last used, the routing if flag 2, the positions if flag 4
+ *     version 6:        also flag 8 = has the hashes of its keys (`producer-keys.ts`), which come last
  *
  *     routing:    varint partition count, or 0;
  *                 varint count of written ranges + 1, or 0 for the whole range; each: varint lo, varint hi
@@ -15,12 +16,15 @@
 import type { HashRange } from "../../domain/key-hash.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { decodeKeyHashes, encodeKeyHashes } from "./producer-keys.ts";
 import type { AppendPosition, ProducerState } from "./tail-state.ts";
 
 const FLAG_LONG_SEQUENCE = 1;
 const FLAG_ROUTING = 2;
 const FLAG_POSITIONS = 4;
-const FLAGS_ALL = FLAG_LONG_SEQUENCE | FLAG_ROUTING | FLAG_POSITIONS;
+const FLAG_KEY_HASHES = 8;
+const FLAGS_OF_VERSION_5 = FLAG_LONG_SEQUENCE | FLAG_ROUTING | FLAG_POSITIONS;
+const FLAGS_ALL = FLAGS_OF_VERSION_5 | FLAG_KEY_HASHES;
 
 export function hasRouting({ partitionCount, writtenRanges }: ProducerState): boolean {
   return partitionCount !== undefined || writtenRanges !== undefined;
@@ -36,24 +40,28 @@ export function encodeProducerState(out: ByteWriter, producer: ProducerState, ve
   out.varint(producer.lastUsedMs - baseMs);
   if ((flags & FLAG_ROUTING) !== 0) encodeRouting(out, producer);
   if ((flags & FLAG_POSITIONS) !== 0) encodePositions(out, producer);
+  if (producer.keyHashes !== undefined) encodeKeyHashes(out, producer.keyHashes);
 }
 
 export function decodeProducerState(reader: ByteReader, version: number, baseMs = 0): ProducerState {
   const flags = version >= 5 ? reader.u8() : impliedFlagsOf(version);
-  if ((flags & ~FLAGS_ALL) !== 0) throw new PicoError("corrupt", `${reader.what}: a producer has flags ${flags}`, { where: reader.what });
+  const knownFlags = version >= 6 ? FLAGS_ALL : FLAGS_OF_VERSION_5;
+  if ((flags & ~knownFlags) !== 0) throw new PicoError("corrupt", `${reader.what}: a producer has flags ${flags}`, { where: reader.what });
   const producerEpoch = reader.bigU64();
   const lastSeq = (flags & FLAG_LONG_SEQUENCE) !== 0 ? reader.bigU64() : BigInt(reader.varint());
   const lastUsedMs = baseMs + reader.varint();
   const state = { producerEpoch, lastSeq, lastUsedMs };
   const routed = (flags & FLAG_ROUTING) !== 0 ? { ...state, ...decodeRouting(reader) } : state;
-  return (flags & FLAG_POSITIONS) !== 0 ? { ...routed, positions: decodePositions(reader, lastUsedMs) } : routed;
+  const placed = (flags & FLAG_POSITIONS) !== 0 ? { ...routed, positions: decodePositions(reader, lastUsedMs) } : routed;
+  return (flags & FLAG_KEY_HASHES) !== 0 ? { ...placed, keyHashes: decodeKeyHashes(reader) } : placed;
 }
 
 function flagsOf(producer: ProducerState): number {
   return (
     (producer.lastSeq > Number.MAX_SAFE_INTEGER ? FLAG_LONG_SEQUENCE : 0) |
     (hasRouting(producer) ? FLAG_ROUTING : 0) |
-    (producer.positions !== undefined ? FLAG_POSITIONS : 0)
+    (producer.positions !== undefined ? FLAG_POSITIONS : 0) |
+    (producer.keyHashes !== undefined ? FLAG_KEY_HASHES : 0)
   );
 }
 

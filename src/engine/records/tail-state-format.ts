@@ -2,7 +2,7 @@
  * The stored form of a tail state, in WAL entries and in data objects:
  *
  *     u8      version, the lowest that can hold the state: 1; 2 for producers in a topic, 3 for Kafka producers, 4 for transactions,
- *             5 for the senders of queues
+ *             5 for the senders of queues, 6 for the keys of producers
  *     varint  change number
  *     varint  next offset
  *     varint  timestamp of the last record, ms since 1970
@@ -12,7 +12,7 @@
  *     varint  count of producers; each: text producer id, its state (`producer-format.ts`)
  *     from version 3: varint highest create time; the Kafka producers (`kafka-producers.ts`)
  *     from version 4: the transaction state; the finished transactions (`transaction-format.ts`)
- *     in version 5: varint count of displaced senders; if there are any, varint their earliest last use; each:
+ *     from version 5: varint count of displaced senders; if there are any, varint their earliest last use; each:
  *             varint index of its id among the producers + 1, or 0 and the id as text; its state, with the last use since the earliest
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
@@ -26,7 +26,7 @@ import type { DisplacedSender, ProducerStamp, ProducerState, TailState } from ".
 import { decodeFinished, decodeTransactionState, encodeTransactionState, NO_FINISHED_TRANSACTIONS } from "./transaction-format.ts";
 import { type FinishedTransactions, NO_TRANSACTIONS, type TransactionState, unlessEmpty } from "./transactions.ts";
 
-const TAIL_STATE_VERSION_MAX = 5;
+const TAIL_STATE_VERSION_MAX = 6;
 
 const FLAG_CLOSED = 1;
 const FLAG_STREAM_SEQ = 2;
@@ -88,12 +88,14 @@ function encodeDisplacedSenders(out: ByteWriter, { producers, displacedSenders =
 }
 
 function lowestVersionOf(state: TailState): number {
-  if (state.displacedSenders !== undefined) return 5;
+  let hasSenders = state.displacedSenders !== undefined;
   let isAnyRouted = false;
   for (const producer of state.producers.values()) {
-    if (producer.positions !== undefined) return 5;
+    if (producer.keyHashes !== undefined) return 6;
+    hasSenders ||= producer.positions !== undefined;
     isAnyRouted ||= hasRouting(producer);
   }
+  if (hasSenders) return 5;
   if (state.transactions !== undefined || state.finishedTransactions !== undefined) return 4;
   if (state.maxCreateTimeMs !== undefined || state.kafkaProducers !== undefined) return 3;
   return isAnyRouted ? 2 : 1;

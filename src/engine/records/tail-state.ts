@@ -11,12 +11,14 @@ import type { FinishedTransactions, TransactionState } from "./transactions.ts";
 export interface ProducerState {
   readonly producerEpoch: bigint;
   readonly lastSeq: bigint;
-  /** Server time of the last accepted append. Decides which producer is evicted at `PRODUCERS_MAX`. */
+  /** Server time of the last accepted append. Decides which producer is evicted from a full stream. */
   readonly lastUsedMs: number;
   /** See `ProducerStamp`. */
   readonly partitionCount?: number;
   /** In a topic segment that inherited this state: the parts of its range in which that append was written. Absent means all. */
   readonly writtenRanges?: readonly HashRange[];
+  /** In an elastic segment: the hashes of all records that the producer has written in its range. Absent means any (`producer-keys.ts`). */
+  readonly keyHashes?: readonly number[];
   /** Only for a queue's sender: where the records of that append are. There are several only after topic segments have merged. */
   readonly positions?: readonly AppendPosition[];
 }
@@ -48,6 +50,10 @@ export interface ProducerStamp {
   readonly partitionCount?: number;
   /** The producer is a queue's sender (`displaced-senders.ts`). */
   readonly isSender?: true;
+  /** Set by the owner of an elastic segment: the distinct hashes of the append's records. Absent if there are too many. */
+  readonly keyHashes?: readonly number[];
+  /** Set by the stream's owner if the producer is new and gets additional slots, so that it evicts no other. */
+  readonly addsSlots?: true;
 }
 
 export interface TailState {

@@ -7,7 +7,8 @@
  * - A state is final below its stable offset: every later one says the same about those offsets.
  * - A producer has at most one open transaction, with a higher number than its last finished one.
  */
-import { isEvictedByNewProducer, type KafkaStamp } from "./kafka-producers.ts";
+import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_KEPT } from "../../domain/limits.ts";
+import type { KafkaStamp } from "./kafka-producers.ts";
 import { mergeRanges, type OffsetRanges, RangeList, rangesFrom } from "./offset-ranges.ts";
 import type { PackedTable, ReadonlyPackedTable } from "./packed-table.ts";
 
@@ -130,6 +131,7 @@ export function noteFinished(finished: PackedTable<FinishedTransaction>, marker:
   const { producerId, transactionNumber } = marker;
   const previous = finished.get(producerId);
   const producerEpoch = Math.max(marker.producerEpoch, previous?.producerEpoch ?? 0);
-  if (previous === undefined) finished.deleteOldest(({ endedMs }, count) => isEvictedByNewProducer(nowMs - endedMs, count));
+  if (previous === undefined)
+    finished.deleteOldest(({ endedMs }, count) => count >= KAFKA_PRODUCERS_KEPT || nowMs - endedMs >= KAFKA_PRODUCER_IDLE_MS);
   finished.set(producerId, { producerEpoch, transactionNumber, endedMs: nowMs });
 }

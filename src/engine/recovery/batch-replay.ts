@@ -176,7 +176,7 @@ class BatchReplay {
 
   #foldBefore(entry: WalEntry, what: string): TailFold {
     let fold = this.#folds.get(entry.streamId);
-    if (fold === undefined || resumesAfterGap(fold, entry.base)) {
+    if (fold === undefined || replacesFold(fold, entry.base)) {
       if (entry.base === null) {
         throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
       }
@@ -211,7 +211,10 @@ class BatchReplay {
   }
 }
 
-/** After `--accept-missing` has discarded a lost WAL, a stream can resume at a higher offset. The entry's base shows this. */
-function resumesAfterGap(fold: TailFold, base: TailState | null): boolean {
-  return base !== null && base.changeNumber === fold.changeNumber && base.nextOffset > fold.nextOffset;
+/**
+ * A base shows what no entry does: that the owner has forgotten producers, or that the stream resumes at a higher offset, after
+ * `--accept-missing` has discarded a lost WAL.
+ */
+function replacesFold(fold: TailFold, base: TailState | null): boolean {
+  return base !== null && base.changeNumber === fold.changeNumber && base.nextOffset >= fold.nextOffset;
 }

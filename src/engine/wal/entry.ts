@@ -15,13 +15,16 @@
  *             producer, if flag 2: text id, u64 epoch, u64 sequence; then varint partition count, if flag 32.
  *               From version 7, a count of 0 marks a queue's sender, and is followed by:
  *               varint count of the records in the whole append, varint partition count or 0
+ *               From version 8, a count of 16,383 marks what the owner has added to the stamp, and is followed by:
+ *               u8 flags: 1 = adds slots, 2 = the hashes of its keys follow (`producer-keys.ts`), 4 = a count as above comes after those
  *             text Stream-Seq, if flag 4
  *             varint highest create time of the entry's records, or 0 if that is negative, if flag 64
  *             Kafka producer's stamp, if flag 128 (`kafka-producers.ts`)
  *             the change of a transaction, if flag 32 without flag 2 (`transaction-format.ts`)
  *             a record batch to the end of the entry, if flag 16 (`record-batch-view.ts`)
  *
- * A stream's first entry after each upload cut has a base, so that a replay needs no lookup.
+ * A stream's first entry after each upload cut has a base, so that a replay needs no lookup. So does its first after it has
+ * forgotten producers.
  * The segment around the body carries version and checksum.
  */
 import { assert } from "../../lib/assert.ts";
@@ -30,6 +33,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { wrapBatch } from "../kafka-batch/wrapping.ts";
 import { decodeKafkaStamp, encodeKafkaStamp, type KafkaStamp } from "../records/kafka-producers.ts";
 import { PackedBatch, WrappedBatch } from "../records/packed-records.ts";
+import { decodeKeyHashes, encodeKeyHashes } from "../records/producer-keys.ts";
 import type { NewRecord } from "../records/record.ts";
 import { encodePackedBatch, encodeRecordBatch, encodeSingleBody } from "../records/record-batch.ts";
 import { RecordBatchView, readU32 } from "../records/record-batch-view.ts";
@@ -51,6 +55,12 @@ const FLAG_KAFKA_STAMP = 128;
 
 /** Stands in the place of the partition count, because the flags have no bit left. */
 const SENDER_MARK = 0;
+/** Stands in the same place. No topic has this many partitions. */
+const ADDITIONS_MARK = 16_383;
+const ADDITION_SLOTS = 1;
+const ADDITION_KEY_HASHES = 2;
+const ADDITION_COUNT = 4;
+const ADDITIONS_ALL = ADDITION_SLOTS | ADDITION_KEY_HASHES | ADDITION_COUNT;
 
 const LENGTH_BYTES = 4;
 /** Length and flags. */
@@ -102,6 +112,8 @@ export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | Rec
 export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: EntryRecords, earlierMaxMs = 0): number {
   const { base, producer, senderRecordCount, streamSeq, maxCreateTimeMs, kafkaStamp, transaction, nextOffset, timestampMs } = head;
   assert(transaction === undefined || producer === null, "only Kafka's producers have transactions");
+  const hasCount = producer?.partitionCount !== undefined || senderRecordCount !== undefined;
+  const hasAdditions = producer !== null && (producer.addsSlots === true || producer.keyHashes !== undefined);
   const start = out.length;
   out.u32(0);
   out.u8(
@@ -110,7 +122,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
       (streamSeq !== null ? FLAG_STREAM_SEQ : 0) |
       (head.closes ? FLAG_CLOSES : 0) |
       (records !== null ? FLAG_RECORDS : 0) |
-      (producer?.partitionCount !== undefined || senderRecordCount !== undefined ? FLAG_PARTITION_COUNT : 0) |
+      (hasCount || hasAdditions ? FLAG_PARTITION_COUNT : 0) |
       (maxCreateTimeMs !== undefined ? FLAG_CREATE_TIMES : 0) |
       (kafkaStamp !== undefined ? FLAG_KAFKA_STAMP : 0) |
       (transaction !== undefined ? FLAG_TRANSACTION : 0),
@@ -124,6 +136,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
     encodeTailState(out, base);
   }
   if (producer !== null) encodeProducerStamp(out, producer);
+  if (hasAdditions) encodeAdditions(out, producer, hasCount);
   if (senderRecordCount !== undefined) {
     out.varint(SENDER_MARK);
     out.varint(senderRecordCount);
@@ -141,6 +154,12 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
   else if (records !== null) encodeRecordBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   out.patchU32(start, out.length - start);
   return batchStart;
+}
+
+function encodeAdditions(out: ByteWriter, { addsSlots, keyHashes }: ProducerStamp, hasCount: boolean): void {
+  out.varint(ADDITIONS_MARK);
+  out.u8((addsSlots === true ? ADDITION_SLOTS : 0) | (keyHashes !== undefined ? ADDITION_KEY_HASHES : 0) | (hasCount ? ADDITION_COUNT : 0));
+  if (keyHashes !== undefined) encodeKeyHashes(out, keyHashes);
 }
 
 /**
@@ -186,8 +205,15 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   const nextOffset = reader.varint();
   const timestampMs = reader.varint();
   const base = (flags & FLAG_BASE) !== 0 ? decodeTailState(reader) : null;
-  const stamp = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
-  const countOrMark = stamp !== null && (flags & FLAG_PARTITION_COUNT) !== 0 ? reader.varint() : null;
+  let stamp = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
+  let countOrMark = stamp !== null && (flags & FLAG_PARTITION_COUNT) !== 0 ? reader.varint() : null;
+  if (stamp !== null && countOrMark === ADDITIONS_MARK) {
+    const additions = reader.u8();
+    if ((additions & ~ADDITIONS_ALL) !== 0) throw corrupt(what, start, `its producer has flags ${additions}`);
+    if ((additions & ADDITION_SLOTS) !== 0) stamp = { ...stamp, addsSlots: true };
+    if ((additions & ADDITION_KEY_HASHES) !== 0) stamp = { ...stamp, keyHashes: decodeKeyHashes(reader) };
+    countOrMark = (additions & ADDITION_COUNT) !== 0 ? reader.varint() : null;
+  }
   const senderRecordCount = countOrMark === SENDER_MARK ? reader.varint() : undefined;
   const partitionCount = countOrMark === SENDER_MARK ? reader.varint() : (countOrMark ?? 0);
   const producer = stamp !== null && partitionCount > 0 ? { ...stamp, partitionCount } : stamp;

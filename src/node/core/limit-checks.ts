@@ -17,8 +17,9 @@ import {
   OWNERSHIP_CHECK_VALID_MS,
   PAGE_BYTES_DEFAULT,
   PAGE_BYTES_MAX,
+  PRODUCER_KEYS_MAX,
   PRODUCER_SLOT_BYTES,
-  PRODUCERS_MAX,
+  PRODUCER_SLOTS_MAX,
   PROPOSAL_WAIT_MS,
   RECOVERY_END_MS,
   RECOVERY_UNCLAIMED_MS,
@@ -76,8 +77,8 @@ import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "../../services/streams/se
 import { FAILOVER_TIMEOUT_MS_MIN } from "../config/limits.ts";
 import { END_NOTICE_MS } from "./end-registration.ts";
 
-/** In addition to its id, a producer is stored as two 8-byte numbers, a 6-byte number and a 2-byte length. */
-const PRODUCER_TABLE_BYTES_MAX = (PRODUCERS_MAX + SERVER_PRODUCERS_RESERVED) * (PRODUCER_SLOT_BYTES + 24);
+/** In addition to its id and 4 bytes for each key, a stored producer has at most 24 bytes of numbers, and 13 for its routing and counts. */
+const PRODUCER_TABLE_BYTES_MAX = (PRODUCER_SLOTS_MAX + SERVER_PRODUCERS_RESERVED) * (PRODUCER_SLOT_BYTES + 4 * PRODUCER_KEYS_MAX + 37);
 
 /** Asserts the relations. Called at startup and by a test. */
 export function assertLimitsAgree(): void {
@@ -90,7 +91,10 @@ export function assertLimitsAgree(): void {
     "the largest JSON array of one-digit values, which grows by half when stored, fits a segment",
   );
   assert(SEGMENT_BYTES_DEFAULT <= SEGMENT_BYTES_MAX, "a default segment fits the largest segment");
-  assert(PRODUCER_TABLE_BYTES_MAX < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
+  assert(
+    REQUEST_BYTES_MAX * 1.5 + PRODUCER_TABLE_BYTES_MAX <= SEGMENT_BYTES_MAX,
+    "the largest append fits a segment with the most producers",
+  );
   assert(REQUEST_BYTES_MAX < BACKLOG_BYTES_DEFAULT, "one maximal entry fits the backlog");
   assert(AMPLE_BUDGETS.uploadBytes < BACKLOG_BYTES_DEFAULT, "an upload starts before the backlog is full");
   assert(FAILOVER_TIMEOUT_MS_MIN <= FAILOVER_TIMEOUT_MS_DEFAULT, "the default failover timeout is at least the minimum");

@@ -2,7 +2,7 @@
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import { rmSync, utimesSync } from "node:fs";
 import { IMPORT_PRODUCER_PREFIX } from "../../../src/domain/import-producer.ts";
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../src/domain/limits.ts";
+import { PRODUCER_IDLE_MS, PRODUCER_SLOTS_MIN } from "../../../src/domain/limits.ts";
 import { inLongRun } from "../../support/long-run.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 
@@ -74,7 +74,7 @@ test.each([
 ])("a stream that got very many files %s keeps room for other producers", async (_, ageMs, producerCount) => {
   const name = `crowded-${producerCount}`;
   const lastUsedMs = Date.now() - ageMs;
-  const others = Array.from({ length: PRODUCERS_MAX }, (_, n) => ({
+  const others = Array.from({ length: PRODUCER_SLOTS_MIN }, (_, n) => ({
     id: `${IMPORT_PRODUCER_PREFIX}${n}`,
     epoch: 1,
     lastSeq: 0,

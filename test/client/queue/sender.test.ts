@@ -6,7 +6,7 @@ import { picoError } from "../../../src/client/pico/errors.ts";
 import { QueueRoutes } from "../../../src/client/queue/core/routes.ts";
 import { randomProducerNumber } from "../../../src/client/queue/sending/sender.ts";
 import { SenderPool } from "../../../src/client/queue/sending/sender-pool.ts";
-import { PRODUCERS_MAX } from "../../../src/domain/limits.ts";
+import { PRODUCER_SLOTS_MIN } from "../../../src/domain/limits.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { PICO_HEADERS } from "../../../src/wire/header-names.ts";
 import { encodePicoNewRecord } from "../../../src/wire/pico-binary-batch.ts";
@@ -139,7 +139,7 @@ describe("producer ids", () => {
   }
 
   test("of all senders leave most of a stream's to other producers", () => {
-    expect(randomProducerNumber(transportWith({ random: fractions(1 - Number.EPSILON) }))).toBeLessThan(PRODUCERS_MAX / 2);
+    expect(randomProducerNumber(transportWith({ random: fractions(1 - Number.EPSILON) }))).toBeLessThan(PRODUCER_SLOTS_MIN / 2);
   });
 
   test.each([0, 0.25, 0.5])(

@@ -1,6 +1,6 @@
 /** The transaction state of a tail: its stored form and its bounds. */
 import { expect, test } from "bun:test";
-import { KAFKA_PRODUCERS_MAX } from "../../../src/domain/limits.ts";
+import { KAFKA_PRODUCERS_KEPT, PRODUCER_RETRY_MS } from "../../../src/domain/limits.ts";
 import { mergeRanges, RangeList } from "../../../src/engine/records/offset-ranges.ts";
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
@@ -10,11 +10,11 @@ import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
 const OPEN: TransactionChange = { kind: "open", transactionalId: "t", transactionNumber: 5 };
 
 /** `open` and `continue` write one record. */
-function apply(fold: TailFold, producerId: bigint, transaction: TransactionChange): void {
+function apply(fold: TailFold, producerId: bigint, transaction: TransactionChange, timestampMs = 9): void {
   const recordCount = transaction.kind === "open" || transaction.kind === "continue" ? 1 : 0;
   const offsets = { baseOffset: fold.nextOffset, nextOffset: fold.nextOffset + recordCount };
   const kafkaStamp = recordCount === 0 ? undefined : { producerId, producerEpoch: 0, baseSequence: 0, recordCount };
-  const plain = { streamId: 1, timestampMs: 9, producer: null, streamSeq: null, closes: false };
+  const plain = { streamId: 1, timestampMs, producer: null, streamSeq: null, closes: false };
   fold.apply({ ...plain, ...offsets, changeNumber: fold.changeNumber + 1, kafkaStamp, transaction });
 }
 
@@ -45,14 +45,14 @@ test("version 4 of the tail state keeps its layout, and a fold continues from it
 test("ever new producers leave a bounded state, and never evict one with an open transaction", () => {
   const fold = new TailFold(emptyTailState());
   apply(fold, 0n, OPEN);
-  for (let producerId = 1n; producerId <= KAFKA_PRODUCERS_MAX + 10; producerId++) {
-    apply(fold, producerId, OPEN);
+  for (let producerId = 1n; producerId <= KAFKA_PRODUCERS_KEPT + 10; producerId++) {
+    apply(fold, producerId, OPEN, producerId < KAFKA_PRODUCERS_KEPT ? 0 : PRODUCER_RETRY_MS + 9);
     end(fold, producerId, true);
   }
   const { kafkaProducers, finishedTransactions, transactions } = fold.state();
   expect([kafkaProducers?.size, finishedTransactions?.size, kafkaProducers?.has(0n)]).toEqual([
-    KAFKA_PRODUCERS_MAX,
-    KAFKA_PRODUCERS_MAX,
+    KAFKA_PRODUCERS_KEPT,
+    KAFKA_PRODUCERS_KEPT,
     true,
   ]);
   expect(transactions).toMatchObject({ open: [{ producerId: 0n }], aborted: [] });

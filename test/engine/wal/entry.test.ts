@@ -3,7 +3,7 @@ import {
   PRODUCER_IDLE_MS,
   PRODUCER_RETRY_MS,
   PRODUCER_SLOT_BYTES,
-  PRODUCERS_MAX,
+  PRODUCER_SLOTS_MIN,
   SERVER_PRODUCERS_RESERVED,
 } from "../../../src/domain/limits.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
@@ -73,7 +73,7 @@ describe("a tail state", () => {
     for (let length = 0; length < bytes.length; length++) {
       expect(() => decodeTailState(new ByteReader(bytes.slice(0, length)))).toThrow(expect.objectContaining({ code: "corrupt" }));
     }
-    bytes[0] = 6;
+    bytes[0] = 7;
     expect(() => decodeTailState(new ByteReader(bytes))).toThrow(expect.objectContaining({ code: "incompatible" }));
     expect(() => decodeTailState(new ByteReader(Uint8Array.of(1, 0, 0, 0, 8, 0)))).toThrow(expect.objectContaining({ code: "corrupt" }));
   });
@@ -233,7 +233,7 @@ describe("folding entries", () => {
 
   describe("at the producer limit", () => {
     const producers = new Map<string, ProducerState>();
-    for (let i = 0; i < PRODUCERS_MAX; i++) producers.set(`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 1000 - (i % 1000) });
+    for (let i = 0; i < PRODUCER_SLOTS_MIN; i++) producers.set(`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 1000 - (i % 1000) });
     const full = { ...emptyTailState(), producers };
 
     test("a new producer is accepted once the longest-idle one has been idle long enough", () => {
@@ -248,7 +248,7 @@ describe("folding entries", () => {
     test("a new producer evicts only the longest-idle one, even after a forward clock jump", () => {
       const producer = { producerId: "new", producerEpoch: 0n, seq: 0n };
       const { producers: left } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: 1e12, producer });
-      expect(left.size).toBe(PRODUCERS_MAX);
+      expect(left.size).toBe(PRODUCER_SLOTS_MIN);
       expect([...producers.keys()].filter((id) => !left.has(id))).toEqual(["p999"]);
     });
 
@@ -260,7 +260,7 @@ describe("folding entries", () => {
       fold.apply({ ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_RETRY_MS + 2, producer });
       const gone = [...producers.keys()].filter((id) => !fold.producers.has(id));
       expect(gone).toEqual(["p998", "p999", ...Array.from({ length: 9 }, (_, i) => `p${i + 1}999`)]);
-      expect(fold.producerSlots).toBe(PRODUCERS_MAX);
+      expect(fold.producerSlots).toBe(PRODUCER_SLOTS_MIN);
     });
 
     test("the ids of the pico command are kept for a week", () => {
@@ -284,7 +284,7 @@ describe("folding entries", () => {
     test("a producer that the owner accepted over the limit is tracked without evicting another", () => {
       const producer = { producerId: "new", producerEpoch: 0n, seq: 0n };
       const { producers: all } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_RETRY_MS, producer });
-      expect(all.size).toBe(PRODUCERS_MAX + 1);
+      expect(all.size).toBe(PRODUCER_SLOTS_MIN + 1);
       const fold = new TailFold({ ...full, producers: all });
       expect(fold.hasProducerCapacity("next", PRODUCER_RETRY_MS)).toBe(false);
       fold.apply({
@@ -293,7 +293,7 @@ describe("folding entries", () => {
         timestampMs: PRODUCER_RETRY_MS + 1,
         producer: { ...producer, producerId: "next" },
       });
-      expect(fold.producerSlots).toBe(PRODUCERS_MAX + 1);
+      expect(fold.producerSlots).toBe(PRODUCER_SLOTS_MIN + 1);
     });
   });
 });

@@ -64,6 +64,13 @@ test("encoding reproduces the golden bytes", () => {
   expect(encodeTombstone(GOLDEN_MARKS, GOLDEN_TAKER)).toEqual(golden("wal-segment-tombstone"));
 });
 
+test("a segment has version 8 only once all nodes read it", () => {
+  const segment = encode(utf8Encoder.encode(GOLDEN_BODY));
+  encodeSegmentHeader(segment, GOLDEN_MARKS, true);
+  expect([segment[13], withFirstVersion(segment)]).toEqual([8, golden("wal-segment-whole")]);
+  expect(utf8Decoder.decode(decodeGolden(segment).body)).toBe(GOLDEN_BODY);
+});
+
 test("every malformed golden file is corrupt, and only an intact newer one is incompatible", () => {
   const intact = ["wal-segment-whole.bin", "wal-segment-empty-body.bin", "wal-segment-tombstone.bin"];
   const malformed = readdirSync(goldenDirectory).filter((name) => name.startsWith("wal-segment-") && !intact.includes(name));

@@ -25,7 +25,7 @@ from ._http.retries import system_random
 from ._http.transport import Transport
 from ._new_records import BATCH_TYPE, encode_batch
 
-#: All clients share this many ids, because a stream remembers each id for days, and at most 10,000.
+#: All clients share this many ids, because a stream remembers each id for days, and only a limited number.
 PRODUCER_IDS = 2048
 #: An epoch is the time in units of 1/1024 ms, plus up to a minute, so that clients which start together choose different ones.
 EPOCHS_PER_SECOND = 1_024_000

@@ -10,18 +10,20 @@
  */
 
 import type { HashRange } from "../../../domain/key-hash.ts";
-import { PRODUCERS_MAX } from "../../../domain/limits.ts";
+import { PRODUCER_SLOTS_MAX, PRODUCER_SLOTS_MIN } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { emptyTailState, withDisplacedSenders } from "../../../engine/records/tail-state-format.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { whyNotGrowable } from "../../../metadata/apply/topic.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import type { Placement } from "../../../metadata/commands/topic-commands.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { inheritDisplacedSenders, inheritProducers } from "../sessions/keyed-append.ts";
+import type { ProducerMemory } from "../sessions/producer-memory.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import type { AppendRequest } from "../stream-service.ts";
@@ -36,6 +38,7 @@ export interface SegmentChangesDeps {
   readonly table: SessionTable;
   readonly ids: StreamIdAllocator;
   readonly changes: SessionChanges;
+  readonly producers: ProducerMemory;
   /** Calls `run` with the stream's session once it is not frozen. */
   readonly use: <T>(name: string, run: (session: StreamSession) => T) => T | Promise<Awaited<T>>;
 }
@@ -50,7 +53,7 @@ const CLOSE: Omit<AppendRequest, "name"> = { records: [], close: true, producer:
 export class SegmentChanges {
   constructor(private readonly deps: SegmentChangesDeps) {}
 
-  /** Replaces the parents with new segments. Throws `capacity_exceeded` if a merge would leave too many producers. */
+  /** Replaces the parents with new segments. Throws `capacity_exceeded` if they would have too many producers. */
   async reshape(entries: readonly SegmentEntry[], ranges: readonly HashRange[], reason: string): Promise<Outcome> {
     const { clock, metadata, engine, table, ids, changes, use } = this.deps;
     await ids.whenStocked(clock);
@@ -68,12 +71,18 @@ export class SegmentChanges {
       return { segmentId: segment.segmentId, lo: segment.lo, hi: segment.hi, producers, displacedSenders };
     });
     const nowMs = metadata.databaseNowMs();
+    const slotsMax = supports(metadata.view, "manyProducers") ? PRODUCER_SLOTS_MAX : PRODUCER_SLOTS_MIN;
     const children = ranges.map(({ lo, hi }) => {
-      const producers = inheritProducers(inheritance, { lo, hi }, nowMs);
-      if (producers === null) throw tooManyProducers();
+      const producers = inheritProducers(inheritance, { lo, hi }, nowMs, slotsMax);
+      if (producers === null) throw tooManyProducers(slotsMax);
       const displaced = inheritDisplacedSenders(inheritance, { lo, hi }, nowMs, producers);
       return { streamId: ids.take(), lo, hi, tail: withDisplacedSenders({ ...emptyTailState(), lastTimestampMs, producers }, displaced) };
     });
+    const sessions = parents.map(({ session }) => session);
+    this.deps.producers.checkReshape(
+      sessions,
+      children.map(({ tail }) => tail),
+    );
     const command: Command = {
       type: "reshape",
       parents: parents.map(({ session: { streamId, tail } }) => ({
@@ -87,11 +96,12 @@ export class SegmentChanges {
     const written = Promise.all(
       children.map(({ streamId, tail }) => writeFirstEntry(engine, { streamId, tail, records: [], isClosed: false })),
     );
-    const sessions = parents.map(({ session }) => session);
     const sent = changes.changeWhenSettled(sessions, command, written);
     const decided = sent.then((proposal) => proposal.outcome);
     for (const { streamId } of children) engine.holdUpload(streamId, decided);
-    return awaitOutcome(clock, await sent, name);
+    const outcome = await awaitOutcome(clock, await sent, name);
+    for (const session of sessions) if (table.byId(session.streamId) === session) this.deps.producers.update(session);
+    return outcome;
   }
 
   /** Turns a plain stream into partition 0 of a topic with the added partitions. */
@@ -132,6 +142,6 @@ export class SegmentChanges {
   }
 }
 
-function tooManyProducers(): PicoError {
-  return new PicoError("capacity_exceeded", `together they have more than ${PRODUCERS_MAX} producers`, { limit: PRODUCERS_MAX });
+function tooManyProducers(limit: number): PicoError {
+  return new PicoError("capacity_exceeded", `together they have more than ${limit} producers`, { limit });
 }

@@ -5,14 +5,17 @@
  * segment remembers the producer's highest (epoch, sequence). After a merge, that request may have been written in only a part of
  * the range, so the segment also remembers where. A retry then writes exactly the records that are missing.
  *
+ * A new segment inherits only the producers that may have written in its range (`producer-keys.ts`). No retry of the others can reach it.
+ *
  * A queue's sender is never fenced here, because other segments may have stored their parts of its request, and would store them again
  * under another stamp. Each epoch of its id counts as a producer of its own (`displaced-senders.ts`).
  */
 
 import type { HashRange } from "../../../domain/key-hash.ts";
-import { PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCERS_MAX } from "../../../domain/limits.ts";
+import { PRODUCER_IDLE_MS, PRODUCER_RETRY_MS } from "../../../domain/limits.ts";
 import { senderKeyOf } from "../../../engine/records/displaced-senders.ts";
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
+import { joinKeyHashes, type KeyHashes } from "../../../engine/records/producer-keys.ts";
 import { producerSlots } from "../../../engine/records/producer-slots.ts";
 import type { AppendPosition, DisplacedSender, ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import { closedAt, PicoError } from "../../../lib/errors.ts";
@@ -57,18 +60,24 @@ export interface ParentProducers extends HashRange {
 }
 
 /**
- * Returns the producers of a new segment with `range`. `parents` are in range order. Returns null if they exceed the limit even
+ * Returns the producers of a new segment with `range`. `parents` are in range order. Returns null if a merge exceeds `slotsMax` even
  * without those that could be evicted at `nowMs`.
  */
-export function inheritProducers(parents: readonly ParentProducers[], range: HashRange, nowMs: number): Map<string, ProducerState> | null {
+export function inheritProducers(
+  parents: readonly ParentProducers[],
+  range: HashRange,
+  nowMs: number,
+  slotsMax: number,
+): Map<string, ProducerState> | null {
   const inherited = inherit(parents, range, nowMs, highestEpochsOf);
-  if (parents.length === 1 || slotsOf(inherited) <= PRODUCERS_MAX) return inherited;
+  if (parents.length === 1 || slotsOf(inherited) <= slotsMax) return inherited;
   for (const [producerId, { lastUsedMs }] of inherited) if (nowMs - lastUsedMs >= PRODUCER_IDLE_MS) inherited.delete(producerId);
-  return slotsOf(inherited) <= PRODUCERS_MAX ? inherited : null;
+  return slotsOf(inherited) <= slotsMax ? inherited : null;
 }
 
 /** Gives each id to its highest epoch, even a displaced one. The new segment's holder then gets its state from every parent that has one. */
 function highestEpochsOf({ producers, displacedSenders = [] }: ParentProducers): ReadonlyMap<string, ProducerState> {
+  if (displacedSenders.length === 0) return producers;
   const highest = new Map(producers);
   for (const { producerId, ...state } of displacedSenders) {
     if (state.producerEpoch > (highest.get(producerId)?.producerEpoch ?? -1n)) highest.set(producerId, state);
@@ -106,16 +115,28 @@ function inherit<State extends ProducerState>(
 ): Map<string, State> {
   const inherited = new Map<string, State>();
   for (const parent of parents) {
+    const wholeParent = clip([parent], range);
     for (const [key, state] of statesOf(parent)) {
-      const writtenRanges = clip(state.writtenRanges ?? [parent], range);
+      const keyHashes = hashesIn(state.keyHashes, range);
+      if (keyHashes?.length === 0) continue;
+      const writtenRanges = state.writtenRanges === undefined ? wholeParent : clip(state.writtenRanges, range);
       const positions = state.positions && inheritPositions(state.positions, parent, range, nowMs);
-      inherited.set(key, combine(inherited.get(key), { ...state, writtenRanges, ...(positions && { positions }) }));
+      inherited.set(
+        key,
+        combine(inherited.get(key), { ...state, writtenRanges, ...(keyHashes && { keyHashes }), ...(positions && { positions }) }),
+      );
     }
   }
   for (const [key, { writtenRanges = [], ...state }] of inherited) {
     if (writtenRanges[0]?.lo === range.lo && writtenRanges[0].hi === range.hi) inherited.set(key, state as State);
   }
   return inherited;
+}
+
+/** Returns the same array if it can, because a fleet has one for each device. */
+function hashesIn(hashes: KeyHashes, { lo, hi }: HashRange): KeyHashes {
+  const isInside = (hash: number): boolean => hash >= lo && hash < hi;
+  return hashes === undefined || hashes.every(isInside) ? hashes : hashes.filter(isInside);
 }
 
 /** Leaves out the positions that no retry will ask this segment for, which would otherwise add up with each merge. */
@@ -133,6 +154,12 @@ function inheritPositions(
 /** `right` is from the higher range. */
 function combine<State extends ProducerState>(left: State | undefined, right: State): State {
   if (left === undefined) return right;
+  const { keyHashes: _ofOneParent, ...combined } = combineMarks(left, right);
+  const keyHashes = joinKeyHashes(left.keyHashes, right.keyHashes);
+  return (keyHashes === undefined ? combined : { ...combined, keyHashes }) as State;
+}
+
+function combineMarks<State extends ProducerState>(left: State, right: State): State {
   const order = compareMarks(left, right);
   const lastUsedMs = Math.max(left.lastUsedMs, right.lastUsedMs);
   if (order !== 0) return { ...(order > 0 ? left : right), lastUsedMs };

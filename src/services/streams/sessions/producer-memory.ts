@@ -2,18 +2,29 @@
  * Counts the memory of the producers that the open streams remember, and keeps it within the node's budget. Each partition of a topic
  * remembers each of its producers, so the limit for one stream does not protect a node.
  *
- * Over the budget, the session table first drops idle sessions, whose producers stay in the data objects. If that is not enough, the
- * streams forget the producers that have been idle longest, and the node says so. A stream never forgets one that has written to it within
- * an hour, even if the node stays over its budget.
+ * Within the budget, a stream gets additional slots for new producers, and keeps them until they have been idle for days.
+ *
+ * Over the budget, a new producer must replace an idle one (`producer-slots.ts`). The session table drops idle sessions, whose producers
+ * stay in the data objects. If that is not enough, the streams forget the producers that have been idle longest, and the node says so. That
+ * never affects one that has written to its stream within an hour, even if the node stays over its budget.
  *
  * Rejecting an append can fail only some partitions of a request, and stop a producer that is already running. So that is the last resort,
  * for a node whose memory is full.
  */
 import { hashKey } from "../../../domain/key-hash.ts";
-import { KAFKA_PRODUCER_IDLE_MS, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS } from "../../../domain/limits.ts";
+import {
+  KAFKA_PRODUCER_IDLE_MS,
+  PRODUCER_ID_BYTES_MAX,
+  PRODUCER_IDLE_MS,
+  PRODUCER_RETRY_MS,
+  PRODUCER_SLOT_BYTES,
+  PRODUCER_SLOTS_MAX,
+  PRODUCER_SLOTS_MIN,
+} from "../../../domain/limits.ts";
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
-import { isLastingId } from "../../../engine/records/producer-slots.ts";
-import type { ProducerState } from "../../../engine/records/tail-state.ts";
+import { isLastingId, producerSlots } from "../../../engine/records/producer-slots.ts";
+import { PRODUCER_MEMORY_BYTES } from "../../../engine/records/tail-fold.ts";
+import type { ProducerState, TailState } from "../../../engine/records/tail-state.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -26,6 +37,8 @@ import type { StreamSession } from "./session.ts";
 const HOUR_MS = 3600 * 1000;
 /** Each step is taken only if the previous ones have not freed enough. */
 const IDLE_STEPS_MS = [PRODUCER_IDLE_MS, KAFKA_PRODUCER_IDLE_MS, 6 * HOUR_MS, HOUR_MS];
+/** A stream keeps additional slots this long for the producers that have sent one request, and `PRODUCER_IDLE_MS` for the others. */
+const ONE_OFF_IDLE_MS = 48 * HOUR_MS;
 /** A stream with fewer producers forgets none, so that one crowded topic does not affect the node's other streams. */
 const MANY_PRODUCERS = 100;
 /** Looking for idle producers visits them all, so it happens no more often than this. */
@@ -43,6 +56,25 @@ export interface ProducerStats {
 
 export function hasManyProducers({ tail }: StreamSession): boolean {
   return tail.producerSlots >= MANY_PRODUCERS;
+}
+
+/** The error for a new producer that gets no additional slots, and can evict no other. */
+export function tooManyProducers(session: StreamSession): PicoError {
+  return new PicoError("capacity_exceeded", describeFullStream(session), { limit: session.tail.producerSlots });
+}
+
+export function describeFullStream(session: StreamSession): string {
+  const count = `${session.tail.producerSlots} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes)`;
+  const problem = isAtLimit(session)
+    ? `the stream has reached its limit with ${count}: use a topic with more segments or partitions`
+    : `the stream has ${count}, and its node has no room for more: give the node more memory, finish any upgrade`;
+  const keys = session.entry.segment === undefined ? "" : " give each producer's records one key,";
+  return `${problem},${keys} or use fewer producer ids. One can be replaced once it has been idle for ${PRODUCER_RETRY_MS / 60_000} minutes`;
+}
+
+/** Whether the longest id would not fit. */
+function isAtLimit({ tail }: StreamSession): boolean {
+  return tail.producerSlots + PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES > PRODUCER_SLOTS_MAX;
 }
 
 export class ProducerMemory {
@@ -78,8 +110,10 @@ export class ProducerMemory {
     return this.#sessions.keys();
   }
 
-  /** Call when a session is opened, and regularly from then on. */
+  /** Call when a session is opened or sealed, and regularly in between. */
   update(session: StreamSession): void {
+    // The children of a sealed segment have its producers. Without this, each round of splits would add a copy of them all.
+    if (session.isSealed && hasManyProducers(session)) session.tail.forgetProducers(Number.POSITIVE_INFINITY, isOrdinary);
     const bytes = session.tail.producerBytes;
     if (bytes === 0) {
       this.remove(session);
@@ -92,6 +126,28 @@ export class ProducerMemory {
   remove(session: StreamSession): void {
     this.#bytes -= this.#sessions.get(session) ?? 0;
     this.#sessions.delete(session);
+  }
+
+  /** Whether the stream may get additional slots for one more producer. */
+  hasRoom(session: StreamSession): boolean {
+    this.update(session);
+    return !this.isOverBudget && !isAtLimit(session);
+  }
+
+  /**
+   * Throws `capacity_exceeded` if the children would repeat more producers than the node has room for. A few repeats are let through,
+   * because any segment may have `PRODUCER_SLOTS_MIN`.
+   */
+  checkReshape(parents: readonly StreamSession[], children: readonly TailState[]): void {
+    let addedSlots = 0;
+    for (const { producers } of children) addedSlots += producerSlots(producers.keys());
+    for (const parent of parents) {
+      this.update(parent);
+      addedSlots -= producerSlots(parent.tail.producers.keys());
+    }
+    if (addedSlots <= PRODUCER_SLOTS_MIN || this.#bytes + addedSlots * PRODUCER_MEMORY_BYTES <= this.bytesMax) return;
+    const problem = `both halves would inherit ${addedSlots} producers that write with many keys or none, and the node has no room for that`;
+    throw new PicoError("capacity_exceeded", `${problem}: give the node more memory, or give each producer's records one key`);
   }
 
   /** Call while the node's memory is full. Over the budget, throws `unavailable` if the append would add to a stream's many producers. */
@@ -108,11 +164,28 @@ export class ProducerMemory {
     this.#mayForgetAtMs = this.clock.monotonicMs() + PRODUCER_RETRY_MS;
   }
 
-  /** Call regularly, after dropping the idle sessions. Does nothing within the budget. */
+  /** Call regularly, after dropping the idle sessions. */
   forgetIdleProducers(databaseNowMs: number): void {
-    const { clock, log, bytesMax: limitBytes } = this;
-    if (!this.isOverBudget || clock.monotonicMs() < this.#mayForgetAtMs) return;
+    const { clock } = this;
+    if (clock.monotonicMs() < this.#mayForgetAtMs) return;
+    const enlarged = [...this.#sessions.keys()].filter(({ tail }) => tail.hasAdditionalSlots);
+    if (!this.isOverBudget && enlarged.length === 0) return;
     this.#mayForgetAtMs = clock.monotonicMs() + FORGET_INTERVAL_MS;
+    for (const session of enlarged) this.#freeAdditionalSlots(session, databaseNowMs);
+    if (this.isOverBudget) this.#forgetToSaveMemory(databaseNowMs);
+  }
+
+  /** Every upload stores all producers, so a stream must not keep the ids of past writers just because there is room. */
+  #freeAdditionalSlots(session: StreamSession, nowMs: number): void {
+    const { tail } = session;
+    const oneOffIdleMs = isAtLimit(session) ? HOUR_MS : ONE_OFF_IDLE_MS;
+    tail.forgetProducers(nowMs - PRODUCER_IDLE_MS, (producerId) => tail.hasAdditionalSlots && !isLastingId(producerId));
+    tail.forgetProducers(nowMs - oneOffIdleMs, (producerId, producer) => isAdditionalOneOff(session, producerId, producer));
+    this.update(session);
+  }
+
+  #forgetToSaveMemory(databaseNowMs: number): void {
+    const { log, bytesMax: limitBytes } = this;
     for (const idleMs of IDLE_STEPS_MS) {
       const count = this.#forgetUnusedSince(databaseNowMs - idleMs);
       this.#forgottenCount += count;
@@ -129,7 +202,10 @@ export class ProducerMemory {
     let count = 0;
     for (const session of this.#sessions.keys()) {
       if (!hasManyProducers(session)) continue;
-      count += session.tail.forgetProducers(sinceMs, (producerId, producer) => mayForget(session.entry, producerId, producer));
+      count += session.tail.forgetProducers(
+        sinceMs,
+        (producerId, producer) => mayForget(session.entry, producerId, producer) || isAdditionalOneOff(session, producerId, producer),
+      );
       this.update(session);
     }
     return count;
@@ -146,6 +222,16 @@ function addsClientProducer({ tail }: StreamSession, { producer, kafka, isSettle
 function hasChildJobs({ producer, records }: AppendRequest): boolean {
   if (producer === null || records instanceof PackedRecords) return false;
   return records.some(({ headers }) => headers.some(({ name }) => name === PARENT_HEADER));
+}
+
+/** Neither the server's nor a queue's sender. */
+function isOrdinary(producerId: string, { positions }: ProducerState): boolean {
+  return !isLastingId(producerId) && positions === undefined;
+}
+
+/** Whether the producer has sent only one request in its epoch, and the stream would still be full without it. */
+function isAdditionalOneOff({ tail }: StreamSession, producerId: string, { lastSeq }: ProducerState): boolean {
+  return tail.hasAdditionalSlots && lastSeq === 0n && !isLastingId(producerId);
 }
 
 /** An HTTP producer can continue after being forgotten only if it writes to a topic by key, because its sequences then have gaps anyway. */

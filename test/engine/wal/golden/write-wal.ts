@@ -96,7 +96,7 @@ function goldenFiles(): Record<string, Uint8Array> {
       registration: { nodeId: 7, nodeEpoch: 1_760_000_000_124 },
     }),
     "wal-segment-unknown-kind": changed(whole, 14, 9, true),
-    "wal-segment-newer-version": changed(whole, 13, 8, true),
+    "wal-segment-newer-version": changed(whole, 13, 9, true),
     "wal-file-two-frames": walFile(),
     "wal-file-flipped-header-bit": changedFile(47, 0x89, null),
     "wal-file-flipped-bit-in-second-frame-header": changedFile(2 * WAL_PAGE_BYTES + 39, 45, null),

@@ -1,6 +1,6 @@
 /** Create times and Kafka's producers, through the WAL, uploads, trims and forks. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
+import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_KEPT, PRODUCER_RETRY_MS } from "../../../../src/domain/limits.ts";
 import { NO_KAFKA_PRODUCERS, noteKafkaBatch } from "../../../../src/engine/records/kafka-producers.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { MIB } from "../../../../src/lib/units.ts";
@@ -102,14 +102,14 @@ test("a retry is recognised after a crash, and after an upload", async () => {
   node.kill();
 });
 
-test("a new producer evicts those idle for a day, and at the limit the longest idle", () => {
+test("a new producer evicts those idle for a day, and from a large table the longest idle that can no longer be retrying", () => {
   const producers = NO_KAFKA_PRODUCERS.copy();
   const note = (id: number, nowMs: number) =>
     noteKafkaBatch(producers, { producerId: BigInt(id), producerEpoch: 0, baseSequence: 0, recordCount: 1 }, 1, nowMs);
-  for (let id = 0; id < KAFKA_PRODUCERS_MAX; id++) note(id, 0);
+  for (let id = 0; id < KAFKA_PRODUCERS_KEPT; id++) note(id, 0);
   note(0, 1);
-  note(KAFKA_PRODUCERS_MAX, 1);
-  expect([producers.size, producers.has(0n), producers.has(1n)]).toEqual([KAFKA_PRODUCERS_MAX, true, false]);
+  note(KAFKA_PRODUCERS_KEPT, PRODUCER_RETRY_MS);
+  expect([producers.size, producers.has(0n), producers.has(1n)]).toEqual([KAFKA_PRODUCERS_KEPT, true, false]);
   note(1, KAFKA_PRODUCER_IDLE_MS);
-  expect([...producers.keys()]).toEqual([0n, BigInt(KAFKA_PRODUCERS_MAX), 1n]);
+  expect([...producers.keys()]).toEqual([0n, BigInt(KAFKA_PRODUCERS_KEPT), 1n]);
 });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
+import { PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCER_SLOTS_MIN } from "../../../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";
@@ -9,23 +10,26 @@ import { TestNode } from "../../../support/test-node.ts";
 
 const stamp = (producerId: string, seq: bigint) => ({ producer: { producerId, producerEpoch: 0n, seq } });
 
+/** The node gives no stream additional slots. */
+const NO_ROOM = { budgets: { ...AMPLE_BUDGETS, producersBytesMax: 0 } };
+
 /** Creates a stream that is at its producer limit, with ids from `p0` up. */
 async function fullStream(node: TestNode): Promise<void> {
   await settled(node.create("/a"));
-  const appends = Array.from({ length: PRODUCERS_MAX }, (_, i) => node.append("/a", String(i), stamp(`p${i}`, 0n)));
+  const appends = Array.from({ length: PRODUCER_SLOTS_MIN }, (_, i) => node.append("/a", String(i), stamp(`p${i}`, 0n)));
   await settled(Promise.all(appends));
 }
 
 describe("producers of a stream", () => {
   test("a producer over the limit gets capacity_exceeded, even after an upload and a restart, while known ones continue", async () => {
     const clock = new ManualClock();
-    let node = await settled(new TestNode({ clock }).start(1));
+    let node = await settled(new TestNode({ clock, settings: NO_ROOM }).start(1));
     await fullStream(node);
     for (let restarts = 0; restarts < 3; restarts++) {
       expect(await codeOf(() => settled(node.append("/a", "one too many", stamp("late", 0n))))).toBe("capacity_exceeded");
       expect(await settled(node.append("/a", "again", stamp("p0", 0n)))).toMatchObject({ kind: "duplicate" });
       expect(await settled(node.append("/a", "next", stamp("p1", BigInt(restarts + 1))))).toMatchObject({ kind: "appended" });
-      expect(await settled(node.streams.head("/a"))).toMatchObject({ nextOffset: PRODUCERS_MAX + restarts + 1 });
+      expect(await settled(node.streams.head("/a"))).toMatchObject({ nextOffset: PRODUCER_SLOTS_MIN + restarts + 1 });
       if (restarts === 0) await settled(node.engine.uploadNow());
       node = await settled(node.restart());
     }
@@ -33,7 +37,7 @@ describe("producers of a stream", () => {
 
   test("at the limit, a new producer replaces one that can no longer be retrying", async () => {
     const clock = new ManualClock();
-    const node = await settled(new TestNode({ clock }).start(1));
+    const node = await settled(new TestNode({ clock, settings: NO_ROOM }).start(1));
     await fullStream(node);
     clock.stepWall(PRODUCER_RETRY_MS - 1);
     await settled(node.append("/a", "kept busy", stamp("p0", 1n)));
@@ -45,12 +49,12 @@ describe("producers of a stream", () => {
 
   test("one-off ids are forgotten before a quiet service and an import, also when the WAL is replayed", async () => {
     const clock = new ManualClock();
-    let node = await settled(new TestNode({ clock }).start(1));
+    let node = await settled(new TestNode({ clock, settings: NO_ROOM }).start(1));
     await settled(node.create("/a"));
     await settled(node.append("/a", "file", stamp("pico-import-1", 0n)));
     for (let seq = 0n; seq < 50n; seq++) await settled(node.append("/a", "event", stamp("service", seq)));
     clock.stepWall(6 * PRODUCER_RETRY_MS);
-    await settled(Promise.all(Array.from({ length: PRODUCERS_MAX - 2 }, (_, i) => node.append("/a", "x", stamp(`p${i}`, 0n)))));
+    await settled(Promise.all(Array.from({ length: PRODUCER_SLOTS_MIN - 2 }, (_, i) => node.append("/a", "x", stamp(`p${i}`, 0n)))));
     clock.stepWall(PRODUCER_RETRY_MS);
     for (const id of ["first", "second"]) await settled(node.append("/a", "new", stamp(id, 0n)));
     node = await settled(node.restart());
@@ -63,10 +67,10 @@ describe("producers of a stream", () => {
 
   test("long ids reach the limit sooner, so the first append after an upload, which carries all of them, stays below 1 MiB", async () => {
     const clock = new ManualClock();
-    const node = await settled(new TestNode({ clock }).start(1));
+    const node = await settled(new TestNode({ clock, settings: NO_ROOM }).start(1));
     await settled(node.create("/a"));
     const longId = (i: number) => `${i}`.padEnd(PRODUCER_ID_BYTES_MAX, "x");
-    const taken = Math.floor(PRODUCERS_MAX / 16);
+    const taken = Math.floor(PRODUCER_SLOTS_MIN / 16);
     await settled(Promise.all(Array.from({ length: taken }, (_, i) => node.append("/a", "x", stamp(longId(i), 0n)))));
     expect(await codeOf(() => settled(node.append("/a", "one too many", stamp(longId(taken), 0n))))).toBe("capacity_exceeded");
     await settled(node.engine.uploadNow());
@@ -78,7 +82,7 @@ describe("producers of a stream", () => {
 
   test("idle times and record timestamps follow the database's clock, even if the owner's is a year off", async () => {
     const clock = new ManualClock();
-    const node = await settled(new TestNode({ clock }).start(1));
+    const node = await settled(new TestNode({ clock, settings: NO_ROOM }).start(1));
     await fullStream(node);
     node.clockOffsetMs = PRODUCER_IDLE_MS * 52;
     expect(await codeOf(() => settled(node.append("/a", "too early", stamp("late", 0n))))).toBe("capacity_exceeded");

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
+import { PRODUCER_IDLE_MS, PRODUCER_SLOTS_MIN } from "../../../../src/domain/limits.ts";
 import type { ProducerState } from "../../../../src/engine/records/tail-state.ts";
 import { decideAppend } from "../../../../src/services/streams/sessions/append-decision.ts";
 import { inheritProducers } from "../../../../src/services/streams/sessions/keyed-append.ts";
@@ -65,7 +65,8 @@ describe("an append by key", () => {
 });
 
 describe("a retry after a reshape", () => {
-  const inherit = (parents: ReturnType<typeof parent>[], lo = 0, hi = 20) => inheritProducers(parents, { lo, hi }, 0)?.get("p");
+  const inherit = (parents: ReturnType<typeof parent>[], lo = 0, hi = 20) =>
+    inheritProducers(parents, { lo, hi }, 0, PRODUCER_SLOTS_MIN)?.get("p");
 
   test("writes the half of a batch that one of two merged parents had not written", () => {
     expect(decide(inherit([parent(0, 10, mark(3)), parent(10, 20, mark(2))]), 3)).toEqual(RECORDS.slice(1));
@@ -87,8 +88,8 @@ test("a merge over the producer limit drops only producers that have been idle f
   const many = (lo: number) => ({
     lo,
     hi: lo + 10,
-    producers: new Map(Array.from({ length: PRODUCERS_MAX }, (_, at) => [`${lo}-${at}`, mark(0, { lastUsedMs: lo })])),
+    producers: new Map(Array.from({ length: PRODUCER_SLOTS_MIN }, (_, at) => [`${lo}-${at}`, mark(0, { lastUsedMs: lo })])),
   });
-  const merge = (nowMs: number) => inheritProducers([many(0), many(10)], { lo: 0, hi: 20 }, nowMs);
-  expect([merge(PRODUCER_IDLE_MS - 1), merge(PRODUCER_IDLE_MS)?.size]).toEqual([null, PRODUCERS_MAX]);
+  const merge = (nowMs: number) => inheritProducers([many(0), many(10)], { lo: 0, hi: 20 }, nowMs, PRODUCER_SLOTS_MIN);
+  expect([merge(PRODUCER_IDLE_MS - 1), merge(PRODUCER_IDLE_MS)?.size]).toEqual([null, PRODUCER_SLOTS_MIN]);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import type { RegistrationName } from "../../../../src/domain/identity/registration.ts";
-import { PRODUCERS_MAX, PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
+import { PRODUCER_SLOTS_MIN, PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { PRODUCER_MEMORY_BYTES, TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import type { TailState } from "../../../../src/engine/records/tail-state.ts";
@@ -705,7 +705,7 @@ describe("a stream's initial tail state", () => {
 });
 
 describe("sessions with many producers", () => {
-  const fitting = Math.floor(AMPLE_BUDGETS.producersBytesMax / (PRODUCERS_MAX * PRODUCER_MEMORY_BYTES));
+  const fitting = Math.floor(AMPLE_BUDGETS.producersBytesMax / (PRODUCER_SLOTS_MIN * PRODUCER_MEMORY_BYTES));
 
   /** Creates `count` streams named `/0` and up, each at the producer limit, and opens `/small`, which has no producers. */
   async function filled(count: number) {
@@ -713,7 +713,7 @@ describe("sessions with many producers", () => {
     await fixture.create("/small");
     const small = await fixture.ready("/small");
     const producers = new Map(
-      Array.from({ length: PRODUCERS_MAX }, (_, i) => [`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 }]),
+      Array.from({ length: PRODUCER_SLOTS_MIN }, (_, i) => [`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 }]),
     );
     for (let at = 0; at < count; at++) await fixture.create(`/${at}`);
     const tailState = spyOn(fixture.node.engine, "cachedTailState").mockReturnValue({ ...emptyTailState(), producers });

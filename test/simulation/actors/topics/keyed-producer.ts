@@ -3,6 +3,7 @@
  * only after the segments have changed several times. It also repeats requests that were acknowledged long ago.
  *
  * Every second session is that of a queue's sender. It keeps its epoch, because it repeats requests after a displaced epoch is forgotten.
+ * Every fourth is that of a device, which has one key at a time, so that a split passes it on to only some segments.
  */
 import type { ErrorCode } from "../../../../src/lib/errors.ts";
 import type { TopicIncarnation } from "../../model/topics/segment-model.ts";
@@ -19,6 +20,7 @@ const LATE_CHANCE = 0.25;
 const POSTPONE_CHANCE = 0.1;
 /** The number of sessions whose last request is repeated after the faults have ended. */
 const LAST_REQUESTS_MAX = 2;
+const DEVICE_REQUESTS_PER_KEY = 4n;
 /** The errors that a producer causes by breaking the rules, which this one does not. */
 const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set(["fenced", "stale_sequence", "conflict", "sequence_gap", "bad_request"]);
 
@@ -48,10 +50,15 @@ export class KeyedProducer extends TopicActor {
     if (topic === null) return;
     const producerId = `${this.name}-${this.#sessionCount++}`;
     const isSender = this.#sessionCount % 2 === 0;
+    const isDevice = this.#sessionCount % 4 === 3;
     const acknowledged: TopicBatch[] = [];
+    let deviceKey: string | null | undefined;
     let [producerEpoch, seq] = [0n, 0n];
     for (let left = prng.between(1, 20); left > 0 && !stage.isOver; left--) {
-      const batch = this.#plan(plan, { producerId, producerEpoch, seq, ...(isSender && { isSender }) });
+      const drawn = this.drawKeys();
+      if (deviceKey === undefined || seq % DEVICE_REQUESTS_PER_KEY === 0n) deviceKey = drawn[0] ?? null;
+      const keys = isDevice ? drawn.fill(deviceKey) : drawn;
+      const batch = this.#plan(plan, keys, { producerId, producerEpoch, seq, ...(isSender && { isSender }) });
       this.#lastRequests.set(producerId, { batch, topic });
       const outcome = await this.#sendUntilSettled(batch);
       // A new topic of the same name knows no producers, and may have fewer partitions.
@@ -68,9 +75,9 @@ export class KeyedProducer extends TopicActor {
     }
   }
 
-  #plan(plan: TopicPlan, producer: TopicBatch["plan"]["producer"]): TopicBatch {
+  #plan(plan: TopicPlan, keys: (string | null)[], producer: TopicBatch["plan"]["producer"]): TopicBatch {
     const partitionCount = this.partitionCountOf(plan);
-    return this.topics.model.plan({ name: plan.name, keys: this.drawKeys(), paddingBytes: this.prng.below(100), producer, partitionCount });
+    return this.topics.model.plan({ name: plan.name, keys, paddingBytes: this.prng.below(100), producer, partitionCount });
   }
 
   /** Returns the last error if the batch is not acknowledged. */

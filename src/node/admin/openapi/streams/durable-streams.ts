@@ -201,7 +201,7 @@ function appendSpec(): StreamOperation["spec"] {
       ),
       410: describeFailure(GONE),
       413: describeFailure(TOO_LARGE),
-      429: errorSpec("The stream has reached its producer limit", "the stream has reached its limit of 10000 producers"),
+      429: errorSpec("The stream has reached its producer limit", "the stream has 10000 producers, and its node has no room for more"),
     },
   };
 }

@@ -253,7 +253,7 @@ function appendSpec(): StreamOperation["spec"] {
       429: errorSpec(
         "The stream has reached its producer limit",
         "capacity_exceeded",
-        "the stream has reached its limit of 10000 producers",
+        "the stream has 10000 producers, and its node has no room for more",
         PARTIAL,
       ),
     },
