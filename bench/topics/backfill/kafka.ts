@@ -51,8 +51,9 @@ function startProducer(address: string, id: string, { queueRecordsMax, onError }
 }
 
 async function consume(address: string, onReading: (reading: Reading) => void, signal: AbortSignal): Promise<void> {
-  const words = ["-b", address, "-G", GROUP, "-X", "auto.offset.reset=earliest", "-q", "-u", "-f", `%k${DELIMITER}%s\n`, TOPIC];
-  const child = spawn("kcat", words, { stdio: ["ignore", "pipe", "inherit"] });
+  const words = ["-b", address, "-G", GROUP, "-X", "auto.offset.reset=earliest", "-q", "-f", `%k${DELIMITER}%s\n`, TOPIC];
+  // A full buffer would hold the last records back. The unbuffered output of `kcat -u` is too slow, with several writes for each line.
+  const child = spawn("stdbuf", ["--output=L", "kcat", ...words], { stdio: ["ignore", "pipe", "inherit"] });
   signal.addEventListener("abort", () => child.kill(), { once: true });
   createInterface({ input: child.stdout }).on("line", (line) => {
     const [key = "", body = ""] = line.split(DELIMITER);
