@@ -25,6 +25,11 @@ export class NodeMetrics {
     return value;
   }
 
+  /** For a metric that older releases lack. */
+  find(name: string): number | null {
+    return this.#values.get(name) ?? null;
+  }
+
   /** The sum over all labels. It is zero if the metric has no series yet. */
   total(name: string): number {
     return this.#values.entries().reduce((total, [series, value]) => (series.startsWith(`${name}{`) ? total + value : total), 0);

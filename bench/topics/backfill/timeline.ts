@@ -6,7 +6,15 @@ import { TOPIC } from "./protocol.ts";
 import { type Counters, readCounters, type Usage, usageBetween } from "./usage.ts";
 
 const SAMPLE_SECONDS = 5;
-const COLUMNS = ["second", "offered/s", "stored/s", "share by node, %", "CPU by node, % of quota", "segments by node"];
+const COLUMNS = [
+  "second",
+  "offered/s",
+  "stored/s",
+  "share by node, %",
+  "CPU by node, % of quota",
+  "saturation by node",
+  "segments by node",
+];
 
 export interface Sample {
   /** When the sample's interval ended, in seconds since the load started. */
@@ -56,6 +64,7 @@ export class Timeline {
       storedPerSec([sample]).toFixed(0),
       byNode((_, nodeId) => 100 * shareOf(nodeId, [sample])),
       byNode(({ cores }) => (100 * cores) / this.quotaCores),
+      counters.map(({ saturation }) => saturation?.toFixed(2) ?? "-").join(", "),
       byNode((_, nodeId) => segments.filter(({ owner }) => owner === nodeId).length),
     ]);
     return sample;

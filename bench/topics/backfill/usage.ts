@@ -2,7 +2,7 @@
 import type { BenchNode } from "../../lib/local-cluster.ts";
 import { NodeMetrics } from "../../lib/node-metrics.ts";
 
-/** Totals since the node's start, except for the memory. */
+/** Totals since the node's start, except for the memory and the saturation. */
 export interface Counters {
   readonly atSeconds: number;
   readonly records: number;
@@ -10,6 +10,8 @@ export interface Counters {
   readonly clientRequests: number;
   readonly storeRequests: number;
   readonly residentBytes: number;
+  /** The node's own gauge, or null if its release has none. */
+  readonly saturation: number | null;
 }
 
 export interface Usage {
@@ -31,7 +33,8 @@ export function usageBetween(before: readonly Counters[], after: readonly Counte
   return after.flatMap((last, at) => {
     const first = before[at];
     if (first === undefined) return [];
-    const perSecond = (name: keyof Counters): number => (last[name] - first[name]) / (last.atSeconds - first.atSeconds);
+    const perSecond = (name: Exclude<keyof Counters, "saturation">): number =>
+      (last[name] - first[name]) / (last.atSeconds - first.atSeconds);
     return {
       recordsPerSec: perSecond("records"),
       cores: perSecond("cpuSeconds"),
@@ -52,5 +55,6 @@ async function countersOf({ admin, server }: BenchNode): Promise<Counters> {
     clientRequests: metrics.total("pico_http_requests_total") + metrics.total("pico_kafka_requests_total"),
     storeRequests: creates + reads + others,
     residentBytes: server.residentBytes(),
+    saturation: metrics.find("pico_saturation_ratio"),
   };
 }
